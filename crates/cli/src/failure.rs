@@ -2,6 +2,7 @@
 
 use client::Cause;
 use std::io::{ErrorKind, Write, stderr};
+use std::path::Path;
 use std::process::ExitCode;
 
 /// The error of a command, printed on stderr.
@@ -83,6 +84,11 @@ impl Failure {
     /// An I/O error of a file, process or pipe.
     pub(crate) fn io(what: &str, error: &std::io::Error) -> Self {
         Self::new(6, format!("cannot {what}: {error}"))
+    }
+
+    /// An I/O error at a path. `verb` is what was tried there, such as `read`.
+    pub(crate) fn file(verb: &str, path: &Path, error: &std::io::Error) -> Self {
+        Self::io(&format!("{verb} {}", path.display()), error)
     }
 
     /// Invalid arguments.

@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use std::fmt::Arguments;
-use std::io::{stderr, stdout};
+use std::io::{Write, stderr, stdout};
 
 /// Writes a line to stderr. `eprintln!` panics if stderr is closed or its disk is full, which would end a held lock, a
 /// watch or a cluster.

@@ -49,7 +49,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("ingress", &["proto"]),
     ("diagnosis", &["placement", "proto"]),
-    ("dashboard", &["diagnosis", "ingress", "proto"]),
+    ("dashboard", &["diagnosis", "proto"]),
     ("data-dir", &["base", "journal", "node", "recovery", "startup", "agent-runtime"]),
     (
         "config",

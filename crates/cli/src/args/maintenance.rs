@@ -26,13 +26,6 @@ pub(crate) enum UpgradeCommand {
     Finish,
 }
 
-/// `move-leader`.
-#[derive(Args, Debug)]
-pub(crate) struct MoveLeaderArgs {
-    #[arg(hide = true, value_name = "MEMBER")]
-    pub(crate) words: Vec<String>,
-}
-
 /// `status`.
 #[derive(Args, Debug)]
 pub(crate) struct ClusterStatusArgs {
@@ -72,27 +65,19 @@ pub(crate) struct EndpointArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum EndpointCommand {
     /// Show the version, data size, leader, term and index of each endpoint
-    Status(StatusArgs),
+    Status {
+        /// Also show the consensus protocol: raft, paxos or zab
+        #[arg(long)]
+        protocol: bool,
+    },
     /// Check that each endpoint serves a linearizable read and has no alarm
     Health,
     /// Print a hash of the key history of each endpoint
-    Hashkv(HashKvArgs),
-}
-
-/// `endpoint status`.
-#[derive(Args, Debug)]
-pub(crate) struct StatusArgs {
-    /// Also show the consensus protocol: raft, paxos or zab
-    #[arg(long)]
-    pub(crate) protocol: bool,
-}
-
-/// `endpoint hashkv`.
-#[derive(Args, Debug)]
-pub(crate) struct HashKvArgs {
-    /// Hash up to this revision; 0 means the latest
-    #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_parser = value::integer::<i64>)]
-    pub(crate) rev: i64,
+    Hashkv {
+        /// Hash up to this revision; 0 means the latest
+        #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_parser = value::integer::<i64>)]
+        rev: i64,
+    },
 }
 
 /// `defrag`.
@@ -151,7 +136,7 @@ pub(crate) struct MemberAddArgs {
     pub(crate) learner: bool,
 }
 
-/// `member remove` and `member promote`.
+/// `member remove`, `member promote` and `move-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
     #[arg(hide = true, value_name = "MEMBER")]

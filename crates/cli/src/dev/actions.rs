@@ -13,7 +13,6 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::process::{Condition, Process};
 use crate::output::write;
-use client::wire::MemberListRequest;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -89,12 +88,10 @@ pub(super) fn client_args(nodes: &[DevNode]) -> ClientArgs {
 /// The nodes removed by `trimaran member remove`, according to a running node.
 pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
     let Ok(context) = connect(&running(state)) else { return Vec::new() };
-    let Ok(Ok(known)) =
-        timeout(TIMEOUT, context.client.send(MemberListRequest { linearizable: true })).await
-    else {
+    let Ok(Ok(known)) = timeout(TIMEOUT, context.members()).await else {
         return Vec::new();
     };
-    let is_member = |node: &DevNode| known.members.iter().any(|member| node.is(member));
+    let is_member = |node: &DevNode| known.iter().any(|member| node.is(member));
     // One that runs may be about to join.
     let down = state.nodes.iter().filter(|member| member.alive().is_none());
     down.map(|member| member.node.clone()).filter(|node| !is_member(node)).collect()

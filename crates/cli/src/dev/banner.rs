@@ -6,6 +6,7 @@ use super::cluster::plan::endpoints;
 use super::cluster::probe::LeaderInfo;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::os::process::Condition;
+use diagnosis::size::counted;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,11 +18,10 @@ pub(super) fn ready(
     took: Duration,
     detached: bool,
 ) -> String {
-    let count = state.nodes.len();
     let mut text = format!(
-        "trimaran {}  dev cluster  {count} node{} · {}   ready in {}.{:02} s\n",
+        "trimaran {}  dev cluster  {} · {}   ready in {}.{:02} s\n",
         env!("CARGO_PKG_VERSION"),
-        if count == 1 { "" } else { "s" },
+        counted(state.nodes.len(), "node"),
         state.protocol().unwrap_or("raft"),
         took.as_secs(),
         took.subsec_millis() / 10,

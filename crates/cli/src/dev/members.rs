@@ -9,7 +9,6 @@ use super::stop;
 use crate::command::cluster::removal;
 use crate::failure::Failure;
 use crate::output::write;
-use client::wire::MemberListRequest;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -93,7 +92,7 @@ async fn remove(state: &DevState, node: &DevNode) -> Result<(), Failure> {
         return Err(Failure::error("cannot remove the node: no node is running"));
     }
     let context = connect(&nodes)?;
-    let known = context.client.send(MemberListRequest { linearizable: true }).await?.members;
+    let known = context.members().await?;
     if let Some(member) = known.iter().find(|member| node.is(member)) {
         removal::remove(member.id, &node.name, &context).await?;
     }

@@ -6,6 +6,7 @@ use super::cluster::node::DevNode;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
 use crate::output::write;
+use diagnosis::size::counted;
 use rustix::process::Signal;
 use std::fs;
 use std::io::{self};
@@ -75,8 +76,7 @@ pub(super) fn from_elsewhere(home: &ClusterDir) -> Result<(), Failure> {
 pub(super) fn summary(count: usize) -> String {
     match count {
         0 => "nothing was running\n".to_owned(),
-        1 => "stopped 1 node; data is kept\n".to_owned(),
-        several => format!("stopped {several} nodes; data is kept\n"),
+        _ => format!("stopped {}; data is kept\n", counted(count, "node")),
     }
 }
 

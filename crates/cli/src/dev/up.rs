@@ -8,9 +8,10 @@ use super::prompt;
 use super::{banner, page, stop};
 use crate::failure::Failure;
 use crate::os::process::Process;
+use crate::output::write;
 use config::ProtocolKind;
+use diagnosis::size::counted;
 use std::fs::File;
-use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
@@ -30,7 +31,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
             let leader = runtime.block_on(ready::wait(home, &state.nodes))?;
             let text = banner::ready(home, &state, leader.as_ref(), begun.elapsed(), args.detach);
             // A closed stdout must not stop the cluster.
-            let _ = std::io::stdout().write_all(text.as_bytes());
+            let _ = write(text);
             Ok(())
         })
         // Do not leave a partly started cluster running.
@@ -42,7 +43,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
     let count = stop::nodes(home)?;
     drop(up);
     // The terminal may be gone; the nodes are stopped all the same.
-    let _ = std::io::stdout().write_all(stop::summary(count).as_bytes());
+    let _ = write(stop::summary(count));
     ended
 }
 
@@ -59,11 +60,10 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let kept = known.as_ref().and_then(DevState::protocol).map(ToString::to_string);
     check_protocol(args, home, known.as_ref().map(|_| kept.as_deref().unwrap_or("raft")))?;
     let protocol = args.protocol.clone().or(kept);
-    let zones = known
-        .as_ref()
-        .filter(|_| args.zones.is_empty())
-        .map_or(&args.zones, |it| &it.zones)
-        .clone();
+    let zones = match &known {
+        Some(known) if args.zones.is_empty() => known.zones.clone(),
+        _ => args.zones.clone(),
+    };
     let changed = known.as_ref().is_some_and(|known| known.changed);
     let secure = known.as_ref().map_or(args.secure, |known| known.secure);
     if args.secure && !secure {
@@ -144,11 +144,11 @@ fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMem
     let count = known.nodes.len();
     if args.nodes.is_some_and(|asked| asked != count) {
         return Err(Failure::arguments(format!(
-            "{} holds a cluster of {count} node{}\n  \
+            "{} holds a cluster of {}\n  \
              try: omit -n, then run `{}` for each additional node; or `{}` first, or --dir with another \
              directory",
             home.dir.display(),
-            if count == 1 { "" } else { "s" },
+            counted(count, "node"),
             home.command("join"),
             home.command("rm"),
         )));

@@ -1,6 +1,6 @@
 //! Holds all help texts to the command reference, and all examples to the parsers.
 
-use super::{EXAMPLES, GROUPS, command, examples, parse};
+use super::{EXAMPLES, GROUPS, examples, parse, with_help};
 use crate::args::Root;
 use crate::dev::args::DevArgs;
 use crate::offline::{certs::args::CertsArgs, recover::args::RecoverArgs, ring::args::RingArgs};

@@ -1,9 +1,8 @@
 //! Finds the administration sockets of this machine's nodes, and reaches the members of their clusters through them.
 
-use super::join_all;
 use diagnosis::address::address_of;
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use rustix::process::geteuid;
 use server::admin_socket::{self, NodeDescription, Preamble};

@@ -18,33 +18,35 @@ pub(crate) fn create(path: &Path, text: &str) -> Result<(), Failure> {
             "{} already exists and was not changed\n  try: --force to replace it",
             path.display()
         ))),
-        Err(why) => Err(fault(path, &why)),
+        Err(why) => Err(Failure::file("write", path, &why)),
     }
 }
 
 /// Creates or replaces a file.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let part = write_beside(path, text)?;
-    fs::rename(&part, path).map_err(|why| fault(path, &why))?;
+    fs::rename(&part, path).map_err(|why| Failure::file("write", path, &why))?;
     sync_parent(path)
 }
 
 /// Replaces the content of a file, or of the target of a link. Its owner and its mode stay.
 pub(crate) fn update(path: &Path, text: &str) -> Result<(), Failure> {
-    let path = path.canonicalize().map_err(|why| fault(path, &why))?;
+    let path = path.canonicalize().map_err(|why| Failure::file("write", path, &why))?;
     let part = write_beside(&path, text)?;
     let moved = fs::metadata(&path).and_then(|old| {
         chown(&part, Some(old.uid()), Some(old.gid()))?;
         fs::set_permissions(&part, old.permissions())?;
         fs::rename(&part, &path)
     });
-    moved.inspect_err(|_| _ = fs::remove_file(&part)).map_err(|why| fault(&path, &why))?;
+    moved
+        .inspect_err(|_| _ = fs::remove_file(&part))
+        .map_err(|why| Failure::file("write", &path, &why))?;
     sync_parent(&path)
 }
 
 fn sync_parent(path: &Path) -> Result<(), Failure> {
     let synced = File::open(path.with_file_name(".")).and_then(|it| it.sync_all());
-    synced.map_err(|why| fault(path, &why))
+    synced.map_err(|why| Failure::file("write", path, &why))
 }
 
 fn write_beside(path: &Path, text: &str) -> Result<PathBuf, Failure> {
@@ -57,10 +59,6 @@ fn write_beside(path: &Path, text: &str) -> Result<PathBuf, Failure> {
         file.write_all(text.as_bytes())?;
         file.sync_all()
     });
-    written.map_err(|why| fault(&part, &why))?;
+    written.map_err(|why| Failure::file("write", &part, &why))?;
     Ok(part)
-}
-
-fn fault(path: &Path, why: &std::io::Error) -> Failure {
-    Failure::io(&format!("write {}", path.display()), why)
 }

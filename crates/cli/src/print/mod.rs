@@ -18,7 +18,7 @@ pub(crate) use etcdctl::cluster::{
     EndpointHash, EndpointHealth, EndpointStatus, alarms, hashes, health, members, statuses,
 };
 pub(crate) use etcdctl::fields::quoted;
-pub(crate) use etcdctl::member::{MemberChange, added, changed};
+pub(crate) use etcdctl::member::{added, changed};
 pub(crate) use etcdctl::snapshot::{restored, status as snapshot_status};
 use etcdctl::{fields, json, simple, txn};
 pub(crate) use events::{MemberEvent, events};

@@ -102,9 +102,7 @@ impl JoinClient {
             }
             Ok(builder.build()?)
         };
-        build().map_err(|why: Failure| {
-            SeedOutcome::Denied(why.words().trim_start_matches("Error: ").into())
-        })
+        build().map_err(|why: Failure| SeedOutcome::Denied(why.text()))
     }
 
     async fn try_list(&self, endpoint: &str) -> Result<ClusterListing, SeedOutcome> {

@@ -1,7 +1,8 @@
 //! Defines the arguments of `sim`.
 
 use crate::args::duration;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Args, Parser, Subcommand};
 use core::ops::Range;
 use sim::params::{Network, ProtocolKind, Theme};
 use sim::run::report::VERSION;
@@ -34,8 +35,8 @@ pub(super) enum SimCommand {
 #[derive(Args, Clone, Debug)]
 pub(super) struct WorldArgs {
     /// Kind of workload and faults [default: chosen by the seed]
-    #[arg(long, value_enum)]
-    pub(super) theme: Option<ThemeName>,
+    #[arg(long, value_parser = one_of(Theme::ALL, Theme::word, Theme::about))]
+    pub(super) theme: Option<Theme>,
     /// Consensus protocol: raft, paxos or zab; `sim run` with one seed compares several, such as raft,zab
     #[arg(long, default_value = "raft", value_parser = protocols)]
     pub(super) protocol: Protocols,
@@ -43,8 +44,8 @@ pub(super) struct WorldArgs {
     #[arg(long)]
     pub(super) flexible: bool,
     /// Network model [default: chosen by the seed]
-    #[arg(long, value_enum)]
-    pub(super) network: Option<NetworkName>,
+    #[arg(long, value_parser = one_of(Network::ALL, Network::word, Network::about))]
+    pub(super) network: Option<Network>,
     /// Number of nodes, 1 to 7 [default: chosen by the seed]
     #[arg(long, value_name = "COUNT", value_parser = nodes)]
     pub(super) nodes: Option<usize>,
@@ -124,94 +125,16 @@ pub(super) struct ShrinkArgs {
     pub(super) html: Option<PathBuf>,
 }
 
-/// The values of `--network`.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum NetworkName {
-    /// Connections deliver messages once and in order, until they break
-    Tcp,
-    /// Single messages are lost, duplicated and reordered
-    Lossy,
-}
-
-impl From<NetworkName> for Network {
-    fn from(name: NetworkName) -> Self {
-        match name {
-            NetworkName::Tcp => Self::Tcp,
-            NetworkName::Lossy => Self::Lossy,
-        }
-    }
-}
-
-/// The values of `--theme`.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum ThemeName {
-    /// All kinds of operations and faults
-    Mixed,
-    /// Leaders fail right after their election
-    Elections,
-    /// Frequent checkpoints, with corrupted or lost disks
-    Checkpoints,
-    /// Many leases, with leaders that are partitioned during renewals
-    Leases,
-    /// A keyspace whose shards move constantly
-    Shards,
-    /// A user whose permissions are constantly granted and revoked
-    Users,
-    /// High latency, varying bandwidth and slow disks
-    Far,
-    /// Like `far`, in short runs with many faults and changing permissions
-    Wan,
-    /// Sessions that move between nodes and read at every consistency level
-    Consistency,
-    /// More members than voters, in zones; the cluster replaces and removes silent ones
-    Repair,
-    /// ZooKeeper's sessions, watches and locks
-    Zookeeper,
-    /// Consul's sessions, locks, checks and blocking queries
-    Consul,
-    /// The clients of etcd, ZooKeeper and Consul at once
-    Apis,
-    /// Nine members, all three APIs, and moving shards with up to seven replicas
-    Large,
-    /// Keyspaces that get new shards, with faults at each step
-    Rebuilds,
-    /// Crashes and corruption while nodes install checkpoints
-    Installs,
-    /// A script that changes the members, and never waits
-    Impatient,
-    /// Nodes begin on empty disks, and are emptied, moved and copied
-    Startup,
-    /// Finite disks fill, and only the printed remedies free them
-    Space,
-    /// The real client keeps leases, locks and watches while all members are replaced
-    Clients,
-}
-
-impl From<ThemeName> for Theme {
-    fn from(name: ThemeName) -> Self {
-        match name {
-            ThemeName::Mixed => Self::Mixed,
-            ThemeName::Elections => Self::Elections,
-            ThemeName::Checkpoints => Self::Checkpoints,
-            ThemeName::Leases => Self::Leases,
-            ThemeName::Shards => Self::Shards,
-            ThemeName::Users => Self::Users,
-            ThemeName::Far => Self::Far,
-            ThemeName::Wan => Self::Wan,
-            ThemeName::Consistency => Self::Consistency,
-            ThemeName::Repair => Self::Repair,
-            ThemeName::Zookeeper => Self::ZooKeeper,
-            ThemeName::Consul => Self::Consul,
-            ThemeName::Apis => Self::Apis,
-            ThemeName::Large => Self::Large,
-            ThemeName::Rebuilds => Self::Rebuilds,
-            ThemeName::Installs => Self::Installs,
-            ThemeName::Impatient => Self::Impatient,
-            ThemeName::Startup => Self::Startup,
-            ThemeName::Space => Self::Space,
-            ThemeName::Clients => Self::Clients,
-        }
-    }
+/// Parses the name of one of `all`. The help lists each name with its description.
+fn one_of<T: Copy + Send + Sync>(
+    all: &'static [T],
+    name: fn(T) -> &'static str,
+    about: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let values = all.iter().map(|it| PossibleValue::new(name(*it)).help(about(*it)));
+    let named =
+        move |word: String| *all.iter().find(|it| name(**it) == word).expect("it is listed");
+    PossibleValuesParser::new(values).map(named)
 }
 
 /// Parses `NUMBER` or `VERSION-NUMBER`.
@@ -346,8 +269,11 @@ mod tests {
 
     #[test]
     fn every_theme_can_be_chosen() {
-        use clap::ValueEnum;
-        let names = super::ThemeName::value_variants().iter();
-        assert_eq!(names.map(|it| super::Theme::from(*it)).collect::<Vec<_>>(), super::Theme::ALL);
+        for theme in Theme::ALL {
+            let args = SimArgs::parse_from(["sim", "replay", "1", "--theme", theme.word()]);
+            assert!(
+                matches!(args.command, SimCommand::Replay(it) if it.world.theme == Some(*theme))
+            );
+        }
     }
 }

@@ -12,7 +12,7 @@ use progress::{CpuTimer, Ticker};
 use sim::Options;
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
-use sim::params::{Network, ProtocolKind, Theme};
+use sim::params::ProtocolKind;
 use sim::run::report::Report;
 use sim::run::summary::RunSummary;
 use sim::world::Capture;
@@ -50,10 +50,10 @@ fn options(
 ) -> Result<Options, Failure> {
     Ok(Options {
         seed,
-        theme: world.theme.map(Theme::from),
+        theme: world.theme,
         protocol: world.protocol.one().map_err(Failure::arguments)?,
         flexible: world.flexible,
-        network: world.network.map(Network::from),
+        network: world.network,
         nodes: world.nodes,
         time: world.time,
         lying_disk: world.lying_disk,
@@ -192,16 +192,14 @@ fn pages(args: &RunArgs) -> Result<[Option<Page>; 2], Failure> {
 }
 
 fn open(path: &Path) -> Result<Page, Failure> {
-    let file = File::create(path)
-        .map_err(|error| Failure::io(&format!("write {}", path.display()), &error))?;
+    let file = File::create(path).map_err(|error| Failure::file("write", path, &error))?;
     Ok((path.into(), file))
 }
 
 fn draw(page: Option<Page>, picture: impl FnOnce() -> String) -> Result<(), Failure> {
     let Some((path, mut file)) = page else { return Ok(()) };
     let text = picture();
-    file.write_all(text.as_bytes())
-        .map_err(|error| Failure::io(&format!("write {}", path.display()), &error))?;
+    file.write_all(text.as_bytes()).map_err(|error| Failure::file("write", &path, &error))?;
     note!("wrote {} ({} KiB)", path.display(), text.len().div_ceil(1024));
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Formats byte counts for people, exactly as etcdctl does, and spans of time.
+//! Formats byte counts for people, exactly as etcdctl does, spans of time, and counts.
 
 /// `20 kB`, `1.5 MB`: at least two significant digits, in decimal units.
 pub fn size(bytes: u64) -> String {
@@ -29,6 +29,14 @@ pub fn span(ms: u64) -> String {
         0 => "0s".into(),
         _ => [part(seconds / 3_600, 'h'), part(seconds / 60 % 60, 'm'), part(seconds % 60, 's')]
             .concat(),
+    }
+}
+
+/// `1 shard`, `2 shards`.
+pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
+    match count.try_into().unwrap_or(u64::MAX) {
+        1 => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
     }
 }
 

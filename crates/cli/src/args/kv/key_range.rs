@@ -12,9 +12,13 @@ pub(crate) struct KeyRange {
 }
 
 /// How a key becomes a range.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub(crate) struct RangeFlags {
+    /// Select all keys that begin with KEY
+    #[arg(long)]
     pub(crate) prefix: bool,
+    /// Select all keys that are greater than or equal to KEY
+    #[arg(long)]
     pub(crate) from_key: bool,
 }
 

@@ -151,32 +151,24 @@ pub(crate) enum LeaseCommand {
         words: Vec<String>,
     },
     /// Show the remaining time of a lease
-    Timetolive(TimeToLiveArgs),
+    Timetolive {
+        #[arg(hide = true, value_name = "ID")]
+        words: Vec<String>,
+        /// Also list the attached keys
+        #[arg(long)]
+        keys: bool,
+    },
     /// List all active leases
     #[command(alias = "ls")]
     List,
     /// Renew a lease until interrupted
-    KeepAlive(KeepAliveArgs),
-}
-
-/// `lease timetolive`.
-#[derive(Args, Debug)]
-pub(crate) struct TimeToLiveArgs {
-    #[arg(hide = true, value_name = "ID")]
-    pub(crate) words: Vec<String>,
-    /// Also list the attached keys
-    #[arg(long)]
-    pub(crate) keys: bool,
-}
-
-/// `lease keep-alive`.
-#[derive(Args, Debug)]
-pub(crate) struct KeepAliveArgs {
-    #[arg(hide = true, value_name = "ID")]
-    pub(crate) words: Vec<String>,
-    /// Renew the lease once and exit
-    #[arg(long)]
-    pub(crate) once: bool,
+    KeepAlive {
+        #[arg(hide = true, value_name = "ID")]
+        words: Vec<String>,
+        /// Renew the lease once and exit
+        #[arg(long)]
+        once: bool,
+    },
 }
 
 /// `compaction`.

@@ -1,5 +1,6 @@
 //! Defines the arguments of `auth`, `user` and `role`, as in etcdctl.
 
+use crate::args::kv::key_range::RangeFlags;
 use crate::args::value;
 use clap::{ArgAction, Args, Subcommand};
 use std::ffi::OsString;
@@ -116,12 +117,8 @@ pub(crate) struct PasswdArgs {
 pub(crate) struct GrantPermissionArgs {
     #[arg(hide = true, value_name = "ROLE PERMISSION KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
-    /// Select all keys that begin with KEY
-    #[arg(long)]
-    pub(crate) prefix: bool,
-    /// Select all keys that are greater than or equal to KEY
-    #[arg(long)]
-    pub(crate) from_key: bool,
+    #[command(flatten)]
+    pub(crate) reach: RangeFlags,
 }
 
 /// `role revoke-permission`.
@@ -129,10 +126,6 @@ pub(crate) struct GrantPermissionArgs {
 pub(crate) struct RevokePermissionArgs {
     #[arg(hide = true, value_name = "ROLE KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
-    /// Select all keys that begin with KEY
-    #[arg(long)]
-    pub(crate) prefix: bool,
-    /// Select all keys that are greater than or equal to KEY
-    #[arg(long)]
-    pub(crate) from_key: bool,
+    #[command(flatten)]
+    pub(crate) reach: RangeFlags,
 }

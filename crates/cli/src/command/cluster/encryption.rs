@@ -2,14 +2,14 @@
 
 use super::fan_out::{Reached, query_members, reach};
 use crate::args::EncryptionCommand;
-use crate::command::context::ClientContext;
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
 use crate::os::key_file;
 use crate::output::{note, write};
 use crate::print;
 use client::Client;
-use client::own::{EncryptionState, ListKeyspacesRequest, RotateKeysRequest};
-use client::wire::{Member, MemberListRequest};
+use client::own::{EncryptionState, RotateKeysRequest};
+use client::wire::Member;
 use diagnosis::encryption::left;
 use encryption::{KeyId, KeySource};
 use std::path::Path;
@@ -96,18 +96,14 @@ fn keygen(file: &Path, prepends: bool) -> Result<(), Failure> {
 /// The members that have started: the others have no files. A list without a leader may lack one, and is not enough to call
 /// a cluster encrypted.
 async fn members(context: &ClientContext) -> Result<Vec<Member>, Failure> {
-    let mut members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
+    let mut members = context.members().await?;
     members.retain(|it| !it.name.is_empty());
     members.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(members)
 }
 
 async fn state_at(client: &Client) -> Option<EncryptionState> {
-    client
-        .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
-        .await
-        .ok()?
-        .encryption
+    client.send(KNOWN_KEYSPACES).await.ok()?.encryption
 }
 
 async fn status(context: &ClientContext, members: &[Member]) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::os::join_all;
 use crate::output::{note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
-use client::wire::{AlarmRequest, HashKvRequest, MemberListRequest, StatusRequest};
+use client::wire::{AlarmRequest, HashKvRequest, StatusRequest};
 use client::{Cause, Client, Error, MemberStatus};
 use std::time::Instant;
 
@@ -21,9 +21,9 @@ pub(crate) async fn run(args: &EndpointArgs, context: &ClientContext) -> Result<
         text.map_or(Ok(false), |text| value::boolean(&text).ok_or_else(|| invalid(text)))?;
     let endpoints = endpoints(context, cluster).await?;
     match &args.command {
-        EndpointCommand::Status(args) => status(args.protocol, context, &endpoints).await,
+        EndpointCommand::Status { protocol } => status(*protocol, context, &endpoints).await,
         EndpointCommand::Health => health(context, &endpoints).await,
-        EndpointCommand::Hashkv(args) => hash_kv(args.rev, context, &endpoints).await,
+        EndpointCommand::Hashkv { rev } => hash_kv(*rev, context, &endpoints).await,
     }
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn endpoints(
     if !cluster {
         return Ok(context.endpoints.clone());
     }
-    let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
+    let members = context.members().await?;
     let responses = join_all(members.iter().map(|member| reach_advertised(context, member))).await;
     for (member, response) in members.iter().zip(responses) {
         if let Err(Some(url)) = response {

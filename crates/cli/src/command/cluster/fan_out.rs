@@ -8,7 +8,6 @@ use client::{Client, MemberStatus};
 use diagnosis::address::address_of;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::timeout;
 
 /// A member that has responded.
 pub(in crate::command) struct Reached {
@@ -89,7 +88,7 @@ pub(super) async fn reach_advertised(
 /// Requests the status of whichever member answers at `url`.
 pub(super) async fn ask(context: &ClientContext, url: &str) -> Option<Reached> {
     let client = context.of(url).ok()?;
-    let response = timeout(context.timeouts.dial, client.send(StatusRequest {})).await;
-    let MemberStatus { response: status, protocol, identity } = response.ok()?.ok()?;
+    let response = context.try_send(&client, StatusRequest {}).await?;
+    let MemberStatus { response: status, protocol, identity } = response;
     Some(Reached { client, url: url.to_owned(), status, protocol, identity })
 }

@@ -3,19 +3,18 @@
 use super::endpoint::{endpoints, query_endpoints};
 use super::member::find;
 use super::shards::cluster_status;
-use crate::args::{AlarmCommand, DefragArgs, MoveLeaderArgs};
-use crate::command::context::ClientContext;
+use crate::args::{AlarmCommand, DefragArgs, MemberArgs};
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::command::number;
 use crate::failure::Failure;
 use crate::os::admin_socket::url_of_member;
 use crate::output::{note, write};
 use crate::print;
 use client::Client;
-use client::own::ListKeyspacesRequest;
 use client::wire::alarm_request::AlarmAction;
 use client::wire::{
     AlarmMember, AlarmRequest, AlarmResponse, DefragmentRequest, MemberListRequest,
-    MoveLeaderRequest, StatusRequest, StatusResponse,
+    MoveLeaderRequest, StatusRequest,
 };
 use std::time::Instant;
 
@@ -41,11 +40,7 @@ pub(crate) async fn alarm(command: &AlarmCommand, context: &ClientContext) -> Re
 /// Names the other keyspaces that refuse writes. They go to standard error, because scripts expect etcdctl's output.
 async fn name_other_alarms(context: &ClientContext) {
     // etcd has no keyspaces.
-    let Ok(listed) = context
-        .client
-        .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
-        .await
-    else {
+    let Ok(listed) = context.client.send(KNOWN_KEYSPACES).await else {
         return;
     };
     if listed.keyspaces.is_empty() {
@@ -73,10 +68,7 @@ async fn disarm(raised: AlarmResponse, context: &ClientContext) -> Result<AlarmR
 }
 
 /// Only the leader accepts the request, so it must be among the endpoints, unless a socket leads to it.
-pub(crate) async fn move_leader(
-    args: &MoveLeaderArgs,
-    context: &ClientContext,
-) -> Result<(), Failure> {
+pub(crate) async fn move_leader(args: &MemberArgs, context: &ClientContext) -> Result<(), Failure> {
     let [target] = args.words.as_slice() else {
         return Err(Failure::arguments("move-leader command needs 1 argument"));
     };
@@ -96,7 +88,7 @@ pub(crate) async fn move_leader(
     let statuses = query_endpoints(context, &candidates, query);
     let leader = statuses.await?.into_iter().find_map(|(endpoint, response)| {
         let response = response.ok()?.response;
-        (member_of(&response) == response.leader).then_some((endpoint, response.leader))
+        (response.header?.member_id == response.leader).then_some((endpoint, response.leader))
     });
     let Some((endpoint, leader)) = leader else {
         let given = context.endpoints.join(" ");
@@ -105,10 +97,6 @@ pub(crate) async fn move_leader(
     let response = context.of(&endpoint)?.send(MoveLeaderRequest { target_id: target }).await?;
     let sentence = format!("Leadership transferred from {leader:x} to {target:x}");
     write(print::etcdctl::users::done(context.printer()?, response.header, &sentence))
-}
-
-fn member_of(status: &StatusResponse) -> u64 {
-    status.header.as_ref().map_or(0, |header| header.member_id)
 }
 
 /// Defragments one member at a time, because each may be slow meanwhile.

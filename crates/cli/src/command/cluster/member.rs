@@ -1,15 +1,16 @@
 //! `member`: lists and changes the cluster's membership.
 
-use super::removal::{ChangedMembers, remove, repeat_until_done};
+use super::removal::{remove, repeat_until_done};
 use crate::args::{MemberAddArgs, MemberCommand, MemberUpdateArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::output::write;
-use crate::print::{self, MemberChange};
+use crate::print::{self};
 use client::Consistency;
 use client::wire::{
-    Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberUpdateRequest,
+    Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
+    MemberUpdateRequest,
 };
 
 pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Result<(), Failure> {
@@ -24,21 +25,19 @@ pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Res
         MemberCommand::Remove(args) => {
             let id = member(&args.words, context).await?;
             let name = args.words.join(" ");
-            let ChangedMembers { header, members } = remove(id, &name, context).await?;
-            let change = MemberChange { verb: "removed from", id };
-            write(print::changed(context.printer()?, change, header, members))
+            let after = remove(id, &name, context).await?;
+            write(print::changed(context.printer()?, id, "removed from", &after))
         }
         MemberCommand::Update(args) => update(args, context).await,
         MemberCommand::Promote(args) => {
             let id = member(&args.words, context).await?;
             let promote = async || {
                 let response = context.client.send(MemberPromoteRequest { id }).await?;
-                Ok(ChangedMembers { header: response.header, members: response.members })
+                Ok(MemberListResponse { header: response.header, members: response.members })
             };
             let is_done = |all: &[Member]| all.iter().any(|it| it.id == id && !it.is_learner);
-            let response = repeat_until_done(context, promote, is_done).await?;
-            let change = MemberChange { verb: "promoted in", id };
-            write(print::changed(context.printer()?, change, response.header, response.members))
+            let after = repeat_until_done(context, promote, is_done).await?;
+            write(print::changed(context.printer()?, id, "promoted in", &after))
         }
     }
 }
@@ -81,8 +80,8 @@ async fn update(args: &MemberUpdateArgs, context: &ClientContext) -> Result<(), 
     }
     let request = MemberUpdateRequest { id, peer_urls: args.peer_urls.clone() };
     let response = context.client.send(request).await?;
-    let change = MemberChange { verb: "updated in", id };
-    write(print::changed(context.printer()?, change, response.header, response.members))
+    let after = MemberListResponse { header: response.header, members: response.members };
+    write(print::changed(context.printer()?, id, "updated in", &after))
 }
 
 fn unambiguous_id(word: &str) -> Option<u64> {
@@ -95,9 +94,9 @@ pub(crate) fn is_called(member: &Member, word: &str) -> bool {
 }
 
 /// Resolves a member argument: a hexadecimal id, as in etcdctl, or a name.
-pub(crate) async fn member(words: &[String], context: &ClientContext) -> Result<u64, Failure> {
+async fn member(words: &[String], context: &ClientContext) -> Result<u64, Failure> {
     let [word] = words else { return Err(Failure::arguments("member ID is not provided")) };
-    find(word, &context.client.send(MemberListRequest { linearizable: true }).await?.members)
+    find(word, &context.members().await?)
 }
 
 pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {

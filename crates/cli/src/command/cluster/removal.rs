@@ -3,22 +3,16 @@
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::shards::{cluster_status, require_room};
 use super::status::collect_facts;
-use crate::command::context::ClientContext;
+use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print::{Format, Lines};
 use client::own::{Keyspace, ListKeyspacesRequest, Shard};
-use client::wire::{Member, MemberListRequest, MemberRemoveRequest, ResponseHeader};
+use client::wire::{Member, MemberListRequest, MemberListResponse, MemberRemoveRequest};
 use client::{Cause, Error};
 use diagnosis::plan::room::shortfall_of_drain;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
-
-/// The members after a change.
-pub(crate) struct ChangedMembers {
-    pub(crate) header: Option<ResponseHeader>,
-    pub(crate) members: Vec<Member>,
-}
 
 /// Removes a member, without a time limit. If the user interrupts the command, the member stays in the cluster and
 /// continues to drain.
@@ -26,12 +20,8 @@ pub(crate) async fn remove(
     id: u64,
     name: &str,
     context: &ClientContext,
-) -> Result<ChangedMembers, Failure> {
-    let before = match context
-        .client
-        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
-        .await
-    {
+) -> Result<MemberListResponse, Failure> {
+    let before = match context.client.send(CURRENT_KEYSPACES).await {
         // etcd has no keyspaces.
         Err(error) if error.unimplemented() => BTreeMap::new(),
         listed => holders(listed?.keyspaces),
@@ -88,13 +78,7 @@ pub(crate) async fn remove(
 /// Prints the number of remaining shards once draining has begun. It may never begin: the removal may be rejected, or
 /// be immediate because the member is dead.
 async fn report_progress(id: u64, name: &str, context: &ClientContext) -> Result<(), Failure> {
-    while !context
-        .client
-        .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
-        .await?
-        .drained
-        .contains(&id)
-    {
+    while !context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         sleep(POLL_INTERVAL).await;
     }
     let hint = format!("to cancel: trimaran node undrain {name}");
@@ -111,10 +95,10 @@ fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
 }
 
-async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<ChangedMembers, Failure> {
+async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<MemberListResponse, Failure> {
     let remove = async || {
         let response = context.client.send(MemberRemoveRequest { id }).await?;
-        Ok(ChangedMembers { header: response.header, members: response.members })
+        Ok(MemberListResponse { header: response.header, members: response.members })
     };
     repeat_until_done(context, remove, |members| members.iter().all(|it| it.id != id)).await
 }
@@ -123,9 +107,9 @@ async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<ChangedMembe
 /// list of members: if it ends between two calls, the second one is refused.
 pub(crate) async fn repeat_until_done(
     context: &ClientContext,
-    change: impl AsyncFn() -> Result<ChangedMembers, Error>,
+    change: impl AsyncFn() -> Result<MemberListResponse, Error>,
     is_done: impl Fn(&[Member]) -> bool,
-) -> Result<ChangedMembers, Failure> {
+) -> Result<MemberListResponse, Failure> {
     let mut has_begun = false;
     let mut reported = BTreeSet::new();
     loop {
@@ -142,7 +126,7 @@ pub(crate) async fn repeat_until_done(
         if has_begun && !why.has_cause(Cause::ChangeUnderWay) {
             let now = context.client.send(MemberListRequest { linearizable: true }).await?;
             if is_done(&now.members) {
-                return Ok(ChangedMembers { header: now.header, members: now.members });
+                return Ok(now);
             }
         }
         if !goes_on {

@@ -21,11 +21,9 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// `there` is (done, total), or `None` if `what` no longer exists.
-    pub(crate) fn there(what: &str, there: Option<(usize, usize)>) -> Result<Self, Failure> {
-        let (some, all) =
-            there.ok_or_else(|| Failure::error(format!("{what} no longer exists")))?;
-        Ok(Self { line: format!("{what}: {some} of {all} in place"), done: some == all })
+    /// So many of all parts of `what` are where they belong.
+    pub(crate) fn in_place(what: &str, some: usize, all: usize) -> Self {
+        Self { line: format!("{what}: {some} of {all} in place"), done: some == all }
     }
 }
 
@@ -79,7 +77,7 @@ fn stuck(leaderless: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Progress, stuck};
+    use super::stuck;
 
     #[test]
     fn stall_message_names_the_shards_without_a_leader() {
@@ -90,12 +88,5 @@ mod tests {
         );
         assert!(stuck(&[]).starts_with("no progress for 30 s; still waiting"));
         assert!(stuck(&["a 0".into(), "a 1".into()]).contains("a 0, a 1 have no known leader"));
-    }
-
-    #[test]
-    fn waiting_ends_if_the_keyspace_is_deleted() {
-        assert!(Progress::there("orders", None).is_err());
-        let progress = Progress::there("orders", Some((2, 2))).expect("it is there");
-        assert_eq!((progress.line.as_str(), progress.done), ("orders: 2 of 2 in place", true));
     }
 }

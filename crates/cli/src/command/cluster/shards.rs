@@ -1,14 +1,11 @@
 //! Collects the shard status from all members.
 
 use super::fan_out::{Reached, query_members};
-use crate::command::context::ClientContext;
+use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
 use client::own::ListKeyspacesRequest;
-use client::wire::MemberListRequest;
 use diagnosis::cluster_status::{ClusterStatus, ShardReport};
 use placement::sizing::Shortfall;
-use std::time::Duration;
-use tokio::time::timeout;
 
 /// Collects the shard status from all reachable members, with a current list of keyspaces.
 pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
@@ -20,18 +17,12 @@ pub(crate) async fn collect_status(
     context: &ClientContext,
     lock_lifetimes: bool,
 ) -> Result<ClusterStatus, Failure> {
-    let members = context.client.send(MemberListRequest { linearizable: true }).await?.members;
-    let time_limit = context.timeouts.dial;
-    let query = async |it: Reached| report(&it, time_limit, lock_lifetimes).await;
+    let members = context.members().await?;
+    let query = async |it: Reached| report(context, &it, lock_lifetimes).await;
     let reports = query_members(context, &members, query).await;
     let listed = match reports.iter().flatten().find(|it| it.is_current) {
         Some(report) => report.response.clone(),
-        None => {
-            context
-                .client
-                .send(ListKeyspacesRequest { serializable: false, lock_lifetimes: false })
-                .await?
-        }
+        None => context.client.send(CURRENT_KEYSPACES).await?,
     };
     Ok(ClusterStatus::merge(listed, members, reports))
 }
@@ -48,14 +39,13 @@ pub(crate) fn require_room(
 
 /// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.
 pub(super) async fn report(
+    context: &ClientContext,
     member: &Reached,
-    time_limit: Duration,
     lock_lifetimes: bool,
 ) -> Option<ShardReport> {
     for is_current in [true, false] {
-        let request =
-            member.client.send(ListKeyspacesRequest { serializable: !is_current, lock_lifetimes });
-        if let Ok(Ok(response)) = timeout(time_limit, request).await {
+        let request = ListKeyspacesRequest { serializable: !is_current, lock_lifetimes };
+        if let Some(response) = context.try_send(&member.client, request).await {
             return Some(ShardReport { is_current, response });
         }
     }

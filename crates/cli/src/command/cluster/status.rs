@@ -19,7 +19,6 @@ use diagnosis::health::{ClusterHealth, HealthState, NodeHealth, Responder};
 use diagnosis::summary::sort_members;
 use diagnosis::upgrade::Upgrade;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub(crate) async fn run(args: &ClusterStatusArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -58,13 +57,11 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
 pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
     let (mut members, source) = members(context).await?;
     sort_members(&mut members);
-    let time_limit = context.timeouts.dial;
     let reaching = join_all(members.iter().map(|member| reach(context, member)));
     let (responses, clusters) = tokio::join!(reaching, clusters(context, &members));
     // The members report only now, so that they have had as long as this command to notice a silent one.
-    let reports = responses
-        .iter()
-        .map(|it| async move { shards::report(it.as_ref().ok()?, time_limit, false).await });
+    let reports =
+        responses.iter().map(async |it| shards::report(context, it.as_ref().ok()?, false).await);
     let cluster_status = ClusterStatus::as_reported(members.clone(), join_all(reports).await);
     let knows_leader = responses.iter().flatten().any(|it| it.status.leader != 0);
     let has_answer = responses.iter().any(Result::is_ok);
@@ -95,7 +92,8 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     }
     // Without a quorum these requests would only time out.
     let (has_users, upgrade) = if cluster_status.as_ref().is_some_and(|it| !it.is_stale) {
-        tokio::join!(has_users(&context.client), upgrade(&context.client, time_limit))
+        let upgrade = context.try_send(&context.client, UpgradeStatusRequest {});
+        tokio::join!(has_users(&context.client), upgrade)
     } else {
         (None, None)
     };
@@ -103,7 +101,7 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     let health = ClusterHealth::new(nodes, protocol, cluster_status)
         .with_member_list_from(source)
         .with_clusters(&clusters);
-    Ok(ClusterHealth { has_users, upgrade, ..health })
+    Ok(ClusterHealth { has_users, upgrade: upgrade.as_ref().map(Upgrade::new), ..health })
 }
 
 /// The clusters that answer at the endpoints and at the members' client URLs. A member's loopback
@@ -138,15 +136,9 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
     if !members.iter().any(lacks_url) {
         return Ok((members, source));
     }
-    let lists = context.endpoints.iter().map(|endpoint| {
-        let client = context.of(endpoint).ok();
-        let time_limit = context.timeouts.dial;
-        async move {
-            timeout(time_limit, client?.send(MemberListRequest { linearizable: false }))
-                .await
-                .ok()?
-                .ok()
-        }
+    let lists = context.endpoints.iter().map(async |endpoint| {
+        let client = context.of(endpoint).ok()?;
+        context.try_send(&client, MemberListRequest { linearizable: false }).await
     });
     for (endpoint, list) in context.endpoints.iter().zip(join_all(lists).await) {
         let Some(list) = list else { continue };
@@ -178,10 +170,6 @@ async fn with_start_problems(context: &ClientContext, mut failure: Failure) -> F
         }
     }
     failure
-}
-
-async fn upgrade(client: &Client, time_limit: Duration) -> Option<Upgrade> {
-    Some(Upgrade::new(&timeout(time_limit, client.send(UpgradeStatusRequest {})).await.ok()?.ok()?))
 }
 
 async fn has_users(client: &Client) -> Option<bool> {

@@ -32,7 +32,7 @@ pub(super) async fn collect_facts(
     let members: Vec<Member> = responding.map(|node| node.member.clone()).collect();
     let (metrics, hashes, obstacles, without_roles, discovery) = tokio::join!(
         metrics(context, &members),
-        hashes(context, &members, &health),
+        hashes(context, &health),
         obstacles(context, &health),
         without_roles(&context.client),
         discovery(context, &members, &health)
@@ -56,11 +56,9 @@ pub(super) async fn collect_facts(
 async fn obstacles(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<u64, Obstacle> {
     let unreachable = health.nodes.iter().filter(|node| node.status.is_none());
     let members: Vec<Member> = unreachable.map(|node| node.member.clone()).collect();
-    let probes = members.iter().map(|member| {
-        let url = member.client_urls.first().cloned();
-        let security = context.security();
-        let time_limit = context.timeouts.dial;
-        async move { obstacle(security.as_deref(), &url?, time_limit).await }
+    let security = context.security();
+    let probes = members.iter().map(async |member| {
+        obstacle(security.as_deref(), member.client_urls.first()?, context.timeouts.dial).await
     });
     by_member(&members, join_all(probes).await)
 }
@@ -107,24 +105,13 @@ fn seconds() -> f64 {
 
 /// The hashes at the newest revision that all replicas of `default` have. Members maintain them as they write, so the request is
 /// cheap.
-async fn hashes(
-    context: &ClientContext,
-    members: &[Member],
-    health: &ClusterHealth,
-) -> BTreeMap<u64, HashKvResponse> {
-    let members: &[Member] =
-        &members.iter().filter(|it| !it.is_standby).cloned().collect::<Vec<_>>();
-    let status = health
-        .nodes
-        .iter()
-        .filter(|node| !node.member.is_standby)
-        .filter_map(|node| node.status.as_ref()?.header.as_ref());
-    let revision = status.map(|header| header.revision).min().unwrap_or_default();
-    let time_limit = context.timeouts.dial;
-    let query = async |it: Reached| {
-        timeout(time_limit, it.client.send(HashKvRequest { revision })).await.ok()?.ok()
-    };
-    by_member(members, query_members(context, members, query).await)
+async fn hashes(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<u64, HashKvResponse> {
+    let holders = health.nodes.iter().filter(|it| it.status.is_some() && !it.member.is_standby);
+    let members: Vec<Member> = holders.clone().map(|it| it.member.clone()).collect();
+    let headers = holders.filter_map(|it| it.status.as_ref()?.header);
+    let revision = headers.map(|header| header.revision).min().unwrap_or_default();
+    let query = async |it: Reached| context.try_send(&it.client, HashKvRequest { revision }).await;
+    by_member(&members, query_members(context, &members, query).await)
 }
 
 fn by_member<T>(members: &[Member], responses: Vec<Option<T>>) -> BTreeMap<u64, T> {

@@ -5,7 +5,7 @@ mod recover;
 mod reshape;
 mod restore;
 
-use super::cluster::member::member;
+use super::cluster::member::find;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::cluster::shards::{cluster_status, collect_status, require_room};
 use crate::args::{
@@ -23,7 +23,7 @@ use client::own::{
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::plan::rebalance;
 use diagnosis::plan::room::{shortfall_of_drain, shortfall_of_move};
-use diagnosis::size::size;
+use diagnosis::size::{counted, size};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -55,25 +55,26 @@ pub(super) async fn run(command: &KeyspaceCommand, context: &ClientContext) -> R
                 .client
                 .send(ReplicateRequest { name: name.into(), replicas: *replicas })
                 .await?;
-            let there = |cluster_status: &ClusterStatus| {
-                let keyspace = cluster_status.keyspace(name)?;
-                let held =
-                    |shard: &&Shard| shard.nodes.len() == *replicas as usize && !shard.moving;
-                Some((keyspace.shards.iter().filter(held).count(), keyspace.shards.len()))
-            };
-            let called_off = |cluster_status: &ClusterStatus| {
-                let now = cluster_status.keyspace(name).map(|keyspace| keyspace.replicas);
-                now.filter(|now| ![0, *replicas].contains(now))
-            };
-            let progress = |cluster_status: &ClusterStatus| match called_off(cluster_status) {
-                Some(now) => Err(Failure::error(format!(
-                    "cancelled: the replica count of {name} was changed to {now}"
-                ))),
-                None => Progress::there(name, there(cluster_status)),
-            };
-            settle(context, progress).await
+            settle(context, |status| replica_progress(status, name, *replicas)).await
         }
     }
+}
+
+/// How many shards of a keyspace have their new number of replicas.
+fn replica_progress(
+    status: &ClusterStatus,
+    name: &str,
+    replicas: u32,
+) -> Result<Progress, Failure> {
+    let keyspace = status.keyspace(name).ok_or_else(|| vanished(name))?;
+    let now = keyspace.replicas;
+    if now != 0 && now != replicas {
+        let text = format!("cancelled: the replica count of {name} was changed to {now}");
+        return Err(Failure::error(text));
+    }
+    let is_done = |it: &&Shard| it.nodes.len() == replicas as usize && !it.moving;
+    let done = keyspace.shards.iter().filter(is_done).count();
+    Ok(Progress::in_place(name, done, keyspace.shards.len()))
 }
 
 async fn set_quota(name: &str, bytes: u64, context: &ClientContext) -> Result<(), Failure> {
@@ -98,6 +99,10 @@ fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, 
 
 fn unknown(name: &str) -> Failure {
     Failure::error(format!("keyspace {name:?} does not exist\n  try: trimaran keyspace ls"))
+}
+
+fn vanished(what: &str) -> Failure {
+    Failure::error(format!("{what} no longer exists"))
 }
 
 async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -129,7 +134,7 @@ async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<()
         let led = cluster_status.keyspace(name).map_or(0, |keyspace| cluster_status.led(keyspace));
         let took = begun.elapsed();
         if led == count {
-            let shards = if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") };
+            let shards = counted(count, "shard");
             let seconds = took.as_secs_f64();
             return write(format!("{name}: {shards}, ready in {seconds:.2} s\n"));
         }
@@ -166,7 +171,7 @@ async fn remove(args: &KeyspaceRmArgs, context: &ClientContext) -> Result<(), Fa
     if keys > 0 && !args.force {
         let name = &args.name;
         let them = if keys == 1 { "it" } else { "them" };
-        let keys = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
+        let keys = counted(keys, "key");
         return Err(Failure::error(format!(
             "{name} has {keys}\n  try: --force to delete {them} permanently"
         )));
@@ -206,7 +211,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
         ShardCommand::Rebalance { without, .. } => {
             let mut drained = all.drained.clone();
             for it in without {
-                drained.push(member(std::slice::from_ref(it), context).await?);
+                drained.push(find(it, &all.members)?);
             }
             write(rebalance::describe_plan(&all, &drained).map_err(Failure::error)?)?;
             require_room(&all, shortfall_of_drain(&all, &drained))
@@ -221,7 +226,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
             };
             let mut to = Vec::with_capacity(members.len());
             for it in members {
-                to.push(member(std::slice::from_ref(it), context).await?);
+                to.push(find(it, &all.members)?);
             }
             require_room(&all, shortfall_of_move(&all, shard, &to))?;
             if rebalance::would_undo(&all, shard.group, &to) {
@@ -231,21 +236,16 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
                 )));
             }
             context.client.send(PlaceRequest { group: shard.group, members: to.clone() }).await?;
-            let there = |cluster_status: &ClusterStatus| {
-                let shard = cluster_status.keyspace(name)?.shards.get(*number)?;
-                let holds = |id: &&u64| !shard.moving && cluster_status.holds(**id, shard.group);
-                Some((to.iter().filter(holds).count(), to.len()))
-            };
             let what = format!("{name} {number}");
-            let wanted = |cluster_status: &ClusterStatus| {
-                let shard = cluster_status.keyspace(name)?.shards.get(*number)?;
-                Some(to.iter().all(|id| shard.nodes.contains(id)))
-            };
-            let progress = |cluster_status: &ClusterStatus| match wanted(cluster_status) {
-                Some(false) => {
-                    Err(Failure::error(format!("cancelled: {what} was assigned to other members")))
+            let progress = |status: &ClusterStatus| {
+                let shard = status.keyspace(name).and_then(|it| it.shards.get(*number));
+                let shard = shard.ok_or_else(|| vanished(&what))?;
+                if !to.iter().all(|id| shard.nodes.contains(id)) {
+                    let text = format!("cancelled: {what} was assigned to other members");
+                    return Err(Failure::error(text));
                 }
-                _ => Progress::there(&what, there(cluster_status)),
+                let holds = |id: &&u64| !shard.moving && status.holds(**id, shard.group);
+                Ok(Progress::in_place(&what, to.iter().filter(holds).count(), to.len()))
             };
             settle(context, progress).await
         }
@@ -260,24 +260,24 @@ pub(super) async fn node(command: &NodeCommand, context: &ClientContext) -> Resu
             write(print::nodes(context.format, &cluster_status))
         }
         NodeCommand::Offline { node } => {
-            let id = member(std::slice::from_ref(node), context).await?;
+            let id = find(node, &context.members().await?)?;
             context.client.send(OfflineRequest { member: id, on: true }).await?;
             write(format!(
                 "{node} keeps its vote and shards while it is down; afterwards: trimaran node online {node}\n"
             ))
         }
         NodeCommand::Online { node } => {
-            let id = member(std::slice::from_ref(node), context).await?;
+            let id = find(node, &context.members().await?)?;
             context.client.send(OfflineRequest { member: id, on: false }).await?;
             write(format!("{node} is replaced again if it stays silent\n"))
         }
         NodeCommand::Undrain { node } => {
-            let id = member(std::slice::from_ref(node), context).await?;
+            let id = find(node, &context.members().await?)?;
             context.client.send(DrainRequest { member: id, on: false }).await?;
             write(format!("{node} may hold shards again\n"))
         }
         NodeCommand::Drain { node } => {
-            let id = member(std::slice::from_ref(node), context).await?;
+            let id = find(node, &context.members().await?)?;
             let status = cluster_status(context).await?;
             require_room(&status, shortfall_of_drain(&status, &[id]))?;
             let progress = |status: &ClusterStatus| {
@@ -340,6 +340,17 @@ fn partition(text: &str) -> Result<Partition, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use client::own::Keyspace;
+
+    #[test]
+    fn waiting_ends_if_the_keyspace_is_deleted() {
+        let mut status = ClusterStatus::default();
+        assert!(replica_progress(&status, "orders", 1).is_err());
+        let shards = vec![Shard { nodes: vec![1], ..Shard::default() }; 2];
+        status.keyspaces.push(Keyspace { name: "orders".into(), shards, ..Keyspace::default() });
+        let progress = replica_progress(&status, "orders", 1).expect("it is there");
+        assert_eq!((progress.line.as_str(), progress.done), ("orders: 2 of 2 in place", true));
+    }
 
     /// On a busy machine the command gave up on a thousand shards after half a minute, although they made progress.
     #[test]

@@ -1,6 +1,6 @@
 //! `get`: read a key or a range of keys.
 
-use crate::args::key_range::{KeyRange, RangeFlags};
+use crate::args::key_range::KeyRange;
 use crate::args::{GetArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -36,8 +36,7 @@ pub(crate) async fn run(args: &GetArgs, context: &ClientContext) -> Result<(), F
 
 /// Builds the request.
 pub(crate) fn request(args: &GetArgs) -> Result<RangeRequest, Failure> {
-    let reach = RangeFlags { prefix: args.prefix, from_key: args.from_key };
-    let range = KeyRange::of(&args.words, reach, "get")?;
+    let range = KeyRange::of(&args.words, args.reach, "get")?;
     let (sort_order, sort_target) = sorting(&args.order, &args.sort_by)?;
     check_bounds("create", args.min_create_rev, args.max_create_rev)?;
     check_bounds("mod", args.min_mod_rev, args.max_mod_rev)?;

@@ -1,6 +1,6 @@
 //! `lease`: grant, revoke, timetolive, list, keep-alive.
 
-use crate::args::{KeepAliveArgs, LeaseCommand, TimeToLiveArgs};
+use crate::args::LeaseCommand;
 use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
@@ -23,13 +23,13 @@ pub(crate) async fn run(command: &LeaseCommand, context: &ClientContext) -> Resu
     match command {
         LeaseCommand::Grant { words } => grant(words, context).await,
         LeaseCommand::Revoke { words } => revoke(words, context).await,
-        LeaseCommand::Timetolive(args) => time_to_live(args, context).await,
+        LeaseCommand::Timetolive { words, keys } => show_ttl(words, *keys, context).await,
         LeaseCommand::List => {
             let printer = context.printer()?;
             let response = context.client.send(LeaseLeasesRequest {}).await;
             write(lease::list(printer, &response.map_err(as_connection_failure)?))
         }
-        LeaseCommand::KeepAlive(args) => keep_alive(args, context).await,
+        LeaseCommand::KeepAlive { words, once } => keep_alive(words, *once, context).await,
     }
 }
 
@@ -53,22 +53,22 @@ async fn revoke(words: &[String], context: &ClientContext) -> Result<(), Failure
     write(users::done(printer, response.header, &format!("lease {id:016x} revoked")))
 }
 
-async fn time_to_live(args: &TimeToLiveArgs, context: &ClientContext) -> Result<(), Failure> {
-    let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
+async fn show_ttl(words: &[String], keys: bool, context: &ClientContext) -> Result<(), Failure> {
+    let id = id_of(words, "lease timetolive command needs lease ID as argument")?;
     let printer = context.printer()?;
-    let request = LeaseTimeToLiveRequest { id, keys: args.keys };
+    let request = LeaseTimeToLiveRequest { id, keys };
     let response = context.client.send(request).await.map_err(as_connection_failure)?;
-    write(lease::time_to_live(printer, &response, args.keys))
+    write(lease::time_to_live(printer, &response, keys))
 }
 
 /// With `--once`, a missing lease exits with the connection error code, as in etcdctl.
-async fn keep_alive(args: &KeepAliveArgs, context: &ClientContext) -> Result<(), Failure> {
-    let id = id_of(&args.words, "lease keep-alive command needs lease ID as argument")?;
+async fn keep_alive(words: &[String], once: bool, context: &ClientContext) -> Result<(), Failure> {
+    let id = id_of(words, "lease keep-alive command needs lease ID as argument")?;
     let printer = context.printer()?;
     loop {
         let response = context.client.send(LeaseKeepAliveRequest { id }).await;
         let response = response.map_err(as_connection_failure)?;
-        if response.ttl <= 0 && args.once {
+        if response.ttl <= 0 && once {
             return Err(Failure::connection("etcdserver: requested lease not found"));
         }
         if response.ttl <= 0 && printer.format != Lines::Simple {
@@ -81,7 +81,7 @@ async fn keep_alive(args: &KeepAliveArgs, context: &ClientContext) -> Result<(),
             return write(format!("lease {id:016x} expired or revoked.\n"));
         }
         write(lease::keep_alive(printer, &response))?;
-        if args.once {
+        if once {
             return Ok(());
         }
         tokio::time::sleep(pause(&response)).await;

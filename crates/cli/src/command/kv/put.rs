@@ -6,9 +6,10 @@ use crate::command::{Stdin, number};
 use crate::failure::Failure;
 use crate::output::write;
 use client::wire::PutRequest;
-use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
+
+const NO_VALUE: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
 pub(crate) async fn run(
     args: &PutArgs,
@@ -31,35 +32,24 @@ pub(crate) fn request(args: &PutArgs, stdin: Stdin) -> Result<PutRequest, Failur
         })?,
         None => 0,
     };
-    let (key, value) = pair(&args.words, args.ignore_value, stdin)?;
+    let (key, value) = match (&args.words[..], stdin) {
+        ([key], _) if args.ignore_value => (key, Vec::new()),
+        _ if args.ignore_value => {
+            let why = "put command needs only 1 argument when 'ignore-value' is set";
+            return Err(Failure::arguments(why));
+        }
+        ([key, value], _) => (key, value.as_bytes().to_vec()),
+        ([key], Stdin::Readable) => (key, from_stdin()?),
+        _ => return Err(Failure::arguments(NO_VALUE)),
+    };
     Ok(PutRequest {
-        key: key.into(),
+        key: key.as_bytes().to_vec().into(),
         value: value.into(),
         lease,
         prev_kv: args.prev_kv,
         ignore_value: args.ignore_value,
         ignore_lease: args.ignore_lease,
     })
-}
-
-fn pair(
-    words: &[OsString],
-    ignore_value: bool,
-    stdin: Stdin,
-) -> Result<(Vec<u8>, Vec<u8>), Failure> {
-    match (words, stdin) {
-        ([key, value], _) if !ignore_value => {
-            Ok((key.as_bytes().to_vec(), value.as_bytes().to_vec()))
-        }
-        ([key], _) if ignore_value => Ok((key.as_bytes().to_vec(), Vec::new())),
-        ([key], Stdin::Readable) => Ok((key.as_bytes().to_vec(), from_stdin()?)),
-        _ if ignore_value => {
-            Err(Failure::arguments("put command needs only 1 argument when 'ignore-value' is set"))
-        }
-        _ => Err(Failure::arguments(
-            "put command needs 1 argument and input from stdin or 2 arguments",
-        )),
-    }
 }
 
 /// Reads all of stdin. As in etcdctl, empty input counts as a missing value.
@@ -69,9 +59,7 @@ fn from_stdin() -> Result<Vec<u8>, Failure> {
         .read_to_end(&mut value)
         .map_err(|error| Failure::io("read the value from stdin", &error))?;
     if value.is_empty() {
-        return Err(Failure::arguments(
-            "put command needs 1 argument and input from stdin or 2 arguments",
-        ));
+        return Err(Failure::arguments(NO_VALUE));
     }
     Ok(value)
 }

@@ -20,7 +20,7 @@ pub(crate) fn merge(
     client: &Client,
     merged: Option<&SessionToken>,
 ) -> Result<Option<SessionToken>, Failure> {
-    let failed = |why| Failure::io(&format!("use the session file {}", path.display()), &why);
+    let failed = |why| Failure::file("use the session file", path, &why);
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path);
     let file = file.map_err(failed)?;
     let mut bytes = Vec::new();

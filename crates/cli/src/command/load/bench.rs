@@ -7,7 +7,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print::{Format, Lines};
-use client::wire::{MemberListRequest, PutRequest, RangeRequest, StatusRequest};
+use client::wire::{PutRequest, RangeRequest, StatusRequest};
 use client::{AtLevel, Client, Consistency};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::json;
@@ -27,12 +27,7 @@ pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Resu
     };
     // Report an unreachable cluster before measuring.
     context.client.send(StatusRequest {}).await?;
-    let members = context
-        .client
-        .send(MemberListRequest { linearizable: true })
-        .await
-        .map(|known| known.members)
-        .unwrap_or_default();
+    let members = context.members().await.unwrap_or_default();
     let clients = clients(args, context)?;
     let shares = Arc::new(Shares::default());
     let BenchArgs { keys, val_size, .. } = *args;

@@ -22,13 +22,10 @@ pub(crate) struct DevNode {
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
     /// The port for ZooKeeper's clients, which no relay serves. Nodes that an older version planned have none.
-    #[serde(default)]
     pub(crate) zookeeper_port: Option<u16>,
     /// The port for Consul's clients; the same holds for it.
-    #[serde(default)]
     pub(crate) consul_port: Option<u16>,
     /// The port for DNS queries; the same holds for it.
-    #[serde(default)]
     pub(crate) dns_port: Option<u16>,
     /// The directory of the certificates, if it uses TLS.
     #[serde(skip)]

@@ -44,9 +44,10 @@ pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     let usual = ports::usual(NODES_MAX);
     let usual_only = taken.iter().all(|port| usual.iter().any(|(client, _)| client == port));
     let next = usual.into_iter().find(|(client, _)| usual_only && !taken.contains(client));
-    let next =
-        next.map_or_else(|| ports::free(1).map(|free| free.first().copied()), |it| Ok(Some(it)));
-    let (client_port, peer_port) = next?.ok_or_else(|| Failure::error("no port is free"))?;
+    let (client_port, peer_port) = match next {
+        Some(usual) => usual,
+        None => ports::free(1)?.remove(0),
+    };
     let certificates = nodes.first().and_then(|node| node.certificates.clone());
     let planned = nodes.iter().flat_map(DevNode::ports).map(|(port, _)| port);
     let mut planned: Vec<u16> = planned.chain([client_port, peer_port]).collect();

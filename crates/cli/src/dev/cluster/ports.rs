@@ -61,17 +61,9 @@ pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>;
 
 /// Finds unused ports.
 pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
-    let mut held = Vec::new();
-    for candidate in candidates() {
-        if held.len() == 2 * count {
-            break;
-        }
-        if let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, candidate)) {
-            held.push((candidate, listener));
-        }
-    }
-    let ports: Vec<String> = held.iter().map(|(port, _)| port.to_string()).collect();
-    read(count, &ports.join(","))
+    let mut free = candidates().filter(|it| TcpListener::bind((Ipv4Addr::LOCALHOST, *it)).is_ok());
+    let pairs: Option<_> = (0..count).map(|_| free.next().zip(free.next())).collect();
+    pairs.ok_or_else(|| Failure::error("no port is free"))
 }
 
 /// Fails with the first port that is in use.

@@ -1,9 +1,9 @@
 //! Probes the nodes of a dev cluster for status, reads and writes.
 
 use super::node::DevNode;
+use crate::command::context::KNOWN_KEYSPACES;
 use crate::os::join_all;
-use client::own::ListKeyspacesRequest;
-use client::wire::{MemberListRequest, StatusRequest, StatusResponse};
+use client::wire::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
 use client::{Cause, Client, Error, Level};
 use diagnosis::health::newest_with_leader;
 use std::time::Duration;
@@ -40,37 +40,22 @@ impl Probe {
         matches!(read, Err(Error::Rejected { cause: Cause::NoUser, .. }))
     }
 
-    /// Whether it answers a read that needs the leader.
-    pub(crate) async fn reads(&self) -> bool {
-        match &self.client {
-            Some(client) => client.get(PROBE_KEY).count_only().await.is_ok(),
-            None => false,
-        }
-    }
-
-    /// Whether it knows the client URLs of all members.
-    pub(crate) async fn knows_all(&self) -> bool {
+    /// Whether it answers a read that needs the leader, knows the client URLs of all members, and votes where it should, so
+    /// that another node may stop.
+    pub(crate) async fn is_ready(&self) -> bool {
         let Some(client) = &self.client else { return false };
-        let known = client.send(MemberListRequest { linearizable: true }).await;
-        known.is_ok_and(|known| known.members.iter().all(|it| !it.client_urls.is_empty()))
-    }
-
-    /// Whether it votes where it should, so that another node may stop.
-    pub(crate) async fn has_joined(&self) -> bool {
-        let Some(client) = &self.client else { return false };
-        client
-            .send(ListKeyspacesRequest { serializable: true, lock_lifetimes: false })
-            .await
-            .is_ok_and(|report| !report.joining)
+        let has_urls =
+            |list: MemberListResponse| list.members.iter().all(|it| !it.client_urls.is_empty());
+        client.get(PROBE_KEY).count_only().await.is_ok()
+            && client.send(MemberListRequest { linearizable: true }).await.is_ok_and(has_urls)
+            && client.send(KNOWN_KEYSPACES).await.is_ok_and(|report| !report.joining)
     }
 
     /// Whether it accepts a write. The probe deletes a key that does not exist, so it goes through the log but creates
     /// no revision and no watch event.
-    pub(crate) async fn writes(&self) -> bool {
-        match &self.client {
-            Some(client) => client.txn().then(client.delete(PROBE_KEY)).await.is_ok(),
-            None => false,
-        }
+    pub(crate) async fn writes(self) -> bool {
+        let Some(client) = &self.client else { return false };
+        client.txn().then(client.delete(PROBE_KEY)).await.is_ok()
     }
 }
 

@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// The overall timeout. It is generous, because a slow machine is not an error.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Waits until each node serves a linearizable read, knows the client URLs of all members, and has its votes.
+/// Waits until each node [is ready](Probe::is_ready).
 pub(crate) async fn wait(
     home: &ClusterDir,
     members: &[DevMember],
@@ -22,14 +22,13 @@ pub(crate) async fn wait(
     let probes: Vec<Probe> =
         members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
     for (member, probe) in members.iter().zip(&probes) {
-        while !(probe.reads().await && probe.knows_all().await && probe.has_joined().await
-            || probe.is_refused().await)
-        {
+        while !probe.is_ready().await && !probe.is_refused().await {
             if member.alive().is_none() {
-                return Err(ended(home, member));
+                return Err(failure(home, member, "exited"));
             }
             if Instant::now() >= until {
-                return Err(silent(home, member));
+                let what = format!("was not ready within {} s", LIMIT.as_secs());
+                return Err(failure(home, member, &what));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -37,21 +36,10 @@ pub(crate) async fn wait(
     Ok(leader(&probes).await)
 }
 
-fn ended(home: &ClusterDir, member: &DevMember) -> Failure {
+fn failure(home: &ClusterDir, member: &DevMember, what: &str) -> Failure {
     let name = &member.node.name;
     let path = home.log(&member.node);
-    Failure::error(format!("{name} exited; the last lines of {}:\n{}", path.display(), tail(&path)))
-}
-
-fn silent(home: &ClusterDir, member: &DevMember) -> Failure {
-    let path = home.log(&member.node);
-    Failure::error(format!(
-        "{} was not ready within {} s; the last lines of {}:\n{}",
-        member.node.name,
-        LIMIT.as_secs(),
-        path.display(),
-        tail(&path)
-    ))
+    Failure::error(format!("{name} {what}; the last lines of {}:\n{}", path.display(), tail(&path)))
 }
 
 /// The last lines of a log.

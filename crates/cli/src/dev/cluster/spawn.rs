@@ -27,7 +27,7 @@ pub(crate) fn node(
         .append(true)
         .create(true)
         .open(&path)
-        .map_err(|error| Failure::io(&format!("write to {}", path.display()), &error))?;
+        .map_err(|error| Failure::file("write to", &path, &error))?;
     let copy = log.try_clone().map_err(|error| Failure::io("open the log file", &error))?;
     let mut command = Command::new(program);
     command.arg("server").args(words(home, state, node));
@@ -55,13 +55,10 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// The nodes must not inherit the settings of this command.
 fn without_own_variables(command: &mut Command) {
-    let names = std::env::vars_os().map(|(name, _)| name);
-    let ours = |name: &std::ffi::OsString| {
-        let name = name.to_string_lossy();
-        name.starts_with("ETCD_") || name.starts_with("TRIMARAN_")
-    };
-    for name in names.filter(ours) {
-        command.env_remove(name);
+    for (name, _) in std::env::vars_os() {
+        if ["ETCD_", "TRIMARAN_"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
+            command.env_remove(name);
+        }
     }
 }
 

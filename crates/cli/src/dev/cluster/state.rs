@@ -95,6 +95,10 @@ impl DevState {
         self.nodes.iter().map(|member| member.node.clone()).collect()
     }
 
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.nodes.iter().map(|member| member.node.name.as_str()).collect()
+    }
+
     pub(crate) fn any_alive(&self) -> bool {
         self.nodes.iter().any(|member| member.alive().is_some())
     }
@@ -102,12 +106,8 @@ impl DevState {
     /// The member of this name.
     pub(crate) fn member(&self, name: &str) -> Result<&DevMember, Failure> {
         self.nodes.iter().find(|member| member.node.name == name).ok_or_else(|| {
-            let names: Vec<&str> =
-                self.nodes.iter().map(|member| member.node.name.as_str()).collect();
-            Failure::arguments(format!(
-                "node {name:?} does not exist; the nodes are {}",
-                names.join(" ")
-            ))
+            let names = self.names().join(" ");
+            Failure::arguments(format!("node {name:?} does not exist; the nodes are {names}"))
         })
     }
 }

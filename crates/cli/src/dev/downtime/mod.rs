@@ -62,7 +62,7 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
     let own = probes.clone();
     let at = loss.at;
     let writes = task::spawn(async move {
-        let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();
+        let tries: Vec<_> = own.iter().map(|probe| || probe.clone().writes()).collect();
         first_write(&tries, at).await
     });
     // With authentication, the status does not name the leader either.
@@ -91,14 +91,10 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
             }
             match took {
                 Some(took) => write(format!("{} writes accepted again\n", stamp(took))),
-                None => write(format!("{} no write was accepted so far\n", since(loss.at))),
+                None => write(format!("{} no write was accepted so far\n", stamp(at.elapsed()))),
             }
         }
     }
-}
-
-async fn writes(probe: Probe) -> bool {
-    probe.writes().await
 }
 
 /// Waits for a leader other than the one before.
@@ -114,8 +110,4 @@ async fn next_leader(probes: &[Probe], before: Option<&LeaderInfo>) -> LeaderInf
 /// The elapsed time, such as `+331 ms`, padded to a fixed width.
 pub(super) fn stamp(took: Duration) -> String {
     format!("{:<9}", format!("+{} ms", took.as_millis()))
-}
-
-fn since(at: Instant) -> String {
-    stamp(at.elapsed())
 }

@@ -33,8 +33,7 @@ pub(crate) async fn slow(home: &ClusterDir, name: &str, delay: &str) -> Result<(
 /// Replaces the partition, and reports how long writes were unavailable on its largest side.
 pub(crate) async fn partition(home: &ClusterDir, sides: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
-    let names: Vec<&str> = state.nodes.iter().map(|member| member.node.name.as_str()).collect();
-    let sides = parse_sides(sides, &names)?;
+    let sides = parse_sides(sides, &state.names())?;
     let before = current_leader(&state).await;
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();

@@ -178,12 +178,8 @@ impl Controls {
     fn start_load(&self, state: &DevState) -> io::Result<()> {
         let mut load = self.load();
         if load.is_none() {
-            *load = Some(
-                Command::new(std::env::current_exe()?)
-                    .args(load_words(state))
-                    .stdin(Stdio::null())
-                    .spawn()?,
-            );
+            let mut command = Command::new(std::env::current_exe()?);
+            *load = Some(command.args(load_words(state)).stdin(Stdio::null()).spawn()?);
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ impl CertStore {
             .recursive(true)
             .mode(0o700)
             .create(&self.dir)
-            .map_err(|why| Failure::io(&format!("create {}", self.dir.display()), &why))?;
+            .map_err(|why| Failure::file("create", &self.dir, &why))?;
         let issued = Authority::create(name, lasting(days)).map_err(Failure::error)?;
         let _lock = self.lock()?;
         let path = self.dir.join(REVOKED);
@@ -72,8 +72,7 @@ impl CertStore {
     /// Every certificate, by name; the authority's first.
     pub(crate) fn all(&self) -> Result<Vec<(String, Certificate)>, Failure> {
         let files = fs::read_dir(&self.dir);
-        let files =
-            files.map_err(|why| Failure::io(&format!("read {}", self.dir.display()), &why))?;
+        let files = files.map_err(|why| Failure::file("read", &self.dir, &why))?;
         let paths = files.flatten().map(|entry| entry.path());
         let certificates = paths.filter(|path| path.extension().is_some_and(|end| end == "crt"));
         let read = |path: PathBuf| {
@@ -178,7 +177,7 @@ impl CertStore {
     /// Waits until no other command changes the directory, and keeps it so until the result is dropped.
     fn lock(&self) -> Result<File, Failure> {
         let locked = File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
-        locked.map_err(|why| Failure::io(&format!("lock {}", self.dir.display()), &why))
+        locked.map_err(|why| Failure::file("lock", &self.dir, &why))
     }
 
     fn authority(&self) -> Result<Authority, Failure> {
@@ -220,5 +219,5 @@ fn lasting(days: u16) -> Days {
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    fs::read_to_string(path).map_err(|why| Failure::io(&format!("read {}", path.display()), &why))
+    fs::read_to_string(path).map_err(|why| Failure::file("read", path, &why))
 }

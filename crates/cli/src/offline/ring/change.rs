@@ -45,9 +45,9 @@ impl RingChange {
             if nodes.iter().any(|known| known.spec.name == spec.name) {
                 return Err(refuse(format!("{:?} is listed twice", spec.name)));
             }
-            let next = number(zones.len());
+            let next = u32::try_from(zones.len()).unwrap_or(u32::MAX);
             let domain = *zones.entry(&spec.zone).or_insert(next);
-            let id = base_id(nodes.len());
+            let id = NodeId(nodes.len() as u64 + 1);
             let node = Node { id, weight: spec.weight, domain, stays: true };
             nodes.push(RingMember { spec: spec.clone(), node, comes });
         }
@@ -93,12 +93,4 @@ pub(super) fn load(plan: &Plan, node: &Node) -> NodeLoad {
     let held = plan.shards.iter().filter(|shard| shard.replicas.contains(&node.id));
     let led = plan.shards.iter().filter(|shard| shard.leader == Some(node.id));
     NodeLoad { replicas: held.count(), leads: led.count() }
-}
-
-fn base_id(number: usize) -> NodeId {
-    NodeId(number as u64 + 1)
-}
-
-fn number(count: usize) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -19,8 +19,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let change = RingChange::of(&args)?;
     if let Some(path) = &args.svg {
         let text = picture::svg(&change);
-        std::fs::write(path, &text)
-            .map_err(|error| Failure::io(&format!("write {}", path.display()), &error))?;
+        std::fs::write(path, &text).map_err(|error| Failure::file("write", path, &error))?;
         note!("wrote {} ({} KiB)", path.display(), text.len().div_ceil(1024));
     }
     let text = if args.json {

@@ -43,12 +43,6 @@ pub(super) fn svg(change: &RingChange) -> String {
     out
 }
 
-fn put(out: &mut String, text: std::fmt::Arguments<'_>) {
-    // Writing into a string cannot fail.
-    let _ = out.write_fmt(text);
-    out.push('\n');
-}
-
 /// Draws one panel, and marks its differences from `old`.
 fn draw(
     out: &mut String,
@@ -60,20 +54,20 @@ fn draw(
 ) {
     let top = top + TOP;
     let cell = ((RIGHT - LEFT) / plan.shards.len().max(1) as f64).min(CELL);
-    put(out, format_args!("<text class=\"b\" x=\"12\" y=\"{}\">{title}</text>", top - 12.0));
-    put(out, format_args!("<text class=\"s\" x=\"{LEFT}\" y=\"{}\">shards</text>", top - 12.0));
+    let _ = writeln!(out, "<text class=\"b\" x=\"12\" y=\"{}\">{title}</text>", top - 12.0);
+    let _ = writeln!(out, "<text class=\"s\" x=\"{LEFT}\" y=\"{}\">shards</text>", top - 12.0);
     let share = "replicas, the dashed line is a fair share";
-    put(out, format_args!("<text class=\"s\" x=\"{BARS}\" y=\"{}\">{share}</text>", top - 12.0));
+    let _ = writeln!(out, "<text class=\"s\" x=\"{BARS}\" y=\"{}\">{share}</text>", top - 12.0);
     for (row, member) in change.nodes.iter().enumerate() {
         let y = top + ROW * (row as f64 + 0.5);
         let name = escaped(&member.spec.name);
-        put(out, format_args!("<text x=\"12\" y=\"{}\">{name}</text>", y + 4.0));
+        let _ = writeln!(out, "<text x=\"12\" y=\"{}\">{name}</text>", y + 4.0);
         if member.spec.zone != member.spec.name {
             let zone = escaped(&member.spec.zone);
-            put(out, format_args!("<text class=\"s\" x=\"70\" y=\"{}\">{zone}</text>", y + 4.0));
+            let _ = writeln!(out, "<text class=\"s\" x=\"70\" y=\"{}\">{zone}</text>", y + 4.0);
         }
         let end = LEFT + cell * plan.shards.len() as f64;
-        put(out, format_args!("<path class=\"r\" d=\"M{LEFT} {y}H{end}\"/>"));
+        let _ = writeln!(out, "<path class=\"r\" d=\"M{LEFT} {y}H{end}\"/>");
         for (number, shard) in plan.shards.iter().enumerate() {
             let before = old.and_then(|old| old.shards.get(number));
             let x = LEFT + cell * (number as f64 + 0.5);
@@ -84,7 +78,7 @@ fn draw(
     let from = top;
     let to = top + ROW * change.nodes.len() as f64;
     let x = BARS + SHARE;
-    put(out, format_args!("<path class=\"h\" d=\"M{x} {from}V{to}\"/>"));
+    let _ = writeln!(out, "<path class=\"h\" d=\"M{x} {from}V{to}\"/>");
 }
 
 /// The centre and the width of the place for one shard on one node.
@@ -109,29 +103,25 @@ fn mark(
         let left = x - half;
         let top = y - half;
         let side = 2.0 * half;
-        put(
+        let _ = writeln!(
             out,
-            format_args!(
-                "<rect class=\"l\" x=\"{left:.1}\" y=\"{top:.1}\" width=\"{side:.1}\" height=\"{side:.1}\"/>"
-            ),
+            "<rect class=\"l\" x=\"{left:.1}\" y=\"{top:.1}\" width=\"{side:.1}\" height=\"{side:.1}\"/>"
         );
     } else if holds {
-        put(out, format_args!("<circle class=\"f\" cx=\"{x:.1}\" cy=\"{y}\" r=\"{half:.1}\"/>"));
+        let _ = writeln!(out, "<circle class=\"f\" cx=\"{x:.1}\" cy=\"{y}\" r=\"{half:.1}\"/>");
     }
     if holds && !held {
         let ring = half + 1.8;
-        put(out, format_args!("<circle class=\"n\" cx=\"{x:.1}\" cy=\"{y}\" r=\"{ring:.1}\"/>"));
+        let _ = writeln!(out, "<circle class=\"n\" cx=\"{x:.1}\" cy=\"{y}\" r=\"{ring:.1}\"/>");
     }
     if !holds && before.is_some() && held {
         let left = x - half;
         let right = x + half;
         let top = y - half;
         let bottom = y + half;
-        put(
+        let _ = writeln!(
             out,
-            format_args!(
-                "<path class=\"x\" d=\"M{left:.1} {top:.1}L{right:.1} {bottom:.1}M{left:.1} {bottom:.1}L{right:.1} {top:.1}\"/>"
-            ),
+            "<path class=\"x\" d=\"M{left:.1} {top:.1}L{right:.1} {bottom:.1}M{left:.1} {bottom:.1}L{right:.1} {top:.1}\"/>"
         );
     }
 }
@@ -152,25 +142,21 @@ fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, 
     let top = y - 6.0;
     let height = 12.0;
     for (class, width) in [("f", long(load.replicas)), ("l", long(load.leads))] {
-        put(
+        let _ = writeln!(
             out,
-            format_args!(
-                "<rect class=\"{class}\" x=\"{BARS}\" y=\"{top}\" width=\"{width:.1}\" height=\"{height}\"/>"
-            ),
+            "<rect class=\"{class}\" x=\"{BARS}\" y=\"{top}\" width=\"{width:.1}\" height=\"{height}\"/>"
         );
     }
     let x = BARS + long(load.replicas).max(SHARE) + 8.0;
-    put(out, format_args!("<text x=\"{x:.1}\" y=\"{}\">{}</text>", y + 4.0, load.replicas));
+    let _ = writeln!(out, "<text x=\"{x:.1}\" y=\"{}\">{}</text>", y + 4.0, load.replicas);
 }
 
 fn legend(out: &mut String, y: f64, changes: bool) {
     let more = " · ringed: copied · cross: gone";
     let more = if changes { more } else { "" };
-    put(
+    let _ = writeln!(
         out,
-        format_args!(
-            "<text class=\"s\" x=\"12\" y=\"{y}\">square: leads · disc: follows{more} · dark part of a bar: of these it leads</text>"
-        ),
+        "<text class=\"s\" x=\"12\" y=\"{y}\">square: leads · disc: follows{more} · dark part of a bar: of these it leads</text>"
     );
 }
 

@@ -1,6 +1,7 @@
 //! Formats a placement plan as text: the load of each node and the moves.
 
 use super::change::{NodeLoad, RingChange, RingMember, load};
+use diagnosis::size::counted;
 use placement::map::slot;
 use placement::place::{Excess, Placed};
 use placement::plan::Plan;
@@ -13,15 +14,8 @@ pub(super) fn text(change: &RingChange, key: Option<&str>) -> String {
     let mut out = String::new();
     let shards = change.before.shards.len();
     let each = change.before.shards.first().map_or(0, |shard| shard.replicas.len());
-    line(
-        &mut out,
-        &format!(
-            "{} of {} on {}",
-            count(shards, "shard"),
-            count(each, "replica"),
-            count(change.old, "node")
-        ),
-    );
+    let shape = format!("{} of {}", counted(shards, "shard"), counted(each, "replica"));
+    line(&mut out, &format!("{shape} on {}", counted(change.old, "node")));
     if let Some(after) = &change.after {
         line(&mut out, &moves(change, after));
     }
@@ -41,10 +35,6 @@ pub(super) fn text(change: &RingChange, key: Option<&str>) -> String {
         line(&mut out, &format!("{key:?} is in slot {slot}, shard {number}: {place}"));
     }
     out
-}
-
-fn count(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 fn line(out: &mut String, text: &str) {
@@ -70,7 +60,7 @@ fn moves(change: &RingChange, after: &Plan) -> String {
     format!(
         "{who}: {} of {replicas} replicas are copied, the fewest that keep the balance; {} with a new leader",
         after.copies.len(),
-        count(leaders, "shard")
+        counted(leaders, "shard")
     )
 }
 

@@ -1,5 +1,6 @@
 //! Formats member lists, endpoint status, hashes, health and alarms.
 
+use super::fields::quoted;
 use super::{fields, go, json};
 use crate::print::format::{Format, Lines, Printer};
 use crate::print::object::{Json, Object};
@@ -68,24 +69,13 @@ fn member_row(member: &Member) -> [String; 6] {
     ]
 }
 
-/// In JSON, `--hex` applies only to the ids in the responses about members.
-fn id_json(id: u64, hex: bool) -> Json {
-    if hex { format!("{id:x}").into() } else { id.into() }
-}
-
 pub(super) fn header_json(header: Option<&ResponseHeader>, hex: bool) -> Object {
-    let header = header.copied().unwrap_or_default();
-    let fields = Object::default()
-        .omit_empty("cluster_id", id_json(header.cluster_id, hex))
-        .omit_empty("member_id", id_json(header.member_id, hex))
-        .omit_empty("revision", header.revision)
-        .omit_empty("raft_term", header.raft_term);
-    Object::default().with("header", fields)
+    Object::default().with("header", json::header_with_ids(header, hex))
 }
 
 pub(super) fn member_json(member: &Member, hex: bool) -> Object {
     Object::default()
-        .omit_empty("ID", id_json(member.id, hex))
+        .omit_empty("ID", json::id(member.id, hex))
         .omit_empty("name", &member.name)
         .omit_empty("peerURLs", Json::list(&member.peer_urls))
         .omit_empty("clientURLs", Json::list(&member.client_urls))
@@ -93,7 +83,6 @@ pub(super) fn member_json(member: &Member, hex: bool) -> Object {
 }
 
 fn member_fields(out: &mut String, member: &Member, hex: bool) {
-    let quoted = |text: &str| fields::quoted(text.as_bytes());
     fields::field(out, "ID", fields::id(member.id, hex));
     fields::field(out, "Name", quoted(&member.name));
     for url in &member.peer_urls {
@@ -195,7 +184,6 @@ fn status_json(status: &EndpointStatus) -> Object {
 
 fn status_fields(status: &EndpointStatus, hex: bool) -> String {
     let response = &status.response;
-    let quoted = |text: &str| fields::quoted(text.as_bytes());
     let downgrade = response.downgrade_info.clone().unwrap_or_default();
     let mut out = fields::header(response.header.as_ref(), hex);
     fields::field(&mut out, "Version", quoted(&response.version));
@@ -243,7 +231,7 @@ fn hash_json(hash: &EndpointHash) -> Object {
 
 fn hash_fields(hash: &EndpointHash, hex: bool) -> String {
     let mut out = fields::header(hash.response.header.as_ref(), hex);
-    fields::field(&mut out, "Endpoint", fields::quoted(hash.endpoint.as_bytes()));
+    fields::field(&mut out, "Endpoint", quoted(&hash.endpoint));
     fields::field(&mut out, "Hash", hash.response.hash);
     fields::field(&mut out, "HashRevision", hash.response.hash_revision);
     out.push('\n');
@@ -294,7 +282,7 @@ fn health_json(health: &EndpointHealth) -> Object {
 fn health_fields(health: &EndpointHealth) -> String {
     let [endpoint, well, took, error] = health_row(health);
     let mut out = String::new();
-    fields::field(&mut out, "Endpoint", fields::quoted(endpoint.as_bytes()));
+    fields::field(&mut out, "Endpoint", quoted(&endpoint));
     fields::field(&mut out, "Health", well);
     fields::field(&mut out, "Took", took);
     fields::field(&mut out, "Error", error);

@@ -1,6 +1,5 @@
 //! `-w fields`: every field with its name, a line each. `--hex` applies only to ids, as in etcdctl.
 
-use super::simple::kind;
 use client::mvccpb::KeyValue;
 use client::wire::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, WatchResponse,
@@ -37,7 +36,7 @@ pub(crate) fn delete(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
 pub(crate) fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     let mut out = header(response.header.as_ref(), hex);
     for event in &response.events {
-        field(&mut out, "Type", kind(event.r#type()));
+        field(&mut out, "Type", event.r#type().as_str_name());
         if let Some(kv) = &event.prev_kv {
             pair(&mut out, "Prev", kv, hex);
         }
@@ -84,9 +83,9 @@ pub(crate) fn field(out: &mut String, name: &str, value: impl Display) {
 }
 
 /// Quotes bytes like Go's `%q`, which escapes invalid UTF-8 byte by byte.
-pub(crate) fn quoted(bytes: &[u8]) -> String {
+pub(crate) fn quoted(bytes: &(impl AsRef<[u8]> + ?Sized)) -> String {
     let mut out = String::from("\"");
-    for chunk in bytes.utf8_chunks() {
+    for chunk in bytes.as_ref().utf8_chunks() {
         for sign in chunk.valid().chars() {
             push_escaped(&mut out, sign);
         }

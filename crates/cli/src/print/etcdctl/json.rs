@@ -44,12 +44,21 @@ pub(super) fn with_header(from: Option<&ResponseHeader>) -> Object {
 
 /// The fields of a header. The Go client embeds them in lease responses.
 pub(super) fn header(from: Option<&ResponseHeader>) -> Object {
+    header_with_ids(from, false)
+}
+
+pub(super) fn header_with_ids(from: Option<&ResponseHeader>, hex: bool) -> Object {
     let from = from.copied().unwrap_or_default();
     Object::default()
-        .omit_empty("cluster_id", from.cluster_id)
-        .omit_empty("member_id", from.member_id)
+        .omit_empty("cluster_id", id(from.cluster_id, hex))
+        .omit_empty("member_id", id(from.member_id, hex))
         .omit_empty("revision", from.revision)
         .omit_empty("raft_term", from.raft_term)
+}
+
+/// In JSON, `--hex` applies only to the ids in the responses about members.
+pub(super) fn id(id: u64, hex: bool) -> Json {
+    if hex { format!("{id:x}").into() } else { id.into() }
 }
 
 fn event(event: &Event) -> Object {

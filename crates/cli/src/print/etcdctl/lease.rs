@@ -4,14 +4,22 @@ use super::{fields, json};
 use crate::print::format::{Lines, Printer};
 use crate::print::object::{Json, Object};
 use client::wire::{
-    LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
-    LeaseTimeToLiveResponse, ResponseHeader,
+    LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse,
+    ResponseHeader,
 };
 use prost::Message;
 
 /// The Go client's lease responses are no messages, so etcdctl prints the header that they embed.
 fn only_header(header: Option<ResponseHeader>) -> Vec<u8> {
     header.unwrap_or_default().encode_to_vec()
+}
+
+/// The fields with which each response about one lease begins.
+fn lease_fields(header: Option<ResponseHeader>, id: i64, ttl: i64, hex: bool) -> String {
+    let mut out = fields::header(header.as_ref(), hex);
+    fields::field(&mut out, "ID", fields::lease_id(id, hex));
+    fields::field(&mut out, "TTL", ttl);
+    out
 }
 
 pub(crate) fn grant(printer: Printer, response: &LeaseGrantResponse) -> Vec<u8> {
@@ -24,21 +32,7 @@ pub(crate) fn grant(printer: Printer, response: &LeaseGrantResponse) -> Vec<u8> 
             .with("Error", error)
             .line(),
         Lines::Protobuf => only_header(response.header),
-        Lines::Fields => {
-            let mut out = fields::header(header.as_ref(), printer.hex);
-            fields::field(&mut out, "ID", fields::lease_id(*id, printer.hex));
-            fields::field(&mut out, "TTL", ttl);
-            out.into_bytes()
-        }
-    }
-}
-
-pub(crate) fn revoke(printer: Printer, id: i64, response: &LeaseRevokeResponse) -> Vec<u8> {
-    match printer.format {
-        Lines::Simple => format!("lease {id:016x} revoked\n").into_bytes(),
-        Lines::Json => json::with_header(response.header.as_ref()).line(),
-        Lines::Protobuf => response.encode_to_vec(),
-        Lines::Fields => fields::header(response.header.as_ref(), printer.hex).into_bytes(),
+        Lines::Fields => lease_fields(*header, *id, *ttl, printer.hex).into_bytes(),
     }
 }
 
@@ -49,12 +43,7 @@ pub(crate) fn keep_alive(printer: Printer, response: &LeaseKeepAliveResponse) ->
         Lines::Simple => format!("lease {id:016x} keepalived with TTL({ttl})\n").into_bytes(),
         Lines::Json => json::header(header.as_ref()).with("ID", *id).with("TTL", *ttl).line(),
         Lines::Protobuf => only_header(response.header),
-        Lines::Fields => {
-            let mut out = fields::header(header.as_ref(), printer.hex);
-            fields::field(&mut out, "ID", fields::lease_id(*id, printer.hex));
-            fields::field(&mut out, "TTL", ttl);
-            out.into_bytes()
-        }
+        Lines::Fields => lease_fields(*header, *id, *ttl, printer.hex).into_bytes(),
     }
 }
 
@@ -68,9 +57,7 @@ pub(crate) fn time_to_live(
         Lines::Json => json_time_to_live(response),
         Lines::Protobuf => only_header(response.header),
         Lines::Fields => {
-            let mut out = fields::header(response.header.as_ref(), printer.hex);
-            fields::field(&mut out, "ID", fields::lease_id(response.id, printer.hex));
-            fields::field(&mut out, "TTL", response.ttl);
+            let mut out = lease_fields(response.header, response.id, response.ttl, printer.hex);
             fields::field(&mut out, "GrantedTTL", response.granted_ttl);
             for key in &response.keys {
                 fields::field(&mut out, "Key", fields::quoted(key));

@@ -7,19 +7,10 @@ use client::wire::{Member, MemberAddResponse, MemberListResponse, ResponseHeader
 use prost::Message;
 use std::fmt::Write;
 
-/// A change to a member.
-#[derive(Clone, Copy)]
-pub(crate) struct MemberChange {
-    /// The words between the member id and the cluster id, such as `added to`.
-    pub(crate) verb: &'static str,
-    pub(crate) id: u64,
-}
-
 /// The new member, and the environment variables to start it with.
 pub(crate) fn added(printer: Printer, name: &str, response: &MemberAddResponse) -> Vec<u8> {
     let member = response.member.clone().unwrap_or_default();
     let verb = if member.is_learner { "added as learner to" } else { "added to" };
-    let change = MemberChange { verb, id: member.id };
     match printer.format {
         Lines::Json => {
             let object = |member| cluster::member_json(member, printer.hex);
@@ -31,7 +22,7 @@ pub(crate) fn added(printer: Printer, name: &str, response: &MemberAddResponse) 
         Lines::Protobuf => return response.encode_to_vec(),
         Lines::Simple | Lines::Fields => {}
     }
-    let mut out = sentence(change, response.header.as_ref());
+    let mut out = sentence(member.id, verb, response.header);
     let called = |it: &Member| if it.id == member.id { name.to_owned() } else { it.name.clone() };
     let one = |it: &Member| {
         let name = called(it);
@@ -54,23 +45,20 @@ pub(crate) fn added(printer: Printer, name: &str, response: &MemberAddResponse) 
 /// A confirmation in the simple format, otherwise the member list, which has the fields of each such response.
 pub(crate) fn changed(
     printer: Printer,
-    change: MemberChange,
-    header: Option<ResponseHeader>,
-    members: Vec<Member>,
+    id: u64,
+    verb: &str,
+    after: &MemberListResponse,
 ) -> Vec<u8> {
     if printer.format == Lines::Simple {
-        return sentence(change, header.as_ref()).into_bytes();
+        return sentence(id, verb, after.header).into_bytes();
     }
-    cluster::members(
-        Format::Lines(printer.format),
-        printer.hex,
-        &MemberListResponse { header, members },
-    )
+    cluster::members(Format::Lines(printer.format), printer.hex, after)
 }
 
-fn sentence(change: MemberChange, header: Option<&ResponseHeader>) -> String {
+/// `verb` has the words between the member id and the cluster id, such as `added to`.
+fn sentence(id: u64, verb: &str, header: Option<ResponseHeader>) -> String {
     let cluster = header.map_or(0, |header| header.cluster_id);
-    format!("Member {:>16x} {} cluster {cluster:>16x}\n", change.id, change.verb)
+    format!("Member {id:>16x} {verb} cluster {cluster:>16x}\n")
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! `-w simple`: keys and values, a line each.
 
 use client::mvccpb::KeyValue;
-use client::mvccpb::event::EventType;
 use client::wire::{DeleteRangeResponse, PutResponse, RangeResponse, WatchResponse};
 
 pub(crate) fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
@@ -36,19 +35,12 @@ pub(crate) fn delete(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
 pub(crate) fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     let mut out = Vec::new();
     for event in &response.events {
-        line(&mut out, kind(event.r#type()).as_bytes());
+        line(&mut out, event.r#type().as_str_name().as_bytes());
         for pair in event.prev_kv.iter().chain(&event.kv) {
             push(&mut out, pair, hex);
         }
     }
     out
-}
-
-pub(crate) fn kind(kind: EventType) -> &'static str {
-    match kind {
-        EventType::Put => "PUT",
-        EventType::Delete => "DELETE",
-    }
 }
 
 fn push(out: &mut Vec<u8>, pair: &KeyValue, hex: bool) {

@@ -1,7 +1,8 @@
 //! Merges what the members remember: events, and changes of leader.
 
-use super::{DEFAULT, METADATA, Survey};
+use super::Survey;
 use crate::report::{EVENTS_MAX, FailoverRecord};
+use diagnosis::cluster_status::{DEFAULT, METADATA};
 use diagnosis::summary::with_names;
 use proto::trimaranpb::Event;
 use serde_json::{Value, json};

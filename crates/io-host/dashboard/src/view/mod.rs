@@ -6,7 +6,7 @@ mod placement;
 
 use crate::report::MemberReport;
 use crate::series::Series;
-use diagnosis::cluster_status::{ClusterStatus, DEFAULT, member_name};
+use diagnosis::cluster_status::{ClusterStatus, member_name};
 use diagnosis::doctor::checks;
 use diagnosis::doctor::facts::{ClusterFacts, Discovery};
 use diagnosis::doctor::finding::Finding;
@@ -158,6 +158,7 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use diagnosis::cluster_status::DEFAULT;
     use proto::trimaranpb::Held;
 
     /// Just after a member was cut off, the view said "any one node can be lost" beside "n3 is unreachable".

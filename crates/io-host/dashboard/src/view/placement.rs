@@ -1,9 +1,9 @@
 //! Lists the nodes, the keyspaces, and where their shards are.
 
-use super::{DEFAULT, Survey};
+use super::Survey;
 use crate::report::MemberReport;
 use crate::series::recent_sync_p99_ms;
-use diagnosis::cluster_status::Liveness;
+use diagnosis::cluster_status::{DEFAULT, Liveness};
 use diagnosis::doctor::facts::ClusterFacts;
 use diagnosis::encryption::Stage;
 use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};

@@ -125,6 +125,41 @@ impl Theme {
             Self::Clients => "clients",
         }
     }
+
+    /// One line for the help of a command.
+    #[must_use]
+    pub const fn about(self) -> &'static str {
+        match self {
+            Self::Mixed => "All kinds of operations and faults",
+            Self::Elections => "Leaders fail right after their election",
+            Self::Checkpoints => "Frequent checkpoints, with corrupted or lost disks",
+            Self::Leases => "Many leases, with leaders that are partitioned during renewals",
+            Self::Shards => "A keyspace whose shards move constantly",
+            Self::Users => "A user whose permissions are constantly granted and revoked",
+            Self::Far => "High latency, varying bandwidth and slow disks",
+            Self::Wan => "Like `far`, in short runs with many faults and changing permissions",
+            Self::Consistency => {
+                "Sessions that move between nodes and read at every consistency level"
+            }
+            Self::Repair => {
+                "More members than voters, in zones; the cluster replaces and removes silent ones"
+            }
+            Self::ZooKeeper => "ZooKeeper's sessions, watches and locks",
+            Self::Consul => "Consul's sessions, locks, checks and blocking queries",
+            Self::Apis => "The clients of etcd, ZooKeeper and Consul at once",
+            Self::Large => {
+                "Nine members, all three APIs, and moving shards with up to seven replicas"
+            }
+            Self::Rebuilds => "Keyspaces that get new shards, with faults at each step",
+            Self::Installs => "Crashes and corruption while nodes install checkpoints",
+            Self::Impatient => "A script that changes the members, and never waits",
+            Self::Startup => "Nodes begin on empty disks, and are emptied, moved and copied",
+            Self::Space => "Finite disks fill, and only the printed remedies free them",
+            Self::Clients => {
+                "The real client keeps leases, locks and watches while all members are replaced"
+            }
+        }
+    }
 }
 
 /// When the nodes get a key for their disks. From then on they rotate their keys at random times.

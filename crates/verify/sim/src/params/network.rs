@@ -55,6 +55,15 @@ impl Network {
         }
     }
 
+    /// One line for the help of a command.
+    #[must_use]
+    pub const fn about(self) -> &'static str {
+        match self {
+            Self::Tcp => "Connections deliver messages once and in order, until they break",
+            Self::Lossy => "Single messages are lost, duplicated and reordered",
+        }
+    }
+
     /// The one of this name.
     #[must_use]
     pub fn named(word: &str) -> Option<Self> {

@@ -4,9 +4,8 @@ use crate::failure::Failure;
 use crate::output::note;
 use crate::print::quoted;
 use client::mvccpb::Event;
-use client::mvccpb::event::EventType;
 use client::wire::WatchResponse;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
@@ -32,16 +31,13 @@ pub(super) fn run_for(response: &WatchResponse, words: &[OsString]) -> Result<()
 }
 
 /// The environment variables for the command, quoted as in Go.
-fn variables(revision: i64, event: &Event) -> [(&'static OsStr, String); 4] {
-    let kind = match event.r#type() {
-        EventType::Put => "PUT",
-        EventType::Delete => "DELETE",
-    };
+fn variables(revision: i64, event: &Event) -> [(&'static str, String); 4] {
+    let kind = event.r#type().as_str_name();
     let (key, value) = event.kv.as_ref().map(|kv| (&kv.key[..], &kv.value[..])).unwrap_or_default();
     [
-        (OsStr::new("ETCD_WATCH_REVISION"), revision.to_string()),
-        (OsStr::new("ETCD_WATCH_EVENT_TYPE"), quoted(kind.as_bytes())),
-        (OsStr::new("ETCD_WATCH_KEY"), quoted(key)),
-        (OsStr::new("ETCD_WATCH_VALUE"), quoted(value)),
+        ("ETCD_WATCH_REVISION", revision.to_string()),
+        ("ETCD_WATCH_EVENT_TYPE", quoted(kind.as_bytes())),
+        ("ETCD_WATCH_KEY", quoted(key)),
+        ("ETCD_WATCH_VALUE", quoted(value)),
     ]
 }

@@ -14,7 +14,7 @@ pub(super) fn read(path: &Path) -> Result<Option<WatchToken>, Failure> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
         Err(why) if why.kind() == ErrorKind::NotFound => Ok(None),
-        Err(why) => Err(Failure::io(&format!("read {}", path.display()), &why)),
+        Err(why) => Err(Failure::file("read", path, &why)),
         Ok(_) => Ok(Some(String::from_utf8_lossy(&bytes).trim().parse()?)),
     }
 }
@@ -24,5 +24,5 @@ pub(super) fn write(path: &Path, token: &WatchToken) -> Result<(), Failure> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
     let written = fs::write(&new, format!("{token}\n")).and_then(|()| fs::rename(&new, path));
-    written.map_err(|why| Failure::io(&format!("write {}", path.display()), &why))
+    written.map_err(|why| Failure::file("write", path, &why))
 }

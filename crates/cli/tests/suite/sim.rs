@@ -21,6 +21,14 @@ fn the_summary_of_a_seed_fits_on_one_screen() {
     assert!(summary.lines().all(|line| line.len() <= 80), "{summary}");
 }
 
+/// Its script did not count them, so the summary had no such row.
+#[test]
+#[ignore = "long"]
+fn the_summary_of_the_theme_space_counts_requests() {
+    let output = run(&["sim", "run", "--seed", "1", "--theme", "space"]);
+    assert!(output.out.contains("requests  answered"), "{output:?}");
+}
+
 #[test]
 fn sim_run_requires_a_seed() {
     let output = run(&["sim", "run"]);

@@ -102,6 +102,9 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     assert!(nobody.err.contains("it wants a certificate and we have shown none"), "{nobody:?}");
     let untrusted = output(command(), &[&at[..], &["get", "k"]].concat());
     assert!(untrusted.err.contains("not signed by an authority that is trusted"), "{untrusted:?}");
+    for refused in [nobody, untrusted] {
+        assert!(refused.err.contains("try: --cacert FILE"), "{refused:?}");
+    }
     let without = output(command(), &["--endpoints", &plain, "get", "k"]);
     assert!(without.err.contains("https://"), "{without:?}");
     // Whose name no user has may do nothing; a user what its role permits.

@@ -4,10 +4,9 @@
 //! *tracks* it for some seconds: it asks the leader a few times in each election timeout, and all holders while it knows
 //! none. One message carries the questions for all groups of a peer, and wakes none of them.
 
-use super::ReplicaHost;
 use crate::host::groups::Groups;
 use crate::host::network::Network;
-use crate::peer::wire::{LeaderReport, PeerMessage};
+use crate::peer::wire::LeaderReport;
 use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -55,6 +54,21 @@ impl TrackedLeaders {
         let until = now + self.request_timeout;
         let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new() };
         self.tracked.entry(group).or_insert_with(new).until = until;
+    }
+
+    /// The groups to ask about now. Forgets old reports, and the groups that nobody uses any more.
+    pub(super) fn take_due(&mut self, now: Time) -> Vec<GroupId> {
+        let timeout = self.election_timeout;
+        let mut due = Vec::new();
+        self.tracked.retain(|group, tracked| {
+            if tracked.next_query <= now {
+                tracked.next_query = now + timeout / QUERIES_PER_ELECTION;
+                tracked.reports.retain(|_, (at, _)| now.since(*at) < timeout);
+                due.push(*group);
+            }
+            now < tracked.until
+        });
+        due
     }
 
     pub(crate) fn on_reports(&mut self, now: Time, from: NodeId, reports: Vec<LeaderReport>) {
@@ -164,37 +178,17 @@ impl<'a> Leaders<'a> {
         }
         all
     }
-}
 
-/// Sends the questions that are due. Runs once per heartbeat interval.
-pub(crate) fn query_leaders(host: &mut ReplicaHost, now: Time) {
-    let timeout = host.election_timeout();
-    let mut due = Vec::new();
-    host.tracked_leaders.tracked.retain(|group, tracked| {
-        if tracked.next_query <= now {
-            tracked.next_query = now + timeout / QUERIES_PER_ELECTION;
-            tracked.reports.retain(|_, (at, _)| now.since(*at) < timeout);
-            due.push(*group);
-        }
-        now < tracked.until
-    });
-    let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-    for group in due {
-        let asked = match host.leaders().remote_lead(now, group) {
+    /// The nodes to ask about a group: only its leader, if that has lately answered.
+    pub(super) fn informants(&self, now: Time, group: GroupId) -> Vec<NodeId> {
+        let is_recent = |at| now.since(at) < self.remote.election_timeout / 2;
+        match self.remote_lead(now, group) {
             RemoteLead::Led { source, at, report }
-                if report.leader == Some(source) && now.since(at) < timeout / 2 =>
+                if report.leader == Some(source) && is_recent(at) =>
             {
                 Vec::from([source])
             }
-            _ => host.leaders().holders(now, group),
-        };
-        asked.into_iter().for_each(|node| queries.entry(node).or_default().push(group));
-    }
-    for (node, groups) in queries {
-        if host.net.peers.has(node) {
-            // Calls go only to nodes that are heard.
-            host.monitor(now, node);
-            host.net.send(node, PeerMessage::LeadersQuery { groups });
+            _ => self.holders(now, group),
         }
     }
 }

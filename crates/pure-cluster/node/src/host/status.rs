@@ -8,7 +8,6 @@ use super::ReplicaHost;
 use super::leaders::RemoteLead;
 use crate::event::{Action, Note, Response};
 use crate::host::groups::Groups;
-use crate::host::leaders::query_leaders;
 use crate::host::space::alarm;
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
@@ -235,6 +234,23 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
     let is_member = |node| host.metadata().is_some_and(|it| it.members().has(node));
     let synced = reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
     FollowerCounts { reached: reached.len(), synced }
+}
+
+/// Sends the questions about tracked groups that are due.
+fn query_leaders(host: &mut ReplicaHost, now: Time) {
+    let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+    for group in host.tracked_leaders.take_due(now) {
+        for node in host.leaders().informants(now, group) {
+            queries.entry(node).or_default().push(group);
+        }
+    }
+    for (node, groups) in queries {
+        if host.net.peers.has(node) {
+            // Calls go only to nodes that are heard.
+            host.monitor(now, node);
+            host.net.send(node, PeerMessage::LeadersQuery { groups });
+        }
+    }
 }
 
 /// Answers another node's questions. A group of which this node has no replica is reported without a leader.

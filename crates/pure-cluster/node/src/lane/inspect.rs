@@ -64,8 +64,8 @@ impl Lane {
         Some((machine.applied(), machine.state_hash()))
     }
 
-    /// Checks the invariants of the metadata, of every replica's data and of the ordered connections, and stops the process on a
-    /// violation. For tests and the simulator.
+    /// Checks the invariants of the metadata, of every replica's data and jobs, of the control plane and of the ordered
+    /// connections, and stops the process on a violation. For tests and the simulator.
     pub fn validate(&self) {
         // The items of a new shard may refer to later ones.
         let is_complete = |it: &&any_model::State| it.rebuild_state().phase != ShardPhase::Filling;

@@ -173,8 +173,8 @@ impl Process {
                 Proxy::of_agent(&config, listener, &self.agent, &self.metrics, &dns_metrics);
             let proxy = proxy.map_err(|why| Failure::arguments(why.to_string()))?;
             let mut closed = closing.subscribe();
-            listeners
-                .push(task::spawn(proxy.serve(async move { _ = closed.wait_for(|it| *it).await })));
+            let stop = async move { _ = closed.wait_for(|it| *it).await };
+            listeners.push(task::spawn(proxy.serve(Box::pin(stop))));
         }
         for &wanted in &self.options.dns {
             let tcp = TcpListener::bind(wanted).await.map_err(cannot_listen(wanted))?;

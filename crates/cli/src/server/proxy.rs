@@ -30,7 +30,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         let scheme = if config.client_tls.is_some() { "https" } else { "http" };
         // A closed stdout must not stop the proxy.
         let _ = writeln!(std::io::stdout(), "proxy listens on {scheme}://{address}");
-        proxy.serve(stop.asked()).await;
+        proxy.serve(Box::pin(stop.asked())).await;
         Ok(())
     })
 }

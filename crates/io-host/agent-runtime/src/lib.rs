@@ -3,8 +3,6 @@
 //! `runtime` drives the state machine and serves its requests. `store` keeps its definitions, `files` reads those of the
 //! configuration, and `probe` makes the attempts of its checks. `dns` answers queries from what a server tells it.
 
-extern crate alloc;
-
 mod clock;
 pub mod dns;
 mod files;

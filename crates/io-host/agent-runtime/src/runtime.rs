@@ -259,11 +259,14 @@ impl Runtime {
     }
 
     /// Runs the checks and talks to the servers. Dropping the future ends the attempts that are under way.
-    pub async fn run(self: &Arc<Self>, servers: &dyn Servers) -> Infallible {
-        tokio::select! {
-            never = self.drive(servers) => never,
-            never = self.keep_statuses() => never,
-        }
+    pub fn run<'a>(self: &'a Arc<Self>, servers: &'a dyn Servers) -> BoxFuture<'a, Infallible> {
+        // Boxed, so that it is compiled once, and not for the server and the agent each.
+        Box::pin(async {
+            tokio::select! {
+                never = self.drive(servers) => never,
+                never = self.keep_statuses() => never,
+            }
+        })
     }
 
     async fn drive(self: &Arc<Self>, servers: &dyn Servers) -> Infallible {

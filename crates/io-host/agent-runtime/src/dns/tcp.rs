@@ -2,6 +2,7 @@
 
 use super::resolver::Resolver;
 use api::dns::{DATAGRAM_BYTES_MAX, Transport};
+use futures_util::future::BoxFuture;
 use ingress::evict::EvictOldest;
 use ingress::task;
 use std::net::IpAddr;
@@ -19,7 +20,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub const CONNECTIONS_MAX: usize = 1024;
 
 /// Serves the connections of a listener that shares no limit with others.
-pub async fn accept(listener: TcpListener, resolver: Arc<Resolver>) {
+pub fn accept(listener: TcpListener, resolver: Arc<Resolver>) -> BoxFuture<'static, ()> {
+    // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+    Box::pin(accept_connections(listener, resolver))
+}
+
+async fn accept_connections(listener: TcpListener, resolver: Arc<Resolver>) {
     let open = Arc::new(EvictOldest::new(CONNECTIONS_MAX));
     loop {
         let Ok((mut socket, from)) = listener.accept().await else {

@@ -2,6 +2,7 @@
 
 use super::resolver::Resolver;
 use api::dns::{DATAGRAM_BYTES_MAX, Transport, strip};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use ingress::network::Network;
 use std::hash::{BuildHasher, RandomState};
@@ -26,7 +27,12 @@ const COUNTERS: usize = 4096;
 const FORGED_PORTS: [u16; 6] = [0, 7, 13, 17, 19, 37];
 
 /// Answers the queries that arrive on a socket.
-pub async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
+pub fn serve(socket: UdpSocket, resolver: Arc<Resolver>) -> BoxFuture<'static, ()> {
+    // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+    Box::pin(answer_queries(socket, resolver))
+}
+
+async fn answer_queries(socket: UdpSocket, resolver: Arc<Resolver>) {
     let resolver = &*resolver;
     let metrics = &resolver.metrics;
     let respond = |mut packet: Vec<u8>, from: SocketAddr| async move {

@@ -22,6 +22,7 @@ use base::Time;
 use bytes::Bytes;
 use consul::{Permit, Read, Refusal, Resource, Secret};
 use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
@@ -104,12 +105,15 @@ impl HostAgent {
     }
 
     /// See [`Runtime::run`].
-    pub async fn run(&self) -> Infallible {
-        tokio::select! {
-            never = self.runtime.run(&*self.link) => never,
-            never = self.link.discover(&self.node, &self.runtime) => never,
-            never = self.follow_acls() => never,
-        }
+    pub fn run(&self) -> BoxFuture<'_, Infallible> {
+        // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+        Box::pin(async {
+            tokio::select! {
+                never = self.runtime.run(&*self.link) => never,
+                never = self.link.discover(&self.node, &self.runtime) => never,
+                never = self.follow_acls() => never,
+            }
+        })
     }
 
     /// Keeps the rights of callers without a token known, for an outage.
@@ -129,8 +133,8 @@ impl HostAgent {
     ///
     /// # Errors
     /// Why the servers have not confirmed it.
-    pub async fn leave(&self) -> Result<(), String> {
-        self.runtime.leave(&*self.link).await.map_err(|why| why.text().into())
+    pub fn leave(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.runtime.leave(&*self.link).await.map_err(|why| why.text().into()) })
     }
 
     /// Where DNS queries get their rows.

@@ -15,6 +15,7 @@ use crate::grpc::message::Frame;
 use crate::grpc::output::{Output, Unsent};
 use crate::socket::Socket;
 use crate::upstream::http::pieces;
+use futures_util::future::BoxFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::request::Parts;
@@ -118,7 +119,12 @@ impl Proxy {
     }
 
     /// Serves until `stop` completes, and then gives the calls under way two seconds.
-    pub async fn serve(self, stop: impl Future<Output = ()>) {
+    pub fn serve(self, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, ()> {
+        // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
+        Box::pin(self.accept_until(stop))
+    }
+
+    async fn accept_until(self, mut stop: BoxFuture<'_, ()>) {
         let Self { listener, frontend } = self;
         // Dropping the set aborts the task.
         let mut discovery = tokio::task::JoinSet::new();
@@ -126,7 +132,6 @@ impl Proxy {
             discovery.spawn(Arc::clone(&frontend.shared).discover());
         }
         let closing = watch::Sender::new(());
-        let mut stop = pin!(stop);
         loop {
             tokio::select! {
                 () = &mut stop => break,

@@ -4,6 +4,7 @@ use crate::calls::send::Call;
 use crate::client::Client;
 use crate::error::Error;
 use crate::members::metadata::MemberConnection;
+use crate::retry::call::boxed;
 use crate::retry::read::Served;
 use base::consistency::{Consistency, Level};
 use proto::client::KvClient;
@@ -30,18 +31,22 @@ pub struct AtLevel<R> {
 impl Call for PutRequest {
     type Response = PutResponse;
 
-    async fn send(self, client: &Client) -> Result<PutResponse, Error> {
-        let call = |to| async { stub(to).put(require_leader(self.clone())).await };
-        client.write_key(&self.key, call).await
+    fn send(self, client: &Client) -> impl Future<Output = Result<PutResponse, Error>> {
+        boxed(async move {
+            let call = |to| async { stub(to).put(require_leader(self.clone())).await };
+            client.write_key(&self.key, call).await
+        })
     }
 }
 
 impl Call for DeleteRangeRequest {
     type Response = DeleteRangeResponse;
 
-    async fn send(self, client: &Client) -> Result<DeleteRangeResponse, Error> {
-        let call = |to| async { stub(to).delete_range(require_leader(self.clone())).await };
-        client.write_key(&self.key, call).await
+    fn send(self, client: &Client) -> impl Future<Output = Result<DeleteRangeResponse, Error>> {
+        boxed(async move {
+            let call = |to| async { stub(to).delete_range(require_leader(self.clone())).await };
+            client.write_key(&self.key, call).await
+        })
     }
 }
 
@@ -59,11 +64,14 @@ impl Call for RangeRequest {
 impl Call for AtLevel<RangeRequest> {
     type Response = (RangeResponse, Served);
 
-    async fn send(self, client: &Client) -> Result<Self::Response, Error> {
-        let Self { mut request, consistency } = self;
-        request.serializable = consistency.first().level == Level::Eventual;
-        let call = |to| async { stub(to).range(read_request(request.clone(), consistency)).await };
-        client.read_key(&request.key, consistency, call).await
+    fn send(self, client: &Client) -> impl Future<Output = Result<Self::Response, Error>> {
+        boxed(async move {
+            let Self { mut request, consistency } = self;
+            request.serializable = consistency.first().level == Level::Eventual;
+            let call =
+                |to| async { stub(to).range(read_request(request.clone(), consistency)).await };
+            client.read_key(&request.key, consistency, call).await
+        })
     }
 }
 
@@ -79,27 +87,30 @@ impl Call for TxnRequest {
 impl Call for AtLevel<TxnRequest> {
     type Response = (TxnResponse, Option<Served>);
 
-    async fn send(self, client: &Client) -> Result<Self::Response, Error> {
-        let Self { mut request, mut consistency } = self;
-        if let Some(key) = written(&request) {
-            let call = |to| async { stub(to).txn(require_leader(request.clone())).await };
-            return Ok((client.write_key(key, call).await?, None));
-        }
-        // etcd knows no levels, and reads from its own state if all ranges say so.
-        if !consistency.is_weak() && is_serializable(&request) {
-            consistency = Consistency::EVENTUAL;
-        }
-        for op in request.success.iter_mut().chain(&mut request.failure) {
-            if consistency.is_weak()
-                && let Some(Op::RequestRange(range)) = &mut op.request
-            {
-                range.serializable = consistency.first().level == Level::Eventual;
+    fn send(self, client: &Client) -> impl Future<Output = Result<Self::Response, Error>> {
+        boxed(async move {
+            let Self { mut request, mut consistency } = self;
+            if let Some(key) = written(&request) {
+                let call = |to| async { stub(to).txn(require_leader(request.clone())).await };
+                return Ok((client.write_key(key, call).await?, None));
             }
-        }
-        let call = |to| async { stub(to).txn(read_request(request.clone(), consistency)).await };
-        let key = first_read(&request).unwrap_or_default();
-        let (response, served) = client.read_key(key, consistency, call).await?;
-        Ok((response, Some(served)))
+            // etcd knows no levels, and reads from its own state if all ranges say so.
+            if !consistency.is_weak() && is_serializable(&request) {
+                consistency = Consistency::EVENTUAL;
+            }
+            for op in request.success.iter_mut().chain(&mut request.failure) {
+                if consistency.is_weak()
+                    && let Some(Op::RequestRange(range)) = &mut op.request
+                {
+                    range.serializable = consistency.first().level == Level::Eventual;
+                }
+            }
+            let call =
+                |to| async { stub(to).txn(read_request(request.clone(), consistency)).await };
+            let key = first_read(&request).unwrap_or_default();
+            let (response, served) = client.read_key(key, consistency, call).await?;
+            Ok((response, Some(served)))
+        })
     }
 }
 

@@ -87,6 +87,11 @@ impl Client {
     }
 }
 
+/// Has a call compiled and optimised once, in this crate. The body of an `async fn` is compiled where it is polled.
+pub(crate) fn boxed<'a, T>(call: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
+    Box::pin(call)
+}
+
 /// Parses one value in the metadata of a response.
 pub(crate) fn metadata_value<V: FromStr, T>(response: &Response<T>, key: &str) -> Option<V> {
     response.metadata().get(key)?.to_str().ok()?.parse().ok()

@@ -29,7 +29,7 @@ impl World {
 impl Front {
     pub(crate) fn start(config: &Config, listener: TcpListener) -> Self {
         let address = listener.local_addr().unwrap();
-        tokio::spawn(Proxy::new(config, listener).unwrap().serve(std::future::pending()));
+        tokio::spawn(Proxy::new(config, listener).unwrap().serve(Box::pin(std::future::pending())));
         Self(address)
     }
 

@@ -36,6 +36,11 @@ impl Endpoint {
         dashboard: None,
     };
 
+    /// The administration socket.
+    pub(super) fn socket() -> Self {
+        Self { serves_grpc: true, serves_consul: true, is_administrative: true, ..Self::PROBES }
+    }
+
     pub(super) const fn is_for_probes(&self) -> bool {
         !self.serves_grpc && !self.serves_consul && !self.has_gateway
     }

@@ -141,13 +141,7 @@ pub(crate) async fn serve(
             trusted_proxies: Arc::clone(&options.trusted_proxies),
         }
     };
-    let socket = Endpoint {
-        serves_grpc: true,
-        serves_consul: true,
-        is_administrative: true,
-        ..Endpoint::PROBES
-    };
-    let shared = context_of(&socket);
+    let shared = context_of(&Endpoint::socket());
     tasks.spawn(serve_administrators(administrators, shared, slots.for_administrators()).boxed());
     for (listener, endpoint) in listeners.http {
         let shared = context_of(&endpoint);

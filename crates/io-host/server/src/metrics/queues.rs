@@ -139,7 +139,7 @@ live_metrics! {
         pub(crate) sent: Counter = "etcd_network_client_grpc_sent_bytes",
         /// Changes of the leader.
         pub(super) leader_changes: Counter = "etcd_server_leader_changes_seen",
-        /// Bytes of those writes.
+        /// Bytes written to the log.
         pub(super) appended_bytes: Counter = "etcd_disk_wal_write_bytes",
         /// Whether a check of /livez or /readyz passed the last time.
         check_results: Family<Labels<2>, Gauge> = "etcd_server_healthcheck",

@@ -1,8 +1,8 @@
 //! Routes plain HTTP, over both versions of the protocol. Uses `dashboard` and `consul`.
 //!
-//! Every request first passes the guard against web pages. The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
-//! the lane through the [`Call`] of their request. The
-//! JSON gateway gets its requests whole, and makes gRPC calls of them.
+//! Every request first passes the guard against web pages. The `probes` need no user and are served on every port. All other
+//! routes are served only on client ports, and reach the lane through the [`Call`] of their request.
+//! The JSON gateway gets its requests whole, and makes gRPC calls of them.
 
 mod health;
 pub(super) mod http1;

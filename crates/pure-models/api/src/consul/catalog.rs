@@ -129,31 +129,22 @@ pub(super) fn register(request: &Request) -> Checked<Call> {
         return Err(bad("Must provide address if SkipNodeUpdate is not set"));
     }
     let name = node.name.clone();
-    let mut ops = Vec::from([Op::new(
-        if keeps_node { Verb::Register } else { Verb::Set },
-        Target::Node(node.into()),
-    )]);
+    let verb = if keeps_node { Verb::Register } else { Verb::Set };
+    let mut ops = Vec::from([Op::new(verb, Target::Node(node.into()))]);
     if fields.is_set("Service") {
-        ops.push(Op::new(
-            Verb::Set,
-            Target::Service(definition::service(&fields.object("Service")?, &name, true)?.into()),
-        ));
+        let service = definition::service(&fields.object("Service")?, &name, true)?;
+        ops.push(Op::new(Verb::Set, Target::Service(service.into())));
     }
-    for check in fields
-        .objects("Checks")?
-        .iter()
-        .chain([&fields.object("Check")?])
-        .filter(|it| !it.is_empty())
-    {
-        ops.push(Op::new(
-            Verb::Set,
-            Target::Check(definition::catalog_check(check, &name)?.into()),
-        ));
+    let mut checks = fields.objects("Checks")?;
+    checks.push(fields.object("Check")?);
+    for check in checks.iter().filter(|it| !it.is_empty()) {
+        let check = definition::catalog_check(check, &name)?;
+        ops.push(Op::new(Verb::Set, Target::Check(check.into())));
     }
     if ops.len() > TXN_OPS {
         return Err(bad(format!("A registration can have at most {TXN_OPS} parts")));
     }
-    Request::write(request.command(all_or_nothing(ops)), |_| Reply::json(&true.into()))
+    request.write_and_confirm(all_or_nothing(ops))
 }
 
 pub(super) fn deregister(request: &Request) -> Checked<Call> {
@@ -169,9 +160,7 @@ pub(super) fn deregister(request: &Request) -> Checked<Call> {
         }
         _ => Target::Node(node.into()),
     };
-    Request::write(request.command(all_or_nothing([Op::new(Verb::Delete, target)])), |_| {
-        Reply::json(&true.into())
-    })
+    request.write_and_confirm(all_or_nothing([Op::new(Verb::Delete, target)]))
 }
 
 pub(super) fn nodes(request: &Request) -> Checked<Call> {
@@ -223,17 +212,13 @@ fn instances(
 }
 
 pub(super) fn service(request: &Request) -> Checked<Call> {
-    instances(
-        request,
-        Read::InstancesWithoutChecks,
-        Entry::ServiceOnNode,
-        |selection, all, pass| {
-            let entry =
-                |it: &Instance| shape::service_on_node(it.service, it.node, &selection.datacenter);
-            let accepted = all.iter().filter(|it| pass.accepts(|| entry(it)));
-            Reply::list(accepted.map(|it| shape::indexed(it.service_row, entry(it))))
-        },
-    )
+    let read = Read::InstancesWithoutChecks;
+    instances(request, read, Entry::ServiceOnNode, |selection, all, pass| {
+        let entry =
+            |it: &Instance| shape::service_on_node(it.service, it.node, &selection.datacenter);
+        let accepted = all.iter().filter(|it| pass.accepts(|| entry(it)));
+        Reply::list(accepted.map(|it| shape::indexed(it.service_row, entry(it))))
+    })
 }
 
 pub(super) fn health_of_service(request: &Request) -> Checked<Call> {

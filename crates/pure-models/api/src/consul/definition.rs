@@ -1,6 +1,6 @@
 //! Reads the definitions of nodes, services and checks.
 
-use super::input::{Fields, checked_meta, checked_name};
+use super::input::{Fields, checked_meta, checked_name, required};
 use super::reply::{Checked, bad, left_out};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -20,17 +20,13 @@ pub(super) fn truncated(mut text: String) -> String {
     text
 }
 
-fn require(text: String, what: &str) -> Checked<String> {
-    if text.is_empty() { Err(bad(format!("Missing {what}"))) } else { Ok(text) }
-}
-
 pub(super) fn node(fields: &Fields, meta: &str) -> Checked<Node> {
     let id = fields.name(&["ID"])?;
     if !id.is_empty() && Uuid::parse(&id).is_none() {
         return Err(bad("Bad node ID: it must be a UUID"));
     }
     Ok(Node {
-        name: require(fields.name(&["Node"])?, "node name")?,
+        name: required(fields.name(&["Node"])?, "node name")?,
         id,
         address: fields.name(&["Address"])?,
         tagged_addresses: fields.meta("TaggedAddresses")?,
@@ -60,8 +56,8 @@ pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Se
     };
     let service = Service {
         node: node.into(),
-        name: if is_whole { require(name, "service name")? } else { name },
-        id: require(fields.name(&["ID", "Name", "Service"])?, "service ID")?,
+        name: if is_whole { required(name, "service name")? } else { name },
+        id: required(fields.name(&["ID", "Name", "Service"])?, "service ID")?,
         tags: fields.texts("Tags")?,
         address: fields.name(&["Address"])?,
         port: fields.number("Port")?,
@@ -78,30 +74,25 @@ pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Se
 pub(super) fn validate_service(service: &Service) -> Checked<()> {
     let endpoints = || service.tagged_addresses.values();
     let names = [&service.id, &service.name, &service.address];
-    names
-        .into_iter()
-        .chain(endpoints().map(|it| &it.address))
-        .try_for_each(|it| checked_name(it).map(drop))?;
+    for name in names.into_iter().chain(endpoints().map(|it| &it.address)) {
+        checked_name(name)?;
+    }
     checked_meta(&service.meta, "Meta")?;
     let tags = service.tags.iter().chain(service.tagged_addresses.keys());
     let fits = |number: u64| number <= u16::MAX.into();
-    match () {
-        () if !fits(service.port) || !endpoints().all(|it| fits(it.port)) => {
-            Err(bad("Invalid port"))
-        }
-        () if service.weight_passing == 0
-            || !fits(service.weight_passing.max(service.weight_warning)) =>
-        {
-            Err(bad("Invalid Weights: Passing must be 1 to 65535, and Warning 0 to 65535"))
-        }
-        () if ["0.0.0.0", "::", "[::]"].contains(&service.address.as_str()) => {
-            Err(bad("Invalid service address"))
-        }
-        () if tags.map(|it| it.len() + size_of::<String>()).sum::<usize>() > TAG_BYTES_MAX => {
-            Err(bad(format!("The tags of a service can take at most {TAG_BYTES_MAX} bytes")))
-        }
-        () => Ok(()),
+    if !fits(service.port) || !endpoints().all(|it| fits(it.port)) {
+        return Err(bad("Invalid port"));
     }
+    if service.weight_passing == 0 || !fits(service.weight_passing.max(service.weight_warning)) {
+        return Err(bad("Invalid Weights: Passing must be 1 to 65535, and Warning 0 to 65535"));
+    }
+    if ["0.0.0.0", "::", "[::]"].contains(&service.address.as_str()) {
+        return Err(bad("Invalid service address"));
+    }
+    if tags.map(|it| it.len() + size_of::<String>()).sum::<usize>() > TAG_BYTES_MAX {
+        return Err(bad(format!("The tags of a service can take at most {TAG_BYTES_MAX} bytes")));
+    }
+    Ok(())
 }
 
 pub(super) fn status(text: &str) -> Checked<Health> {
@@ -155,7 +146,7 @@ pub(super) fn catalog_check(fields: &Fields, node: &str) -> Checked<Check> {
             "The definition of a check can have at most {TARGET_BYTES_MAX} bytes and 32 brackets"
         )));
     }
-    let id = require(fields.name(&["CheckID", "Name"])?, "check ID")?;
+    let id = required(fields.name(&["CheckID", "Name"])?, "check ID")?;
     let monitor = Monitor { kind: fields.name(&["Type"])?, definition, ..Monitor::default() };
     Ok(Check { output: truncated(fields.text("Output")?), monitor, ..check(fields, named, id)? })
 }

@@ -58,10 +58,9 @@ pub(super) fn decode_path(path: &str) -> Checked<Cow<'_, str>> {
 
 pub(super) fn checked_key(key: &str) -> Checked<String> {
     if key.len() > KEY_BYTES_MAX {
-        Err(bad(format!("A key can have at most {KEY_BYTES_MAX} bytes")))
-    } else {
-        Ok(key.into())
+        return Err(bad(format!("A key can have at most {KEY_BYTES_MAX} bytes")));
     }
+    Ok(key.into())
 }
 
 pub(super) fn checked_name(name: &str) -> Checked<String> {
@@ -71,6 +70,11 @@ pub(super) fn checked_name(name: &str) -> Checked<String> {
         )));
     }
     Ok(name.into())
+}
+
+/// Refuses an empty text.
+pub(super) fn required(text: String, what: &str) -> Checked<String> {
+    if text.is_empty() { Err(bad(format!("Missing {what}"))) } else { Ok(text) }
 }
 
 /// Checks Consul's limits on metadata.
@@ -158,11 +162,7 @@ impl Request<'_> {
 
     /// The name after the endpoint's path, which must be there.
     pub(super) fn required_name(&self, what: &str) -> Checked<String> {
-        if self.name.is_empty() {
-            Err(bad(format!("Missing {what}")))
-        } else {
-            checked_name(self.name)
-        }
+        required(checked_name(self.name)?, what)
     }
 
     pub(super) fn json(&self) -> Checked<&Json> {
@@ -199,10 +199,7 @@ impl Request<'_> {
 
     /// Consul's default mode may be stale for a moment after an election. Here it is linearizable, like `consistent`.
     pub(super) fn level(&self) -> Checked<Consistency> {
-        let bound = [self.params.duration("max-stale")?, self.params.duration("max_stale")?]
-            .into_iter()
-            .flatten()
-            .next();
+        let bound = self.params.duration("max-stale")?.or(self.params.duration("max_stale")?);
         match (self.params.has("stale"), self.params.has("consistent"), bound) {
             (true, true, _) => {
                 Err(bad("Cannot specify ?stale with ?consistent, conflicting semantics."))
@@ -241,18 +238,12 @@ impl Request<'_> {
             self.params.get("index").map(|_| self.params.number("index")).transpose()?.flatten();
         let may_know_of_more = self.may_know_of_more();
         let render = move |response: &Response| {
-            let reply = unless_refused(response, &render);
-            let index = reply.tag.unwrap_or(response.index.0);
-            let reply = if matches!(reply.status, 200 | 404) {
-                reply.with_header("x-consul-index", index)
-            } else {
-                reply
-            };
-            if response.is_filtered && may_know_of_more {
-                reply.with_header("x-consul-results-filtered-by-acls", true)
-            } else {
-                reply
+            let mut reply = unless_refused(response, &render);
+            if matches!(reply.status, 200 | 404) {
+                let index = reply.tag.unwrap_or(response.index.0);
+                reply = reply.with_header("x-consul-index", index);
             }
+            reply.with_filter_notice(response.is_filtered && may_know_of_more)
         };
         Ok(Call::Read {
             query: self.query(read),
@@ -264,13 +255,17 @@ impl Request<'_> {
 
     /// A write. `render` gets only responses without a failure.
     pub(super) fn write(
-        command: Command,
+        &self,
+        action: Action,
         render: impl Fn(&Response) -> Reply + Send + Sync + 'static,
     ) -> Checked<Call> {
-        Ok(Call::Write {
-            command,
-            render: Box::new(move |response| unless_refused(response, &render)),
-        })
+        let render = Box::new(move |response: &Response| unless_refused(response, &render));
+        Ok(Call::Write { command: self.command(action), render })
+    }
+
+    /// A write whose reply is `true`, unless it fails.
+    pub(super) fn write_and_confirm(&self, action: Action) -> Checked<Call> {
+        self.write(action, |_| Reply::json(&true.into()))
     }
 }
 
@@ -292,10 +287,7 @@ fn parsed_bytes(json: &[u8]) -> usize {
     bytes
 }
 
-pub(super) fn unless_refused(
-    response: &Response,
-    render: impl FnOnce(&Response) -> Reply,
-) -> Reply {
+fn unless_refused(response: &Response, render: impl FnOnce(&Response) -> Reply) -> Reply {
     response.refusal().map_or_else(|| render(response), |why| why.clone().into())
 }
 
@@ -307,20 +299,18 @@ fn wrong_type(name: &str, wanted: &str) -> Reply {
     bad(format!("Request decode failed: {name} must be {wanted}"))
 }
 
+/// What `read` makes of a value, or the zero of its type for `null`. `None` if it has another type.
+fn or_zero<'a, T: Default>(value: &'a Json, read: fn(&'a Json) -> Option<T>) -> Option<T> {
+    if value.is_null() { Some(T::default()) } else { read(value) }
+}
+
 fn text_of(value: &Json, name: &str) -> Checked<String> {
-    value
-        .as_str()
-        .or(value.is_null().then_some(""))
-        .map(Into::into)
-        .ok_or_else(|| wrong_type(name, "a string"))
+    or_zero(value, Json::as_str).map(Into::into).ok_or_else(|| wrong_type(name, "a string"))
 }
 
 pub(super) fn items_of<'a>(value: &'a Json, name: &str) -> Checked<&'a [Json]> {
-    value
-        .as_array()
-        .map(Vec::as_slice)
-        .or(value.is_null().then_some(&[]))
-        .ok_or_else(|| wrong_type(name, "an array"))
+    let items = or_zero(value, |it| it.as_array().map(Vec::as_slice));
+    items.ok_or_else(|| wrong_type(name, "an array"))
 }
 
 pub(super) fn texts_of(value: &Json, name: &str) -> Checked<Vec<String>> {
@@ -412,19 +402,12 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn number(&self, name: &str) -> Checked<u64> {
-        let value = self.get(name);
-        value
-            .as_u64()
-            .or(value.is_null().then_some(0))
+        or_zero(self.get(name), Json::as_u64)
             .ok_or_else(|| wrong_type(name, "a whole number, not negative"))
     }
 
     pub(super) fn flag(&self, name: &str) -> Checked<bool> {
-        let value = self.get(name);
-        value
-            .as_bool()
-            .or(value.is_null().then_some(false))
-            .ok_or_else(|| wrong_type(name, "true or false"))
+        or_zero(self.get(name), Json::as_bool).ok_or_else(|| wrong_type(name, "true or false"))
     }
 
     /// A text, or a number of nanoseconds.

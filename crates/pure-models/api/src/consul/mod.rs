@@ -35,6 +35,7 @@ pub use call::{
     node_at,
 };
 pub use cluster::{AgentState, Departure};
+use consul::Health;
 use core::cell::{Cell, OnceCell};
 use input::{Params, Request};
 use kv::session;
@@ -123,9 +124,9 @@ const LOCAL_ENDPOINTS: &[(&str, &str, Endpoint<Local>)] = &[
     ("PUT", "agent/maintenance", agent::node_maintenance),
     ("PUT", "agent/check/register", agent::register_check),
     ("PUT", "agent/check/deregister/", agent::deregister_check),
-    ("PUT", "agent/check/pass/", agent::pass),
-    ("PUT", "agent/check/warn/", agent::warn),
-    ("PUT", "agent/check/fail/", agent::fail),
+    ("PUT", "agent/check/pass/", |it| agent::mark(it, Health::Passing)),
+    ("PUT", "agent/check/warn/", |it| agent::mark(it, Health::Warning)),
+    ("PUT", "agent/check/fail/", |it| agent::mark(it, Health::Critical)),
     ("PUT", "agent/check/update/", agent::update),
     ("GET", "agent/health/service/id/", agent::health_by_id),
     ("GET", "agent/health/service/name/", agent::health_by_name),

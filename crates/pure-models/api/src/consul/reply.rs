@@ -95,6 +95,11 @@ impl Reply {
         }
     }
 
+    /// Tells the client that ACLs have hidden a part of the result, if `is_filtered`.
+    pub(super) fn with_filter_notice(self, is_filtered: bool) -> Self {
+        if is_filtered { self.with_header("x-consul-results-filtered-by-acls", true) } else { self }
+    }
+
     pub(super) fn json(value: &Json) -> Self {
         Self { content_type: JSON, ..Self::text(value.to_string()) }
     }

@@ -42,8 +42,7 @@ pub enum Found {
 }
 
 /// For each address, the first node that has it, or else the first service.
-#[derive(Debug)]
-pub struct AddressIndex(BTreeMap<IpAddr, Arc<Row>>);
+pub type AddressIndex = BTreeMap<IpAddr, Arc<Row>>;
 
 /// What has been found for one query so far.
 #[derive(Clone, Debug)]
@@ -72,27 +71,20 @@ impl Lookup {
         let response = response_in(result)?;
         Ok(match self {
             Self::Instances(_) | Self::Node(_) => Found::Rows(response.into()),
-            Self::Addresses => Found::Addresses(AddressIndex::of(&response).into()),
+            Self::Addresses => Found::Addresses(address_index(&response).into()),
         })
     }
 }
 
-impl AddressIndex {
-    /// From a response to [`Read::Services`], which lists the nodes first.
-    #[must_use]
-    pub fn of(response: &Response) -> Self {
-        let mut owners = BTreeMap::new();
-        for row in &response.rows {
-            if let Some(Ok(address)) = address_in(row).map(str::parse) {
-                owners.entry(address).or_insert_with(|| Arc::clone(row));
-            }
+/// Indexes a response to [`Read::Services`], which lists the nodes first.
+fn address_index(response: &Response) -> AddressIndex {
+    let mut owners = BTreeMap::new();
+    for row in &response.rows {
+        if let Some(Ok(address)) = address_in(row).map(str::parse) {
+            owners.entry(address).or_insert_with(|| Arc::clone(row));
         }
-        Self(owners)
     }
-
-    pub(super) fn owner(&self, address: IpAddr) -> Option<&Row> {
-        self.0.get(&address).map(|row| &**row)
-    }
+    owners
 }
 
 impl Findings {

@@ -48,13 +48,20 @@ pub(super) struct Query<'a> {
     bytes_max: usize,
 }
 
-/// Why a packet is not a query.
-#[derive(Debug)]
-pub(super) enum BadPacket {
-    /// It gets no response, for this reason.
+/// What becomes of a packet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// It gets a response.
+    Response {
+        /// The packet to send.
+        bytes: Vec<u8>,
+        /// The usual name of its code, such as `NXDOMAIN`.
+        code: &'static str,
+        /// Whether records are missing because they did not fit.
+        is_truncated: bool,
+    },
+    /// It gets none, for this reason.
     Dropped(&'static str),
-    /// It gets this header, which has this code.
-    Rejected(RCODE, [u8; HEADER_BYTES]),
 }
 
 /// The content of a response.
@@ -75,22 +82,22 @@ impl From<RCODE> for Answer<'_> {
 
 impl<'a> Query<'a> {
     /// Accepts one question and at most an OPT record. It overwrites the question's type in `packet`.
-    pub(super) fn parse(packet: &'a mut [u8], transport: Transport) -> Result<Self, BadPacket> {
+    pub(super) fn parse(packet: &'a mut [u8], transport: Transport) -> Result<Self, Outcome> {
         let Some(&[id_high, id_low, flags, _, ref counts @ ..]) =
             packet.first_chunk::<HEADER_BYTES>()
         else {
-            return Err(BadPacket::Dropped("malformed"));
+            return Err(Outcome::Dropped("malformed"));
         };
         let rejected = |code| {
             let flags = RESPONSE | flags & (OPCODE | RECURSION_DESIRED);
-            BadPacket::Rejected(code, [id_high, id_low, flags, code as u8, 0, 0, 0, 0, 0, 0, 0, 0])
+            outcome(code, [id_high, id_low, flags, code as u8, 0, 0, 0, 0, 0, 0, 0, 0].into())
         };
         match *counts {
-            _ if flags & RESPONSE != 0 => Err(BadPacket::Dropped("response")),
-            _ if packet.len() > DATAGRAM_BYTES_MAX => Err(BadPacket::Dropped("oversized")),
+            _ if flags & RESPONSE != 0 => Err(Outcome::Dropped("response")),
+            _ if packet.len() > DATAGRAM_BYTES_MAX => Err(Outcome::Dropped("oversized")),
             _ if flags & OPCODE != 0 => Err(rejected(RCODE::NotImplemented)),
             [0, 1, 0, 0, 0, 0, 0, 0 | 1] => {
-                Self::parse_sections(packet, transport).ok_or(rejected(RCODE::FormatError))
+                Self::parse_sections(packet, transport).ok_or_else(|| rejected(RCODE::FormatError))
             }
             _ => Err(rejected(RCODE::FormatError)),
         }
@@ -140,7 +147,12 @@ impl<'a> Query<'a> {
 
     /// The response, with as many records as fit. It has the TC flag if one is missing that is not additional
     /// (RFC 2181, section 9).
-    pub(super) fn respond(&self, answer: Answer<'_>) -> Option<Vec<u8>> {
+    pub(super) fn respond(&self, answer: Answer<'_>) -> Outcome {
+        let code = answer.code;
+        self.encode(answer).map_or(Outcome::Dropped("malformed"), |bytes| outcome(code, bytes))
+    }
+
+    fn encode(&self, answer: Answer<'_>) -> Option<Vec<u8>> {
         let counts = [answer.records.len(), answer.authority.iter().len(), answer.additional.len()];
         let mut packet = Packet::new_reply(self.id);
         if matches!(answer.code, RCODE::NoError | RCODE::NameError) {
@@ -178,9 +190,18 @@ pub fn strip(response: &mut Vec<u8>) -> Option<()> {
     if has_opt { append_opt(response, RCODE::NoError) } else { Some(()) }
 }
 
-/// Whether a response has the TC flag.
-pub(super) fn is_truncated(response: &[u8]) -> bool {
-    response.get(2).is_some_and(|flags| flags & TRUNCATED != 0)
+fn outcome(code: RCODE, bytes: Vec<u8>) -> Outcome {
+    let code = match code {
+        RCODE::NoError => "NOERROR",
+        RCODE::FormatError => "FORMERR",
+        RCODE::NameError => "NXDOMAIN",
+        RCODE::NotImplemented => "NOTIMP",
+        RCODE::Refused => "REFUSED",
+        RCODE::BADVERS => "BADVERS",
+        _ => "SERVFAIL",
+    };
+    let is_truncated = bytes.get(2).is_some_and(|flags| flags & TRUNCATED != 0);
+    Outcome::Response { is_truncated, code, bytes }
 }
 
 /// The size of a name without compression.
@@ -248,7 +269,7 @@ mod tests {
             let name = query.question.qname.clone();
             let data = RData::A(A { address: 1 });
             let records = vec![ResourceRecord::new(name, CLASS::IN, 0, data)];
-            let mut response = query.respond(Answer { records, ..RCODE::NoError.into() }).unwrap();
+            let mut response = query.encode(Answer { records, ..RCODE::NoError.into() }).unwrap();
             strip(&mut response).unwrap();
             let parsed = Packet::parse(&response).unwrap();
             assert!(parsed.has_flags(PacketFlag::TRUNCATION) && parsed.answers.is_empty());

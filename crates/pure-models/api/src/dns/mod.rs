@@ -13,14 +13,12 @@ mod records;
 mod subject;
 
 use crate::consul::Settings;
-use alloc::vec::Vec;
 use core::cell::RefCell;
 use lookup::address_in;
 pub use lookup::{AddressIndex, Findings, Found, LOOKUPS_MAX, Lookup, LookupError};
-use message::{BadPacket, Query, is_truncated};
-pub use message::{DATAGRAM_BYTES_MAX, Transport, strip};
+use message::Query;
+pub use message::{DATAGRAM_BYTES_MAX, Outcome, Transport, strip};
 use records::{Records, Trail};
-use simple_dns::RCODE;
 use subject::{Subject, may_be_in_domain};
 
 /// A query that is being answered.
@@ -29,22 +27,6 @@ pub struct Resolution<'a> {
     query: Query<'a>,
     subject: Subject,
     settings: &'a Settings,
-}
-
-/// What becomes of a packet.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// It gets a response.
-    Response {
-        /// The packet to send.
-        bytes: Vec<u8>,
-        /// The usual name of its code, such as `NXDOMAIN`.
-        code: &'static str,
-        /// Whether records are missing because they did not fit.
-        is_truncated: bool,
-    },
-    /// It gets none, for this reason.
-    Dropped(&'static str),
 }
 
 impl<'a> Resolution<'a> {
@@ -57,12 +39,9 @@ impl<'a> Resolution<'a> {
         transport: Transport,
         settings: &'a Settings,
     ) -> Result<Self, Outcome> {
-        let query = Query::parse(packet, transport).map_err(|why| match why {
-            BadPacket::Rejected(code, header) => response(code, Some(header.into())),
-            BadPacket::Dropped(reason) => Outcome::Dropped(reason),
-        })?;
+        let query = Query::parse(packet, transport)?;
         if let Some(code) = query.refusal() {
-            return Err(response(code, query.respond(code.into())));
+            return Err(query.respond(code.into()));
         }
         let subject = Subject::of(&query.question.qname, settings);
         Ok(Self { query, subject, settings })
@@ -90,7 +69,7 @@ impl<'a> Resolution<'a> {
     pub fn respond(&self, findings: &Findings, wall_ms: u64) -> Outcome {
         let trail = RefCell::default();
         let answer = self.records(findings, &trail, wall_ms).answer(&self.subject);
-        response(answer.code, self.query.respond(answer))
+        self.query.respond(answer)
     }
 
     const fn records<'r>(
@@ -101,18 +80,4 @@ impl<'a> Resolution<'a> {
     ) -> Records<'r> {
         Records { query: &self.query, settings: self.settings, findings, trail, wall_ms }
     }
-}
-
-fn response(code: RCODE, bytes: Option<Vec<u8>>) -> Outcome {
-    let Some(bytes) = bytes else { return Outcome::Dropped("malformed") };
-    let code = match code {
-        RCODE::NoError => "NOERROR",
-        RCODE::FormatError => "FORMERR",
-        RCODE::NameError => "NXDOMAIN",
-        RCODE::NotImplemented => "NOTIMP",
-        RCODE::Refused => "REFUSED",
-        RCODE::BADVERS => "BADVERS",
-        _ => "SERVFAIL",
-    };
-    Outcome::Response { is_truncated: is_truncated(&bytes), code, bytes }
 }

@@ -217,7 +217,7 @@ impl<'a> Records<'a> {
 
     /// For the reverse name of an address. It is outside the domain, so the domain's SOA does not apply.
     fn reverse(self, index: &AddressIndex, address: IpAddr) -> Answer<'a> {
-        let name = index.owner(address).and_then(|row| match row.node() {
+        let name = index.get(&address).and_then(|row| match row.node() {
             Some(node) => self.name_below(&node.name, "node"),
             None => self.name_below(&row.service()?.name, "service"),
         });

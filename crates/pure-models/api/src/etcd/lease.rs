@@ -42,15 +42,11 @@ pub fn granted(
     response: etcd::Response,
     header: Header,
 ) -> Result<wire::LeaseGrantResponse, Status> {
-    match response.result? {
-        OpResult::LeaseGrant { id, ttl_s } => Ok(wire::LeaseGrantResponse {
-            header: Some(header.at(response.revision).wire()),
-            id,
-            ttl: signed(ttl_s),
-            error: String::new(),
-        }),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::LeaseGrant { id, ttl_s } = response.result? else {
+        return Err(Status::WRONG_RESPONSE);
+    };
+    let header = Some(header.at(response.revision).wire());
+    Ok(wire::LeaseGrantResponse { header, id, ttl: signed(ttl_s), error: String::new() })
 }
 
 /// The response to `LeaseRevoke`.
@@ -58,12 +54,8 @@ pub fn revoked(
     response: etcd::Response,
     header: Header,
 ) -> Result<wire::LeaseRevokeResponse, Status> {
-    match response.result? {
-        OpResult::LeaseRevoke => {
-            Ok(wire::LeaseRevokeResponse { header: Some(header.at(response.revision).wire()) })
-        }
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::LeaseRevoke = response.result? else { return Err(Status::WRONG_RESPONSE) };
+    Ok(wire::LeaseRevokeResponse { header: Some(header.at(response.revision).wire()) })
 }
 
 /// The response to one request of `LeaseKeepAlive`. A lease that does not exist

@@ -55,19 +55,13 @@ pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Resul
     let mut acls = Vec::new();
     let mut seen = BTreeSet::new();
     for (permissions, scheme, id) in sent {
-        let identities: Vec<Identity> = if scheme == "auth" {
-            own.iter()
-                .filter(|it| !matches!(it.scheme, Scheme::Ip | Scheme::Super))
-                .cloned()
-                .collect()
-        } else {
-            let scheme = SCHEMES.iter().find(|it| scheme == it.0).map(|it| it.1);
-            scheme
-                .map(|scheme| Identity { scheme, id })
-                .filter(Identity::is_valid)
-                .into_iter()
-                .collect()
-        };
+        let mut identities = Vec::new();
+        if scheme == "auth" {
+            let proven = own.iter().filter(|it| !matches!(it.scheme, Scheme::Ip | Scheme::Super));
+            identities.extend(proven.cloned());
+        } else if let Some(&(_, scheme)) = SCHEMES.iter().find(|it| scheme == it.0) {
+            identities.extend(Some(Identity { scheme, id }).filter(Identity::is_valid));
+        }
         if identities.is_empty() || acls.len() > ACL_ENTRIES_MAX {
             return Err(Code::InvalidAcl);
         }

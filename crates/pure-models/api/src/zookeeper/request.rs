@@ -25,7 +25,6 @@ const ACL_BYTES_MAX: usize = 4 << 20;
 /// Decodes the operations of one request.
 #[derive(Debug)]
 pub(super) struct Decoder<'a> {
-    pub(super) input: &'a mut Input,
     pub(super) credentials: &'a [Identity],
     pub(super) acl_bytes: usize,
     /// In a `multi`, invalid flags make the whole request malformed.
@@ -33,14 +32,14 @@ pub(super) struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
-    pub(super) fn op(&mut self, opcode: i32) -> Result<Op, Code> {
-        let path = self.input.path()?;
+    pub(super) fn op(&mut self, input: &mut Input, opcode: i32) -> Result<Op, Code> {
+        let path = input.path()?;
         Ok(match opcode {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => {
-                let data = self.input.buffer()?;
-                let acls = self.acls()?;
-                let flags = self.input.int()?;
-                let ttl = (opcode == CREATE_TTL).then(|| self.input.long()).transpose()?;
+                let data = input.buffer()?;
+                let acls = self.acls(input)?;
+                let flags = input.int()?;
+                let ttl = (opcode == CREATE_TTL).then(|| input.long()).transpose()?;
                 if self.is_multi && !matches!((flags, ttl), (0..=4, _) | (5 | 6, Some(_))) {
                     return Err(Code::MarshallingError);
                 }
@@ -58,12 +57,10 @@ impl Decoder<'_> {
                     (None, _) => Op::Fail { code: Code::BadArguments },
                 }
             }
-            DELETE => Op::Delete { path, version: self.input.int()? },
-            SET_DATA => {
-                Op::SetData { path, data: self.input.buffer()?, version: self.input.int()? }
-            }
-            CHECK => Op::Check { path, version: self.input.int()? },
-            SET_ACL => match (self.acls()?, self.input.int()?) {
+            DELETE => Op::Delete { path, version: input.int()? },
+            SET_DATA => Op::SetData { path, data: input.buffer()?, version: input.int()? },
+            CHECK => Op::Check { path, version: input.int()? },
+            SET_ACL => match (self.acls(input)?, input.int()?) {
                 _ if !path.is_legal() => Op::Fail { code: Code::BadArguments },
                 (Ok(acls), version) => Op::SetAcl { path, acls, version },
                 (Err(code), _) => Op::Fail { code },
@@ -73,8 +70,8 @@ impl Decoder<'_> {
     }
 
     /// The outer error is one of the frame, the inner one of the operation.
-    fn acls(&mut self) -> Result<Result<Acls, Code>, Code> {
-        let sent = self.input.list(|it| Ok((it.int()?, it.string()?, it.string()?)))?;
+    fn acls(&mut self, input: &mut Input) -> Result<Result<Acls, Code>, Code> {
+        let sent = input.list(|it| Ok((it.int()?, it.string()?, it.string()?)))?;
         let acls = auth::resolve(sent, self.credentials);
         self.acl_bytes +=
             acls.iter().flat_map(|it| it.iter()).map(|it| 16 + it.identity.id.len()).sum::<usize>();

@@ -42,10 +42,6 @@ pub fn default_policy_warning(settings: &Settings, response: &Response) -> Optio
     ))
 }
 
-fn succeeded(_: &Response) -> Reply {
-    Reply::json(&true.into())
-}
-
 /// Shows `secret` only if it is the token's: a repeated write gets the response of the first one, whose secret may be
 /// another.
 fn one_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
@@ -57,6 +53,13 @@ fn one_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply +
             entries.token(row, if is_own { &secret } else { HIDDEN })
         });
         entry.map_or_else(|| Refusal::UnknownToken.into(), |it| Reply::json(&it))
+    }
+}
+
+fn found_or_404(entry: Option<serde_json::Value>, kind: &str) -> Reply {
+    match entry {
+        Some(entry) => Reply::json(&entry),
+        None => Reply::error(404, format!("Requested {kind} does not exist: ACL not found")),
     }
 }
 
@@ -110,13 +113,13 @@ pub(super) fn set_default_policy(request: &Request) -> Checked<Call> {
         let why = "Permission denied: this server is configured with the default policy deny";
         return Err(Reply::error(403, why));
     }
-    Request::write(request.command(Action::SetDefaultPolicy(policy)), succeeded)
+    request.write_and_confirm(Action::SetDefaultPolicy(policy))
 }
 
 pub(super) fn set_token(request: &Request) -> Checked<Call> {
     let SentToken { token, secret } = body::token(request)?;
     let action = Action::SetToken { token: token.into(), is_update: !request.name.is_empty() };
-    Request::write(request.command(action), one_token(request, secret))
+    request.write(action, one_token(request, secret))
 }
 
 pub(super) fn update_or_clone_token(request: &Request) -> Checked<Call> {
@@ -175,13 +178,13 @@ pub(super) fn tokens(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn delete_token(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DeleteToken(id_in(request.name)?)), succeeded)
+    request.write_and_confirm(Action::DeleteToken(id_in(request.name)?))
 }
 
 pub(super) fn set_policy(request: &Request) -> Checked<Call> {
     let policy = body::policy(request)?.into();
     let action = Action::SetPolicy { policy, is_update: !request.name.is_empty() };
-    Request::write(request.command(action), |response| {
+    request.write(action, |response| {
         Reply::json(&response.rows.first().and_then(|row| entries::policy(row)).into())
     })
 }
@@ -191,10 +194,7 @@ pub(super) fn policy(request: &Request) -> Checked<Call> {
     let name = request.required_name("policy")?;
     request.read(Read::Policies, move |response| {
         let mut rows = response.rows.iter().filter(|row| is_named(row, &name));
-        rows.find_map(|row| entries::policy(row)).map_or_else(
-            || Reply::error(404, "Requested policy does not exist: ACL not found"),
-            |it| Reply::json(&it),
-        )
+        found_or_404(rows.find_map(|row| entries::policy(row)), "policy")
     })
 }
 
@@ -205,14 +205,14 @@ pub(super) fn policies(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn delete_policy(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DeletePolicy(id_in(request.name)?)), succeeded)
+    request.write_and_confirm(Action::DeletePolicy(id_in(request.name)?))
 }
 
 pub(super) fn set_role(request: &Request) -> Checked<Call> {
     let role = body::role(request)?.into();
     let action = Action::SetRole { role, is_update: !request.name.is_empty() };
     let settings = Arc::clone(&request.context.settings);
-    Request::write(request.command(action), move |response| {
+    request.write(action, move |response| {
         let entries = Entries::of(&response.rows, &settings.datacenter);
         Reply::json(&response.rows.last().and_then(|row| entries.role(row)).into())
     })
@@ -225,10 +225,7 @@ pub(super) fn role(request: &Request) -> Checked<Call> {
     request.read(Read::Roles, move |response| {
         let entries = Entries::of(&response.rows, &settings.datacenter);
         let mut rows = response.rows.iter().filter(|row| is_named(row, &name));
-        rows.find_map(|row| entries.role(row)).map_or_else(
-            || Reply::error(404, "Requested role does not exist: ACL not found"),
-            |it| Reply::json(&it),
-        )
+        found_or_404(rows.find_map(|row| entries.role(row)), "role")
     })
 }
 
@@ -243,5 +240,5 @@ pub(super) fn roles(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn delete_role(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DeleteRole(id_in(request.name)?)), succeeded)
+    request.write_and_confirm(Action::DeleteRole(id_in(request.name)?))
 }

@@ -200,20 +200,9 @@ fn set_status(request: &Request, status: Health, output: String) -> Checked<Loca
     Ok(Local::Update { id: request.required_name("check ID")?, outcome })
 }
 
-fn note(request: &Request) -> String {
-    request.params.get("note").unwrap_or_default().into()
-}
-
-pub(super) fn pass(request: &Request) -> Checked<Local> {
-    set_status(request, Health::Passing, note(request))
-}
-
-pub(super) fn warn(request: &Request) -> Checked<Local> {
-    set_status(request, Health::Warning, note(request))
-}
-
-pub(super) fn fail(request: &Request) -> Checked<Local> {
-    set_status(request, Health::Critical, note(request))
+/// `pass`, `warn` and `fail`, whose output is the parameter `note`.
+pub(super) fn mark(request: &Request, status: Health) -> Checked<Local> {
+    set_status(request, status, request.params.get("note").unwrap_or_default().into())
 }
 
 pub(super) fn update(request: &Request) -> Checked<Local> {
@@ -253,12 +242,8 @@ fn health(request: &Request, is_id: bool) -> Checked<Local> {
             by_service.entry(&check.service_id).or_default().push(check);
         }
         let checks = |service: &Service| {
-            let mut all: Vec<&Check> = ["", &service.id]
-                .iter()
-                .filter_map(|id| by_service.get(*id))
-                .flatten()
-                .copied()
-                .collect();
+            let of = |id: &str| by_service.get(id).map(Vec::as_slice).unwrap_or_default();
+            let mut all = [of(""), of(&service.id)].concat();
             all.sort_by_key(|it| &it.id);
             all
         };

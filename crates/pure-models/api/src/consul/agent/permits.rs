@@ -65,11 +65,8 @@ impl Permits {
     /// Whether there is a permit to fall back on.
     #[must_use]
     pub fn knows(&self, check: &PermitCheck) -> bool {
-        self.is_open
-            || self
-                .known
-                .get(&(check.secret.0, check.writes))
-                .is_some_and(|it| it.may_stand_in(check))
+        let known = self.known.get(&(check.secret.0, check.writes));
+        self.is_open || known.is_some_and(|it| it.may_stand_in(check))
     }
 
     /// Takes the answer of the servers.
@@ -94,21 +91,17 @@ impl Permits {
             }
             Err(_) => {}
         }
-        let known = match (result, self.known.remove(&key).filter(|it| it.may_stand_in(check))) {
-            (Ok(response), _) => {
-                Known { asked: check.now, confirmed: check.now, rows: response.rows }
-            }
-            (Err(CallError::Unavailable(_) | CallError::NoKeyspace), Some(known)) => {
-                Known { asked: check.now, ..known }
-            }
-            (Err(CallError::Unavailable(_) | CallError::NoKeyspace), None) if self.is_open => {
-                Known { asked: check.now, confirmed: check.now, rows: Vec::new() }
-            }
-            (Err(CallError::Unavailable(_) | CallError::NoKeyspace), None) => {
-                return Err(RequestError::from(Unavailable::NoLeader).into());
-            }
-            (Err(CallError::Denied(text)), _) => return Err(Reply::error(403, text)),
-            (Err(CallError::Refused(text)), _) => return Err(Reply::error(500, text)),
+        let fallback = self.known.remove(&key).filter(|it| it.may_stand_in(check));
+        let confirmed = |rows| Known { asked: check.now, confirmed: check.now, rows };
+        let known = match result {
+            Ok(response) => confirmed(response.rows),
+            Err(CallError::Unavailable(_) | CallError::NoKeyspace) => match fallback {
+                Some(known) => Known { asked: check.now, ..known },
+                None if self.is_open => confirmed(Vec::new()),
+                None => return Err(RequestError::from(Unavailable::NoLeader).into()),
+            },
+            Err(CallError::Denied(text)) => return Err(Reply::error(403, text)),
+            Err(CallError::Refused(text)) => return Err(Reply::error(500, text)),
         };
         if self.known.len() >= TOKENS_MAX {
             let oldest = self.known.iter().min_by_key(|(_, it)| it.asked).map(|(key, _)| *key);

@@ -177,12 +177,11 @@ fn runner(fields: &Fields, source: Source) -> Checked<Runner> {
 
 /// What the catalog shows of it. That is not the target of a probe, which may hold credentials.
 fn monitor(runner: &Runner) -> Monitor {
+    let of_kind = |kind: &str| Monitor { kind: kind.into(), ..Monitor::default() };
     let (probe, interval_ms) = match runner {
         Runner::Probe { probe, interval_ms, .. } => (probe, *interval_ms),
-        Runner::Alias { .. } => return Monitor { kind: "alias".into(), ..Monitor::default() },
-        Runner::Ttl(_) | Runner::Fixed => {
-            return Monitor { kind: "ttl".into(), ..Monitor::default() };
-        }
+        Runner::Alias { .. } => return of_kind("alias"),
+        Runner::Ttl(_) | Runner::Fixed => return of_kind("ttl"),
     };
     let kind = match probe.target {
         ProbeTarget::Http { .. } => "http",
@@ -190,12 +189,7 @@ fn monitor(runner: &Runner) -> Monitor {
         ProbeTarget::Grpc { .. } => "grpc",
         ProbeTarget::Script { .. } => "script",
     };
-    Monitor {
-        kind: kind.into(),
-        definition: String::new(),
-        interval_ms,
-        timeout_ms: probe.timeout_ms,
-    }
+    Monitor { interval_ms, timeout_ms: probe.timeout_ms, ..of_kind(kind) }
 }
 
 fn target(fields: &Fields) -> Checked<Option<ProbeTarget>> {

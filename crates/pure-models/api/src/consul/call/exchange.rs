@@ -13,6 +13,7 @@ use consul::{
     Action, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response, Secret,
     WatchFilter,
 };
+use core::mem::take;
 use core::time::Duration;
 use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
 
@@ -241,7 +242,7 @@ impl Exchange {
             (Some(_), Err(RequestError::Unknown(_))) => Err(Unavailable::NoLeader.into()),
             (_, result) => result,
         };
-        let (stage, Served { response, freshness }) = match (self.take_stage(), result) {
+        let (stage, Served { response, freshness }) = match (take(&mut self.stage), result) {
             (Stage::Held(held), result) => return self.on_held_result(held, result),
             (_, Err(why)) => return Step::Reply(why.into()),
             (stage, Ok(served)) => (stage, served),
@@ -288,19 +289,18 @@ impl Exchange {
 
     /// Takes the end of a [`Step::Wait`].
     pub fn on_wait_ended(&mut self, end: WaitEnd) -> Step {
-        let Stage::Held(mut held) = self.take_stage() else { return out_of_turn() };
+        let Stage::Held(mut held) = take(&mut self.stage) else { return out_of_turn() };
         held.wait.pause = PAUSE;
-        // A replica that is behind may report a revision before the wait.
-        let end = match end {
-            WaitEnd::Change(revision) => WaitEnd::Change(revision.max(held.wait.after.next())),
-            other => other,
-        };
         match end {
-            // No state before that of the client ends its query.
-            WaitEnd::Change(revision) if held.blocking.is_ahead_of(revision) => {
-                self.wait(held, revision)
+            WaitEnd::Change(revision) => {
+                // A replica that is behind may report a revision before the wait.
+                let revision = revision.max(held.wait.after.next());
+                // No state before that of the client ends its query.
+                if held.blocking.is_ahead_of(revision) {
+                    return self.wait(held, revision);
+                }
+                self.read_again(held, Purpose::CompareLocally(revision))
             }
-            WaitEnd::Change(revision) => self.read_again(held, Purpose::CompareLocally(revision)),
             WaitEnd::Interrupted => self.read_again(held, Purpose::Compare),
             WaitEnd::Deadline => self.read_again(held, Purpose::End),
             WaitEnd::Shutdown => Step::Reply(RequestError::from(Unavailable::NoLeader).into()),
@@ -309,7 +309,7 @@ impl Exchange {
 
     /// Takes the result of a [`Step::DescribeCluster`].
     pub fn on_cluster(&mut self, cluster: Result<Cluster, RequestError>) -> Step {
-        let Stage::Cluster { query, render } = self.take_stage() else { return out_of_turn() };
+        let Stage::Cluster { query, render } = take(&mut self.stage) else { return out_of_turn() };
         match (cluster, query) {
             (Err(why), _) => Step::Reply(why.into()),
             (Ok(cluster), None) => Step::Reply(render(&cluster, &Response::default())),
@@ -325,7 +325,9 @@ impl Exchange {
 
     /// Takes the result of a [`Step::RemoveServer`]: whether there was such a server.
     pub fn on_removed(&mut self, was_server: Result<bool, Reply>) -> Step {
-        let Stage::Removal { server, command } = self.take_stage() else { return out_of_turn() };
+        let Stage::Removal { server, command } = take(&mut self.stage) else {
+            return out_of_turn();
+        };
         let reply = match was_server {
             Ok(true) => Reply::done(),
             Ok(false) => server.missing(),
@@ -342,7 +344,7 @@ impl Exchange {
 
     /// Takes the result of a [`Step::FindContact`]; `None` if the node cannot tell.
     pub fn on_contact(&mut self, contact: Option<Contact>) -> Step {
-        let Stage::Contact(reply) = self.take_stage() else { return out_of_turn() };
+        let Stage::Contact(reply) = take(&mut self.stage) else { return out_of_turn() };
         let contact = contact.unwrap_or(Contact { has_leader: false, age: NO_CONTACT });
         Step::Reply(with_freshness(reply, contact, "stale"))
     }
@@ -376,10 +378,6 @@ impl Exchange {
         }
         held.was_linearizable = is_linearizable;
         self.wait(held, response.revision)
-    }
-
-    fn take_stage(&mut self) -> Stage {
-        core::mem::replace(&mut self.stage, Stage::Over)
     }
 
     fn wait(&mut self, mut held: Box<Held>, after: Revision) -> Step {

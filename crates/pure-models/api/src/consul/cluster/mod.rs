@@ -9,7 +9,7 @@ use super::reply::{Checked, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
-use consul::{Action, Liveness, Presence, Read, Resource, Response, Uuid};
+use consul::{Action, Liveness, Presence, Query, Read, Resource, Response, Uuid};
 use serde_json::{Value as Json, json};
 
 /// The version of Consul whose API this is.
@@ -103,11 +103,8 @@ impl Cluster {
     }
 
     fn leader_address(&self) -> String {
-        self.members
-            .iter()
-            .find(|it| Some(it.id) == self.leader)
-            .map(ClusterMember::address)
-            .unwrap_or_default()
+        let leader = self.members.iter().find(|it| Some(it.id) == self.leader);
+        leader.map(ClusterMember::address).unwrap_or_default()
     }
 }
 
@@ -143,36 +140,33 @@ impl ClusterMember {
     }
 }
 
+/// A call that needs only the cluster, and the `permission` if there is one.
 fn describe(
-    request: &Request,
-    permission: Option<(Resource, &str)>,
+    permission: Option<Query>,
     render: impl Fn(&Cluster) -> Json + Send + Sync + 'static,
 ) -> Checked<Call> {
-    let permission =
-        permission.map(|(resource, name)| request.query(Read::Permission(resource, name.into())));
-    Ok(Call::Cluster {
-        query: permission,
-        render: Box::new(move |cluster, _| Reply::json(&render(cluster))),
-    })
+    let render = move |cluster: &Cluster, _: &Response| Reply::json(&render(cluster));
+    Ok(Call::Cluster { query: permission, render: Box::new(render) })
 }
 
 pub(super) fn datacenters(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
-    describe(request, None, move |_| json!([datacenter]))
+    describe(None, move |_| json!([datacenter]))
 }
 
-pub(super) fn leader(request: &Request) -> Checked<Call> {
-    describe(request, None, |cluster| cluster.leader_address().into())
+pub(super) fn leader(_: &Request) -> Checked<Call> {
+    describe(None, |cluster| cluster.leader_address().into())
 }
 
-pub(super) fn peers(request: &Request) -> Checked<Call> {
-    describe(request, None, |cluster| {
+pub(super) fn peers(_: &Request) -> Checked<Call> {
+    describe(None, |cluster| {
         cluster.members.iter().filter(|it| it.has_any_vote()).map(ClusterMember::address).collect()
     })
 }
 
 pub(super) fn configuration(request: &Request) -> Checked<Call> {
-    describe(request, Some((Resource::Operator, "")), |cluster| {
+    let permission = request.query(Read::Permission(Resource::Operator, "".into()));
+    describe(Some(permission), |cluster| {
         let server = |it: &ClusterMember| {
             json!({
                 "ID": Uuid(it.id.into()).to_string(), "Node": it.name, "Address": it.address(),
@@ -248,10 +242,7 @@ pub(super) fn members(request: &Request) -> Checked<Call> {
             agent: Some(AgentState::of(it)),
         });
         let reply = Reply::list(servers.chain(others).map(|it| it.json(&datacenter)));
-        match response.is_filtered && may_know_of_more {
-            true => reply.with_header("x-consul-results-filtered-by-acls", true),
-            false => reply,
-        }
+        reply.with_filter_notice(response.is_filtered && may_know_of_more)
     };
     Ok(Call::Cluster { query: Some(request.query(Read::Agents)), render: Box::new(render) })
 }

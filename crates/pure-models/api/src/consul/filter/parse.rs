@@ -26,8 +26,8 @@ pub(super) enum Expression {
     /// The term at this position.
     Term(usize),
     Not(Box<Expression>),
-    All(Vec<Expression>),
-    Any(Vec<Expression>),
+    And(Box<Expression>, Box<Expression>),
+    Or(Box<Expression>, Box<Expression>),
 }
 
 struct Parser<'a> {
@@ -58,34 +58,27 @@ impl Expression {
         match self {
             Self::Term(position) => results.get(*position) == Some(&true),
             Self::Not(inner) => !inner.holds(results),
-            Self::All(parts) => parts.iter().all(|it| it.holds(results)),
-            Self::Any(parts) => parts.iter().any(|it| it.holds(results)),
+            Self::And(left, right) => left.holds(results) && right.holds(results),
+            Self::Or(left, right) => left.holds(results) || right.holds(results),
         }
-    }
-
-    fn joined(parts: Vec<Self>, join: fn(Vec<Self>) -> Self) -> Self {
-        <[Self; 1]>::try_from(parts).map_or_else(join, |single| {
-            let [only] = single;
-            only
-        })
     }
 }
 
 impl Parser<'_> {
     fn disjunction(&mut self, depth: usize) -> Result<Expression, String> {
-        let mut parts = Vec::from([self.conjunction(depth)?]);
+        let mut left = self.conjunction(depth)?;
         while self.tokens.keyword("or") {
-            parts.push(self.conjunction(depth)?);
+            left = Expression::Or(left.into(), self.conjunction(depth)?.into());
         }
-        Ok(Expression::joined(parts, Expression::Any))
+        Ok(left)
     }
 
     fn conjunction(&mut self, depth: usize) -> Result<Expression, String> {
-        let mut parts = Vec::from([self.operand(depth)?]);
+        let mut left = self.operand(depth)?;
         while self.tokens.keyword("and") {
-            parts.push(self.operand(depth)?);
+            left = Expression::And(left.into(), self.operand(depth)?.into());
         }
-        Ok(Expression::joined(parts, Expression::All))
+        Ok(left)
     }
 
     fn operand(&mut self, depth: usize) -> Result<Expression, String> {

@@ -259,10 +259,9 @@ fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
     let error = |Failure { op, why }: &Failure| {
         let name = names.get(*op as usize).map_or("", String::as_str);
         let reply = Reply::from(why.clone());
-        let text = if *why == Refusal::Missing {
-            "it doesn't exist".into()
-        } else {
-            String::from_utf8_lossy(&reply.body)
+        let text = match why {
+            Refusal::Missing => "it doesn't exist".into(),
+            _ => String::from_utf8_lossy(&reply.body),
         };
         json!({ "OpIndex": op, "What": format!("failed to {name}, {text}") })
     };

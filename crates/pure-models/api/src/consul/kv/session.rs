@@ -73,7 +73,7 @@ pub(in crate::consul) fn create(request: &Request) -> Checked<Call> {
         ttl_text,
         timer: 0,
     };
-    Request::write(request.command(Action::CreateSession(session.into())), |response| {
+    request.write(Action::CreateSession(session.into()), |response| {
         let id = response.rows.first().and_then(|row| row.session()).map(|it| it.id.to_string());
         Reply::json(&json!({ "ID": id }))
     })
@@ -85,11 +85,8 @@ fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
     let mut of_node = [fields.texts("NodeChecks")?, fields.texts("Checks")?].concat();
     of_node.extend(is_default.then(|| NODE_CHECK.into()));
     of_node.dedup();
-    let of_services = fields
-        .objects("ServiceChecks")?
-        .iter()
-        .map(|it| it.text("ID"))
-        .collect::<Checked<Vec<_>>>()?;
+    let objects = fields.objects("ServiceChecks")?;
+    let of_services = objects.iter().map(|it| it.text("ID")).collect::<Checked<Vec<_>>>()?;
     of_node.iter().chain(&of_services).try_for_each(|id| checked_name(id).map(drop))?;
     if of_node.len() + of_services.len() > CHECKS_MAX {
         return Err(bad(format!("A session can have at most {CHECKS_MAX} checks")));
@@ -120,9 +117,7 @@ fn ttl(text: &str, least: Duration) -> Checked<Duration> {
 }
 
 pub(in crate::consul) fn destroy(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DestroySession(id_in(request)?)), |_| {
-        Reply::json(&true.into())
-    })
+    request.write_and_confirm(Action::DestroySession(id_in(request)?))
 }
 
 pub(in crate::consul) fn renew(request: &Request) -> Checked<Call> {
@@ -175,7 +170,7 @@ pub(in crate::consul) fn fire(request: &Request) -> Checked<Call> {
         name: request.required_name("name")?,
         payload: request.body.clone(),
     };
-    Request::write(request.command(Action::Fire(event.into())), |response| {
+    request.write(Action::Fire(event.into()), |response| {
         Reply::json(&response.rows.first().and_then(|row| event_entry(row)).into())
     })
 }

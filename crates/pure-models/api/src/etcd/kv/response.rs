@@ -10,20 +10,14 @@ use proto::etcdserverpb::response_op::Response;
 
 /// The response to `Range`.
 pub fn range(response: etcd::Response, header: Header) -> Result<wire::RangeResponse, Status> {
-    match response.result? {
-        OpResult::Range(range) => Ok(range_response(range, header.at(response.revision).wire())),
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::Range(range) = response.result? else { return Err(Status::WRONG_RESPONSE) };
+    Ok(range_response(range, header.at(response.revision).wire()))
 }
 
 /// The response to `Put`.
 pub fn put(response: etcd::Response, header: Header) -> Result<wire::PutResponse, Status> {
-    match response.result? {
-        OpResult::Put { previous } => {
-            Ok(put_response(previous, header.at(response.revision).wire()))
-        }
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::Put { previous } = response.result? else { return Err(Status::WRONG_RESPONSE) };
+    Ok(put_response(previous, header.at(response.revision).wire()))
 }
 
 /// The response to `DeleteRange`.
@@ -31,28 +25,19 @@ pub fn delete_range(
     response: etcd::Response,
     header: Header,
 ) -> Result<wire::DeleteRangeResponse, Status> {
-    match response.result? {
-        OpResult::DeleteRange { deleted, previous } => {
-            Ok(delete_response(deleted, previous, header.at(response.revision).wire()))
-        }
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::DeleteRange { deleted, previous } = response.result? else {
+        return Err(Status::WRONG_RESPONSE);
+    };
+    Ok(delete_response(deleted, previous, header.at(response.revision).wire()))
 }
 
 /// The response to `Txn`, whether it wrote or only read.
 pub fn txn(response: etcd::Response, header: Header) -> Result<wire::TxnResponse, Status> {
-    match response.result? {
-        OpResult::Txn(txn) => {
-            let wrote = txn.results.iter().any(changed);
-            let mut seen = if wrote { response.revision.prev() } else { response.revision };
-            Ok(wire::TxnResponse {
-                header: Some(header.at(response.revision).wire()),
-                succeeded: txn.succeeded,
-                responses: op_responses(txn.results, &mut seen, response.revision),
-            })
-        }
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::Txn(txn) = response.result? else { return Err(Status::WRONG_RESPONSE) };
+    let wrote = txn.results.iter().any(changed);
+    let mut seen = if wrote { response.revision.prev() } else { response.revision };
+    let header = Some(header.at(response.revision).wire());
+    Ok(wire::TxnResponse { header, ..txn_response(txn, &mut seen, response.revision) })
 }
 
 /// The response to `Compact`.
@@ -60,12 +45,8 @@ pub fn compact(
     response: etcd::Response,
     header: Header,
 ) -> Result<wire::CompactionResponse, Status> {
-    match response.result? {
-        OpResult::Compact => {
-            Ok(wire::CompactionResponse { header: Some(header.at(response.revision).wire()) })
-        }
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let OpResult::Compact = response.result? else { return Err(Status::WRONG_RESPONSE) };
+    Ok(wire::CompactionResponse { header: Some(header.at(response.revision).wire()) })
 }
 
 /// Whether an operation changed anything.
@@ -80,14 +61,6 @@ fn changed(response: &OpResult) -> bool {
 
 /// Headers inside a transaction carry only a revision: the previous one until the first change, then the
 /// transaction's own.
-fn op_responses(
-    responses: Vec<OpResult>,
-    seen: &mut Revision,
-    own: Revision,
-) -> Vec<wire::ResponseOp> {
-    responses.into_iter().map(|response| op_response(response, seen, own)).collect()
-}
-
 fn op_response(response: OpResult, seen: &mut Revision, own: Revision) -> wire::ResponseOp {
     if !matches!(response, OpResult::Txn(_)) && changed(&response) {
         *seen = own;
@@ -99,19 +72,19 @@ fn op_response(response: OpResult, seen: &mut Revision, own: Revision) -> wire::
         OpResult::DeleteRange { deleted, previous } => {
             Response::ResponseDeleteRange(delete_response(deleted, previous, header))
         }
-        OpResult::Txn(txn) => Response::ResponseTxn(inner_txn(txn, seen, own)),
+        OpResult::Txn(txn) => Response::ResponseTxn(txn_response(txn, seen, own)),
         // No transaction holds any other.
         _ => return wire::ResponseOp { response: None },
     };
     wire::ResponseOp { response: Some(response) }
 }
 
-/// A nested transaction has an empty header.
-fn inner_txn(txn: TxnResult, seen: &mut Revision, own: Revision) -> wire::TxnResponse {
+/// The header is empty, as that of a nested transaction is.
+fn txn_response(txn: TxnResult, seen: &mut Revision, own: Revision) -> wire::TxnResponse {
     wire::TxnResponse {
         header: Some(wire::ResponseHeader::default()),
         succeeded: txn.succeeded,
-        responses: op_responses(txn.results, seen, own),
+        responses: txn.results.into_iter().map(|it| op_response(it, seen, own)).collect(),
     }
 }
 

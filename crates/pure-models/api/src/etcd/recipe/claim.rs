@@ -17,7 +17,6 @@ use crate::etcd::header::signed;
 use crate::etcd::kv::KvRequest;
 use crate::etcd::recipe::{
     self, LastRequest, Next, Outcome, Watch, check_size, oldest_or_newest, queue, read,
-    txn_responses,
 };
 use alloc::format;
 use alloc::vec;
@@ -26,9 +25,8 @@ use base::Revision;
 use bytes::Bytes;
 use etcd::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, KeyValue, LeaseGrant,
-    OpResult, Put, RangeQuery, Txn, TxnOp,
+    OpResult, Put, RangeQuery, Txn, TxnOp, TxnResult,
 };
-use model::RequestError;
 
 /// The TTL in seconds of the lease granted for a request without one. It is never renewed.
 const TTL_S: u64 = 60;
@@ -109,14 +107,17 @@ impl Claim {
     /// Returns the next action. `waiting` is false once the caller has cancelled.
     pub fn step(&mut self, outcome: Outcome, waiting: bool) -> Next<Won> {
         if let ClaimStep::Leave(why) = &self.step {
-            let why = why.clone();
-            return self.on_left(outcome, why);
+            let end = Next::End(Err(why.clone()));
+            let Outcome::Error(error) = outcome else { return end };
+            return self.request.retry(error).unwrap_or(end);
         }
         let next = match outcome {
             Outcome::Response(response) => {
                 self.on_response(response).unwrap_or_else(|why| self.leave(why))
             }
-            Outcome::Error(why) => self.on_error(why),
+            Outcome::Error(why) => {
+                self.request.retry(why).unwrap_or_else(|| self.leave(recipe::refused(why)))
+            }
             Outcome::Changes(_) | Outcome::Lost => self.check_predecessor(),
         };
         let over = matches!(self.step, ClaimStep::Leave(_));
@@ -128,18 +129,14 @@ impl Claim {
 
     fn on_response(&mut self, response: etcd::Response) -> Result<Next<Won>, Status> {
         let revision = response.revision;
-        match self.step {
-            ClaimStep::Lease => match response.result.map_err(recipe::failed)? {
-                OpResult::LeaseGrant { id, .. } => {
-                    self.lease = id;
-                    Ok(self.enqueue())
-                }
-                _ => Err(Status::WRONG_RESPONSE),
-            },
-            ClaimStep::Enqueue => self.on_enqueued(txn_responses(response)?.1, revision),
-            ClaimStep::Check | ClaimStep::Leave(_) => {
-                self.on_checked(txn_responses(response)?.1, revision)
+        match (&self.step, response.result.map_err(recipe::failed)?) {
+            (ClaimStep::Lease, OpResult::LeaseGrant { id, .. }) => {
+                self.lease = id;
+                Ok(self.enqueue())
             }
+            (ClaimStep::Enqueue, OpResult::Txn(txn)) => self.on_enqueued(txn, revision),
+            (ClaimStep::Check, OpResult::Txn(txn)) => self.on_checked(txn, revision),
+            _ => Err(Status::WRONG_RESPONSE),
         }
     }
 
@@ -158,12 +155,8 @@ impl Claim {
         self.request.send(KvRequest::Write(Command::Txn(txn)))
     }
 
-    fn on_enqueued(
-        &mut self,
-        responses: Vec<OpResult>,
-        revision: Revision,
-    ) -> Result<Next<Won>, Status> {
-        let [OpResult::Put { previous }, OpResult::Range(first)] = responses.as_slice() else {
+    fn on_enqueued(&mut self, txn: TxnResult, revision: Revision) -> Result<Next<Won>, Status> {
+        let [OpResult::Put { previous }, OpResult::Range(first)] = txn.results.as_slice() else {
             return Err(Status::WRONG_RESPONSE);
         };
         let created = previous.as_ref().map_or(revision, |kv| kv.create);
@@ -182,12 +175,8 @@ impl Claim {
         self.request.send(read([RangeQuery::of(KeyRange::One(self.key())), last]))
     }
 
-    fn on_checked(
-        &mut self,
-        responses: Vec<OpResult>,
-        revision: Revision,
-    ) -> Result<Next<Won>, Status> {
-        let [OpResult::Range(own), OpResult::Range(last)] = responses.as_slice() else {
+    fn on_checked(&mut self, txn: TxnResult, revision: Revision) -> Result<Next<Won>, Status> {
+        let [OpResult::Range(own), OpResult::Range(last)] = txn.results.as_slice() else {
             return Err(Status::WRONG_RESPONSE);
         };
         let still_queued = |position: &QueuePosition| {
@@ -210,10 +199,6 @@ impl Claim {
         Next::End(Ok(Won { name, key: self.key(), created, lease, revision }))
     }
 
-    fn on_error(&mut self, why: RequestError) -> Next<Won> {
-        self.request.retry(why).unwrap_or_else(|| self.leave(recipe::refused(why)))
-    }
-
     /// Leaves the queue, so that the successor need not wait for the lease to expire.
     fn leave(&mut self, why: Status) -> Next<Won> {
         self.step = ClaimStep::Leave(why.clone());
@@ -233,14 +218,6 @@ impl Claim {
         let compare = vec![Compare { range: range.clone(), how: CompareHow::Equal, with }];
         let success = vec![TxnOp::DeleteRange(DeleteRange { range, want_previous: false })];
         KvRequest::Write(Command::Txn(Txn { compare, success, failure: Vec::new() }))
-    }
-
-    fn on_left(&mut self, outcome: Outcome, why: Status) -> Next<Won> {
-        let retry = match outcome {
-            Outcome::Error(refused) => self.request.retry(refused),
-            _ => None,
-        };
-        retry.unwrap_or(Next::End(Err(why)))
     }
 
     fn key(&self) -> Bytes {

@@ -5,13 +5,11 @@ use crate::etcd::header::{Header, pair, signed};
 use crate::etcd::kv::KvRequest;
 use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::recipe::observer::ObservedLeader;
-use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, txn_responses};
+use crate::etcd::recipe::{check_size, found_key, oldest_or_newest, queue, read, txn_result};
 use alloc::vec;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use etcd::{
-    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Put, Txn, TxnOp,
-};
+use etcd::{Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, Put, Txn, TxnOp};
 use proto::v3electionpb as wire;
 
 /// `Campaign`. If the caller is already queued or leading, its value is updated.
@@ -43,10 +41,10 @@ pub fn proclaimed(
     header: Header,
 ) -> Result<wire::ProclaimResponse, Status> {
     let header = header.at(response.revision).wire();
-    match txn_responses(response)? {
-        (true, _) => Ok(wire::ProclaimResponse { header: Some(header) }),
-        (false, _) => Err(Status::NOT_ELECTED),
+    if !txn_result(response)?.succeeded {
+        return Err(Status::NOT_ELECTED);
     }
+    Ok(wire::ProclaimResponse { header: Some(header) })
 }
 
 /// `Resign`.
@@ -60,7 +58,7 @@ pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
 /// The response to `Resign`. It also succeeds if the caller is no longer the leader.
 pub fn resigned(response: etcd::Response, header: Header) -> Result<wire::ResignResponse, Status> {
     let header = header.at(response.revision).wire();
-    txn_responses(response).map(|_| wire::ResignResponse { header: Some(header) })
+    txn_result(response).map(|_| wire::ResignResponse { header: Some(header) })
 }
 
 /// `Leader`.
@@ -72,13 +70,8 @@ pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
 /// The response to `Leader`.
 pub fn leads(response: etcd::Response, header: Header) -> Result<wire::LeaderResponse, Status> {
     let revision = response.revision;
-    match txn_responses(response)?.1.pop() {
-        Some(OpResult::Range(found)) => {
-            let kv = found.kvs.into_iter().next().ok_or(Status::NOBODY_ELECTED)?;
-            Ok(seen(ObservedLeader { kv, revision }, header))
-        }
-        _ => Err(Status::WRONG_RESPONSE),
-    }
+    let kv = found_key(response)?.ok_or(Status::NOBODY_ELECTED)?;
+    Ok(seen(ObservedLeader { kv, revision }, header))
 }
 
 /// One response of `Observe`.

@@ -107,10 +107,18 @@ pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
     KvRequest::Read { query, level: Consistency::LINEARIZABLE }
 }
 
-/// Whether a transaction's comparisons held, and the responses of its operations.
-pub(super) fn txn_responses(response: etcd::Response) -> Result<(bool, Vec<OpResult>), Status> {
+/// The result in the response to a transaction.
+pub(super) fn txn_result(response: etcd::Response) -> Result<etcd::TxnResult, Status> {
     match response.result.map_err(failed)? {
-        OpResult::Txn(txn) => Ok((txn.succeeded, txn.results)),
+        OpResult::Txn(txn) => Ok(txn),
+        _ => Err(Status::WRONG_RESPONSE),
+    }
+}
+
+/// The key that a [`read`] of one [`oldest_or_newest`] has found.
+pub(super) fn found_key(response: etcd::Response) -> Result<Option<etcd::KeyValue>, Status> {
+    match txn_result(response)?.results.pop() {
+        Some(OpResult::Range(found)) => Ok(found.kvs.into_iter().next()),
         _ => Err(Status::WRONG_RESPONSE),
     }
 }

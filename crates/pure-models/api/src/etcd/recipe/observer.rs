@@ -1,19 +1,18 @@
 //! Implements `Observe`, which reports every leader of an election and every proclaimed value, in order. When a
 //! leader's key is deleted, its successor is read at that exact revision, so short-lived leaders are not missed.
 
-use crate::etcd::error::Status;
 use crate::etcd::recipe::{
-    self, LastRequest, Next, Outcome, Watch, oldest_or_newest, queue, read, txn_responses,
+    self, LastRequest, Next, Outcome, Watch, found_key, oldest_or_newest, queue, read,
 };
 use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use core::convert::Infallible;
-use etcd::{Changes, KeyRange, KeyValue, KvError, OpResult, RangeQuery};
+use etcd::{Changes, KeyRange, KeyValue, KvError, RangeQuery};
 
 /// The state machine of one `Observe` call.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Observer {
     name: Bytes,
     /// The revision at which the leader is read; `None` is the newest.
@@ -38,14 +37,7 @@ impl Observer {
     /// Follows the election of this name.
     #[must_use]
     pub fn new(name: &[u8]) -> Self {
-        let name = Bytes::copy_from_slice(name);
-        Self {
-            name,
-            at: None,
-            has_leader: false,
-            last_reported: None,
-            request: LastRequest::default(),
-        }
+        Self { name: Bytes::copy_from_slice(name), ..Self::default() }
     }
 
     /// Returns the first action.
@@ -81,17 +73,15 @@ impl Observer {
             return self.read_leader(None);
         }
         let revision = self.at.unwrap_or(response.revision);
-        let found = match txn_responses(response).map(|(_, mut responses)| responses.pop()) {
-            Ok(Some(OpResult::Range(found))) => found,
-            Ok(_) => return Next::End(Err(Status::WRONG_RESPONSE)),
+        let leader = match found_key(response) {
+            Ok(leader) => leader,
             Err(why) => return Next::End(Err(why)),
         };
-        let leader = found.kvs.into_iter().next();
         self.has_leader = leader.is_some();
         let range = match leader {
             Some(kv) => {
                 let range = KeyRange::One(kv.key.clone());
-                self.report(ObservedLeader { kv, revision }, seen);
+                self.report(kv, revision, seen);
                 range
             }
             None => queue(&self.name),
@@ -105,20 +95,17 @@ impl Observer {
                 if !self.has_leader || change.deleted {
                     return self.read_leader(Some(*revision));
                 }
-                self.report(
-                    ObservedLeader { kv: change.kv.clone().into(), revision: *revision },
-                    seen,
-                );
+                self.report(change.kv.clone().into(), *revision, seen);
             }
         }
         Next::Listen
     }
 
-    fn report(&mut self, now: ObservedLeader, seen: &mut Vec<ObservedLeader>) {
-        let this = Some((now.kv.create, now.kv.modified));
+    fn report(&mut self, kv: KeyValue, revision: Revision, seen: &mut Vec<ObservedLeader>) {
+        let this = Some((kv.create, kv.modified));
         if self.last_reported != this {
             self.last_reported = this;
-            seen.push(now);
+            seen.push(ObservedLeader { kv, revision });
         }
     }
 }

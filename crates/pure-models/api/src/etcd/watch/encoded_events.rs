@@ -1,6 +1,6 @@
 //! Encodes watch events once for all watches that receive them. Only the short response prefix is encoded per watch.
 
-use crate::etcd::header::{pair, signed};
+use crate::etcd::header::pair;
 use crate::etcd::watch::fragment;
 use alloc::boxed::Box;
 use alloc::vec;
@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::{Buf, BufMut, Bytes};
 use core::ops::Deref;
-use etcd::{Change, Changes, KeyValue};
+use etcd::{Change, Changes};
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message, encoding};
 use proto::etcdserverpb::WatchResponse;
-use proto::mvccpb;
+use proto::mvccpb::{self, event::EventType};
 
 /// The number of the field of a response that holds its events: the highest.
 const EVENTS: u32 = 11;
@@ -144,17 +144,11 @@ impl Message for Response {
 
 /// Converts a change to an etcd event.
 fn event(change: &Change) -> mvccpb::Event {
-    let (kind, kv) = match change.deleted {
-        true => (
-            mvccpb::event::EventType::Delete,
-            mvccpb::KeyValue {
-                key: KeyValue::from(change.kv.clone()).key,
-                mod_revision: signed(change.kv.modified().0),
-                ..Default::default()
-            },
-        ),
-        false => (mvccpb::event::EventType::Put, pair(change.kv.clone().into())),
-    };
+    let mut kv = pair(change.kv.clone().into());
+    if change.deleted {
+        kv = mvccpb::KeyValue { key: kv.key, mod_revision: kv.mod_revision, ..Default::default() };
+    }
+    let kind = if change.deleted { EventType::Delete } else { EventType::Put };
     let previous = change.previous.clone().map(|kv| pair(kv.into()));
     mvccpb::Event { r#type: kind.into(), kv: Some(kv), prev_kv: previous }
 }
@@ -162,6 +156,7 @@ fn event(change: &Change) -> mvccpb::Event {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use etcd::KeyValue;
 
     fn changes(revision: u64, deleted: bool) -> Changes {
         let kv = KeyValue {

@@ -6,7 +6,6 @@ use base::limits::{REQUEST_BYTES, REQUEST_OVERHEAD_BYTES_MAX};
 use core::mem;
 use prost::Message;
 use proto::etcdserverpb::WatchResponse;
-use proto::mvccpb::Event;
 
 /// A response above this size is split: what a client accepts by default, as it
 /// is what the server accepts.
@@ -24,34 +23,22 @@ pub fn split(mut whole: WatchResponse, bytes_max: usize) -> Vec<WatchResponse> {
         return vec![whole];
     }
     let events = mem::take(&mut whole.events);
-    let frame = WatchResponse { fragment: true, ..whole };
-    let capacity = bytes_max.saturating_sub(frame.encoded_len());
-    let mut parts: Vec<WatchResponse> = groups(events, capacity)
-        .into_iter()
-        .map(|events| WatchResponse { events, ..frame.clone() })
-        .collect();
-    if let Some(last) = parts.last_mut() {
-        last.fragment = false;
-    }
-    parts
-}
-
-/// The events in order, as many together as fit in `capacity` bytes.
-fn groups(events: Vec<Event>, capacity: usize) -> Vec<Vec<Event>> {
-    let mut groups = Vec::new();
-    let mut group = Vec::new();
+    let mut part = WatchResponse { fragment: true, ..whole };
+    let capacity = bytes_max.saturating_sub(part.encoded_len());
+    let mut parts = Vec::new();
     let mut used = 0;
     for event in events {
         let size = event.encoded_len() + EVENT_FRAME_BYTES_MAX;
-        if !group.is_empty() && used + size > capacity {
-            groups.push(mem::take(&mut group));
+        if !part.events.is_empty() && used + size > capacity {
+            let events = mem::take(&mut part.events);
+            parts.push(WatchResponse { events, ..part.clone() });
             used = 0;
         }
         used += size;
-        group.push(event);
+        part.events.push(event);
     }
-    groups.push(group);
-    groups
+    parts.push(WatchResponse { fragment: false, ..part });
+    parts
 }
 
 #[cfg(test)]
@@ -59,6 +46,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
     use proptest::prelude::*;
+    use proto::mvccpb::Event;
     use proto::mvccpb::KeyValue;
 
     fn response(sizes: &[usize]) -> WatchResponse {

@@ -173,7 +173,8 @@ impl WatchStream {
         let Some(&id) = self.ids.get(&key) else { return Vec::new() };
         let responses = match event {
             WatchEvent::Changes { revision, encoded } => {
-                return self.changes(id, &encoded, header.at(revision));
+                let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
+                return watch.changes(id, &encoded, header.at(revision));
             }
             WatchEvent::Opened { revision } => {
                 let revision = mutant!(WatchCreatedAtWrongRevision, revision, header.revision);
@@ -184,11 +185,6 @@ impl WatchStream {
             WatchEvent::Ended(why) => self.ended(id, &why.text, header),
         };
         responses.into_iter().map(Response::from).collect()
-    }
-
-    fn changes(&mut self, id: i64, encoded: &EncodedEvents, header: Header) -> Vec<Response> {
-        let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
-        watch.changes(id, encoded, header)
     }
 
     fn create(
@@ -245,7 +241,7 @@ impl WatchStream {
         Some(id)
     }
 
-    /// Responses a creation with "created, and cancelled at once", after the
+    /// Answers a creation with "created, and cancelled at once", after the
     /// answers to the creations before it.
     #[must_use]
     pub fn refuse(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {

@@ -247,11 +247,8 @@ impl Connection {
         time_ms: i64,
     ) -> Result<(Step, Expected), Code> {
         let credentials = &self.identities.all[..];
-        let mut acl_bytes = 0;
-        let mut op = |input: &mut Input, part| {
-            let mut decoder = Decoder { input, credentials, acl_bytes, is_multi: opcode == MULTI };
-            decoder.op(part).inspect(|_| acl_bytes = decoder.acl_bytes)
-        };
+        let mut decoder = Decoder { credentials, acl_bytes: 0, is_multi: opcode == MULTI };
+        let mut op = |input: &mut Input, part| decoder.op(input, part);
         Ok(match opcode {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL | DELETE | SET_DATA | SET_ACL => {
                 (self.write(Vec::from([op(input, opcode)?]), time_ms)?, Expected::One { opcode })
@@ -311,12 +308,8 @@ impl Connection {
     fn write(&self, ops: Vec<Op>, time_ms: i64) -> Result<Step, Code> {
         let session = self.session().ok_or(Code::NotReadOnly)?;
         let credentials = self.identities.all.clone();
-        Ok(Step::Write(Command::Write {
-            session,
-            credentials,
-            time_ms,
-            transactions: Vec::from([ops]),
-        }))
+        let transactions = Vec::from([ops]);
+        Ok(Step::Write(Command::Write { session, credentials, time_ms, transactions }))
     }
 
     /// Handles the response to the oldest step without one, and appends its reply.

@@ -119,7 +119,7 @@ impl Authority {
         let own = RevocationLists::read(self.revoke_nothing()?.as_bytes())?;
         let mut others = String::new();
         // A file that cannot be read as a whole is not replaced.
-        older.map(self::serials).transpose()?;
+        older.map(|it| RevocationLists::read(it.as_bytes())).transpose()?;
         for text in
             older.unwrap_or_default().split_inclusive(LIST_END).filter(|it| it.ends_with(LIST_END))
         {
@@ -208,11 +208,6 @@ fn parse_certificates(certificates: &str) -> Result<Vec<ParsedCertificate>, Stri
     let all = CertificateDer::pem_slice_iter(certificates.as_bytes()).map(read);
     let all = all.collect::<Result<Vec<_>, String>>()?;
     if all.is_empty() { Err("there is no certificate in PEM".into()) } else { Ok(all) }
-}
-
-/// The serial numbers in one or more CRLs.
-fn serials(lists: &str) -> Result<Vec<Vec<u8>>, String> {
-    Ok(RevocationLists::read(lists.as_bytes())?.serials())
 }
 
 fn text(why: impl ToString) -> String {

@@ -90,27 +90,17 @@ impl Roots {
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
     ) -> bool {
-        EndEntityCert::try_from(own).is_ok_and(|own| {
-            let now = UnixTime::now();
-            own.verify_for_usage(
-                algorithms().all,
-                &self.anchors,
-                others,
-                now,
-                Side::Client,
-                None,
-                None,
-            )
-            .err()
-            .is_none_or(|why| {
-                matches!(
-                    why,
-                    Error::MaximumSignatureChecksExceeded
-                        | Error::MaximumPathBuildCallsExceeded
-                        | Error::MaximumNameConstraintComparisonsExceeded
-                )
-            })
-        })
+        let Ok(own) = EndEntityCert::try_from(own) else { return false };
+        let all = algorithms().all;
+        let now = UnixTime::now();
+        let path = own.verify_for_usage(all, &self.anchors, others, now, Side::Client, None, None);
+        matches!(
+            path,
+            Ok(_)
+                | Err(Error::MaximumSignatureChecksExceeded
+                    | Error::MaximumPathBuildCallsExceeded
+                    | Error::MaximumNameConstraintComparisonsExceeded)
+        )
     }
 
     /// Checks that a chain leads from `own` over `others` to a root, and that all of it is valid for this side.

@@ -36,6 +36,13 @@ pub(crate) struct FileContents {
     revoked: Option<Vec<u8>>,
 }
 
+/// A [`KeyPair`] with its parsed contents.
+pub(crate) struct OwnKey<'a> {
+    pub(crate) files: &'a KeyPair,
+    pub(crate) chain: Vec<CertificateDer<'static>>,
+    pub(crate) key: PrivateKeyDer<'static>,
+}
+
 /// The files that are reloaded together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FilePart {
@@ -81,10 +88,7 @@ impl Files {
     }
 
     /// The certificate chain and key that this side presents.
-    pub(crate) fn own(
-        &self,
-        contents: &FileContents,
-    ) -> Result<Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>, Error> {
+    pub(crate) fn own(&self, contents: &FileContents) -> Result<Option<OwnKey<'_>>, Error> {
         let (Some(files), Some((chain, key))) = (&self.own, &contents.own) else {
             return Ok(None);
         };
@@ -100,7 +104,7 @@ impl Files {
             PrivateKeyDer::from_pem_slice(key).map_err(|_| Error::content(&files.key, why))?;
         // As in Go, the content decides between PKCS #1, SEC 1 and PKCS #8: scripts often write the wrong label.
         let key = PrivateKeyDer::try_from(labelled.secret_der().to_vec()).unwrap_or(labelled);
-        Ok(Some((chain, key)))
+        Ok(Some(OwnKey { files, chain, key }))
     }
 
     /// The trusted certificates, if a file names them.
@@ -129,10 +133,7 @@ impl Files {
 }
 
 /// All certificates in a file.
-pub(crate) fn certificates(
-    path: &Path,
-    text: &[u8],
-) -> Result<Vec<CertificateDer<'static>>, Error> {
+fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     match CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>() {
         Ok(all) if !all.is_empty() => Ok(all),
         _ => Err(Error::content(
@@ -143,7 +144,7 @@ pub(crate) fn certificates(
     }
 }
 
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
+fn read(path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = fs::read(path).map_err(|why| Error::Read { path: path.into(), why })?;
     // A byte order mark, as Windows writes it, would hide the first block of the file.
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())

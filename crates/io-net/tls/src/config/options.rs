@@ -3,11 +3,10 @@
 use crate::certificate::Certificate;
 use crate::certificate::flaws::{check_size, refine};
 use crate::certificate::verifier::{Trust, Unverified, Verifier};
-use crate::config::files::{FileContents, Files};
+use crate::config::files::{FileContents, Files, OwnKey};
 use crate::config::rules::Rules;
 use crate::error::{Error, explain};
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig};
@@ -69,6 +68,8 @@ pub(crate) struct Loaded {
     pub(crate) accepts: Option<Arc<ServerConfig>>,
     pub(crate) dials: Option<Arc<ClientConfig>>,
     pub(crate) trust: Arc<Trust>,
+    /// The chain that this side presents.
+    pub(crate) own_chain: Vec<Certificate>,
     /// Whether open connections end while the revocation list is unusable. Those between nodes stay, or one bad file
     /// on all nodes would stop replication.
     pub(crate) closes_unchecked: bool,
@@ -109,32 +110,31 @@ impl Options {
                 Some(self.verifier(&trust, why)? as Arc<dyn ServerCertVerifier>)
             }
         };
-        self.warn_of_own_chain(contents)?;
+        let own = self.files.own(contents)?;
+        let own = own.as_ref().inspect(|own| warn_of_chain(own));
+        let own_chain = own.iter().flat_map(|own| &own.chain);
         Ok(Loaded {
-            accepts: accepts.map(|verifier| self.server(contents, verifier)).transpose()?,
-            dials: dials.map(|verifier| self.client(contents, verifier)).transpose()?,
+            accepts: accepts.map(|verifier| self.server(own, verifier)).transpose()?,
+            dials: dials.map(|verifier| self.client(own, verifier)).transpose()?,
             trust,
+            own_chain: own_chain.filter_map(|it| Certificate::read(it)).collect(),
             closes_unchecked: self.role != Role::Peer,
         })
     }
 
     fn server(
         &self,
-        contents: &FileContents,
+        own: Option<&OwnKey<'_>>,
         verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Arc<ServerConfig>, Error> {
-        let own = self.files.own(contents)?;
-        let (chain, key) = own.ok_or_else(|| {
-            Error::Options(
-                "to accept connections with TLS, a certificate and its key are needed".into(),
-            )
-        })?;
+        let missing = "to accept connections with TLS, a certificate and its key are needed";
+        let own = own.ok_or_else(|| Error::Options(missing.into()))?;
         let mut config = ServerConfig::builder_with_provider(self.rules.provider())
             .with_protocol_versions(&self.rules.versions())
             .map_err(|why| Error::Options(why.to_string()))?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.clone(), key)
-            .map_err(|why| self.key_pair_error(why, &chain))?;
+            .with_single_cert(own.chain.clone(), own.key.clone_key())
+            .map_err(|why| key_pair_error(why, own))?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         // A resumed session would skip the check of its certificate, which may no longer be valid.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -144,7 +144,7 @@ impl Options {
 
     fn client(
         &self,
-        contents: &FileContents,
+        own: Option<&OwnKey<'_>>,
         verifier: Arc<dyn ServerCertVerifier>,
     ) -> Result<Arc<ClientConfig>, Error> {
         let builder = ClientConfig::builder_with_provider(self.rules.provider())
@@ -152,10 +152,10 @@ impl Options {
             .map_err(|why| Error::Options(why.to_string()))?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
-        let mut config = match self.files.own(contents)? {
-            Some((chain, key)) => builder
-                .with_client_auth_cert(chain.clone(), key)
-                .map_err(|why| self.key_pair_error(why, &chain))?,
+        let mut config = match own {
+            Some(own) => builder
+                .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
+                .map_err(|why| key_pair_error(why, own))?,
             None => builder.with_no_client_auth(),
         };
         config.resumption = rustls::client::Resumption::disabled();
@@ -165,53 +165,44 @@ impl Options {
         Ok(Arc::new(config))
     }
 
-    fn key_pair_error(&self, why: rustls::Error, chain: &[CertificateDer<'_>]) -> Error {
-        let why = &refine(why, chain, &[]);
-        match (&self.files.own, why) {
-            (Some(own), rustls::Error::InconsistentKeys(_)) => {
-                let certificate = own.certificate.display();
-                Error::content(
-                    &own.key,
-                    format!(
-                        "it is not the key of {certificate}; the key's own certificate must come first in that file, and \
-                     an ECDSA key must name its curve"
-                    ),
-                )
-            }
-            (Some(own), rustls::Error::InvalidCertificate(_)) => {
-                Error::content(&own.certificate, explain(why))
-            }
-            (Some(own), _) => Error::content(&own.key, UNSUPPORTED_KEY),
-            (None, why) => Error::Options(explain(why)),
-        }
-    }
-
-    /// Warns if this side's certificate has expired or expires soon, or if its chain is too large.
-    fn warn_of_own_chain(&self, contents: &FileContents) -> Result<(), Error> {
-        let own = self.files.own(contents)?;
-        let first = own.as_ref().and_then(|(chain, _)| Certificate::read(chain.first()?));
-        if let (Some(files), Some(days)) = (&self.files.own, first.map(|first| first.days_left()))
-            && days < DAYS_LEFT_MIN
-        {
-            let file = files.certificate.display();
-            warn!(%file, days, "a certificate expires soon or has expired: replace the file");
-        }
-        let flaw = own.and_then(|(chain, _)| check_size(chain.first()?, chain.get(1..)?).err());
-        if let (Some(files), Some(why)) = (&self.files.own, flaw) {
-            let file = files.certificate.display();
-            warn!(%file, %why, "nodes, agents and commands will refuse this certificate");
-        }
-        Ok(())
-    }
-
     /// Fails with `why` if no CA is trusted.
     fn verifier(&self, trust: &Arc<Trust>, why: &str) -> Result<Arc<Verifier>, Error> {
         let Rules { server_alias, requires_alias, .. } = self.rules.clone();
-        match trust.roots.is_empty() {
-            true => Err(Error::Options(why.into())),
-            false => {
-                Ok(Arc::new(Verifier { trust: Arc::clone(trust), server_alias, requires_alias }))
-            }
+        if trust.roots.is_empty() {
+            return Err(Error::Options(why.into()));
         }
+        Ok(Arc::new(Verifier { trust: Arc::clone(trust), server_alias, requires_alias }))
+    }
+}
+
+fn key_pair_error(why: rustls::Error, own: &OwnKey<'_>) -> Error {
+    let files = own.files;
+    match refine(why, &own.chain, &[]) {
+        rustls::Error::InconsistentKeys(_) => {
+            let why = format!(
+                "it is not the key of {}; the key's own certificate must come first in that file, and \
+                 an ECDSA key must name its curve",
+                files.certificate.display()
+            );
+            Error::content(&files.key, why)
+        }
+        why @ rustls::Error::InvalidCertificate(_) => {
+            Error::content(&files.certificate, explain(&why))
+        }
+        _ => Error::content(&files.key, UNSUPPORTED_KEY),
+    }
+}
+
+/// Warns if this side's certificate has expired or expires soon, or if its chain is too large.
+fn warn_of_chain(own: &OwnKey<'_>) {
+    let Some((first, others)) = own.chain.split_first() else { return };
+    let file = own.files.certificate.display();
+    if let Some(days) = Certificate::read(first).map(|it| it.days_left())
+        && days < DAYS_LEFT_MIN
+    {
+        warn!(%file, days, "a certificate expires soon or has expired: replace the file");
+    }
+    if let Err(why) = check_size(first, others) {
+        warn!(%file, %why, "nodes, agents and commands will refuse this certificate");
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::connection::stream::Stream;
 use crate::error::explained;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustls::Connection;
 use std::io::{self, IoSlice, Read, Write};
 use std::sync::Arc;
@@ -33,20 +33,18 @@ impl Stream {
     pub fn one_way(self) -> (Receiving, Sending) {
         let (socket, session) = match self {
             Self::Plain(socket) => (socket, None),
-            Self::Secure(stream, _) => {
-                let (socket, session) = match *stream {
-                    TlsStream::Client(stream) => {
-                        let (socket, session) = stream.into_inner();
-                        (socket, Connection::Client(session))
-                    }
-                    TlsStream::Server(stream) => {
-                        let (socket, session) = stream.into_inner();
-                        (socket, Connection::Server(session))
-                    }
-                };
-                (socket, Some(Arc::new(Mutex::new(session))))
-            }
+            Self::Secure(stream, _) => match *stream {
+                TlsStream::Client(stream) => {
+                    let (socket, session) = stream.into_inner();
+                    (socket, Some(Connection::Client(session)))
+                }
+                TlsStream::Server(stream) => {
+                    let (socket, session) = stream.into_inner();
+                    (socket, Some(Connection::Server(session)))
+                }
+            },
         };
+        let session = session.map(|it| Arc::new(Mutex::new(it)));
         let (reading, writing) = socket.into_split();
         (
             Receiving { socket: reading, session: session.clone() },
@@ -59,7 +57,7 @@ impl Sending {
     /// Writes as much as possible without blocking. With TLS some of it may stay buffered: see [`Self::try_flush`].
     pub fn try_write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.socket.try_write_vectored(parts) };
-        let mut session = lock(session);
+        let mut session = session.lock();
         self.send(&mut session)?;
         let taken = session.writer().write_vectored(parts)?;
         match self.send(&mut session) {
@@ -70,7 +68,7 @@ impl Sending {
 
     /// Writes buffered data to the socket. Fails with `WouldBlock` if some remains.
     pub fn try_flush(&self) -> io::Result<()> {
-        self.session.as_ref().map_or(Ok(()), |session| self.send(&mut lock(session)))
+        self.session.as_ref().map_or(Ok(()), |session| self.send(&mut session.lock()))
     }
 
     /// Waits until the socket is writable.
@@ -86,7 +84,7 @@ impl Sending {
 
     fn send(&self, session: &mut Connection) -> io::Result<()> {
         while session.wants_write() {
-            session.write_tls(&mut SocketWriter(&self.socket))?;
+            session.write_tls(&mut NonBlocking(self.socket.as_ref()))?;
         }
         Ok(())
     }
@@ -116,8 +114,8 @@ impl Receiving {
                 _ => Err(unexpected_data()),
             };
         };
-        let mut session = lock(session);
-        if session.read_tls(&mut SocketReader(&self.socket))? == 0 {
+        let mut session = session.lock();
+        if session.read_tls(&mut NonBlocking(self.socket.as_ref()))? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let state = session.process_new_packets().map_err(io::Error::other)?;
@@ -131,13 +129,10 @@ impl Receiving {
     }
 }
 
-fn lock(session: &SharedSession) -> MutexGuard<'_, Connection> {
-    session.lock()
-}
+/// Lets rustls read and write without blocking.
+struct NonBlocking<'a>(&'a TcpStream);
 
-struct SocketWriter<'a>(&'a OwnedWriteHalf);
-
-impl Write for SocketWriter<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }
@@ -151,9 +146,7 @@ impl Write for SocketWriter<'_> {
     }
 }
 
-struct SocketReader<'a>(&'a OwnedReadHalf);
-
-impl Read for SocketReader<'_> {
+impl Read for NonBlocking<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.0.try_read(bytes)
     }

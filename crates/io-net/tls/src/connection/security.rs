@@ -59,7 +59,7 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
     let Some(config) = &loaded.accepts else {
-        return Err(io::Error::other(TlsFailure("there is no certificate to accept with".into())));
+        return Err(fault("there is no certificate to accept with"));
     };
     let remote = remote_address(&socket)?;
     let accepted = TlsAcceptor::from(Arc::clone(config)).accept(socket).into_fallible();
@@ -154,18 +154,13 @@ impl Security {
     /// Whether this side has a certificate that no server could present.
     #[must_use]
     pub fn is_for_clients_only(&self) -> bool {
-        let own = self.options.files.own(&self.read.lock().contents).ok().flatten();
-        own.is_some_and(|(chain, _)| {
-            chain.iter().filter_map(|it| Certificate::read(it)).any(|it| !it.is_for_servers)
-        })
+        self.loaded.borrow().own_chain.iter().any(|it| !it.is_for_servers)
     }
 
     /// The earliest expiry in this side's certificate chain, in seconds since 1970.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
-        let read = self.read.lock();
-        let (chain, _) = self.options.files.own(&read.contents).ok()??;
-        chain.iter().filter_map(|it| Some(Certificate::read(it)?.not_after)).min()
+        self.loaded.borrow().own_chain.iter().map(|it| it.not_after).min()
     }
 
     /// When the first of the trusted CAs expires, in seconds since 1970. Of one that was renewed, the last certificate counts.

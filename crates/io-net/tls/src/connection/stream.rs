@@ -63,6 +63,13 @@ impl Stream {
     pub const fn is_secure(&self) -> bool {
         matches!(self, Self::Secure(..))
     }
+
+    fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
+        match self {
+            Self::Plain(socket) => Pin::new(socket),
+            Self::Secure(stream, _) => Pin::new(stream),
+        }
+    }
 }
 
 impl Peer {
@@ -119,12 +126,7 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
-            Self::Secure(stream, _) => {
-                Pin::new(stream).poll_write(context, bytes).map_err(explained)
-            }
-        }
+        self.get_mut().writer().poll_write(context, bytes).map_err(explained)
     }
 
     fn poll_write_vectored(
@@ -132,12 +134,7 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(socket) => Pin::new(socket).poll_write_vectored(context, parts),
-            Self::Secure(stream, _) => {
-                Pin::new(stream).poll_write_vectored(context, parts).map_err(explained)
-            }
-        }
+        self.get_mut().writer().poll_write_vectored(context, parts).map_err(explained)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -148,16 +145,10 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(socket) => Pin::new(socket).poll_flush(context),
-            Self::Secure(stream, _) => Pin::new(stream).poll_flush(context).map_err(explained),
-        }
+        self.get_mut().writer().poll_flush(context).map_err(explained)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
-            Self::Secure(stream, _) => Pin::new(stream).poll_shutdown(context).map_err(explained),
-        }
+        self.get_mut().writer().poll_shutdown(context).map_err(explained)
     }
 }

@@ -14,7 +14,6 @@ use base::limits::{NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 use base::{ClusterId, NodeId};
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, QuorumError, Voters};
-use core::fmt;
 
 /// The prefix of the token that `unsafe-recover` gives its new cluster.
 pub const RECOVERED_TOKEN: &str = "what was left of cluster";
@@ -66,59 +65,38 @@ pub struct Bootstrap {
 }
 
 /// Why an initial cluster configuration is invalid. Nothing was changed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BootstrapError {
     /// No member is named.
+    #[error("the initial cluster has no members")]
     Empty,
     /// More members than may vote.
+    #[error(
+        "{0} members were given, at most {VOTERS_MAX} can begin a cluster; start the others with --join"
+    )]
     TooMany(usize),
     /// The token, a name or a peer URL is too long, or a member has too many URLs.
+    #[error(
+        "a name and the cluster's token have at most {NAME_BYTES_MAX} bytes, and a member has at most \
+         {URLS_MAX} peer URLs of {URL_BYTES_MAX} bytes"
+    )]
     TooLong,
     /// Two members have this name.
+    #[error("two members are called {0:?}")]
     NameTwice(String),
     /// The node's own name is not among the members.
+    #[error("this node's name {0:?} is not in the initial cluster")]
     NotAMember(String),
     /// A vote weight is given for a name that is not a member.
+    #[error("{0:?} has a vote and is not in the initial cluster")]
     NoSuchVoter(String),
     /// The weights and thresholds do not form valid quorums.
+    #[error("these are no quorums: {0}")]
     Quorums(QuorumError),
     /// Quorums other than majorities, which this protocol does not allow.
+    #[error("{} decides by majorities of equal votes alone; other quorums need paxos", .0.name())]
     OnlyMajorities(ProtocolKind),
 }
-
-impl fmt::Display for BootstrapError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => write!(f, "the initial cluster has no members"),
-            Self::TooMany(count) => {
-                write!(
-                    f,
-                    "{count} members were given, at most {VOTERS_MAX} can begin a cluster; start the others with --join"
-                )
-            }
-            Self::TooLong => write!(
-                f,
-                "a name and the cluster's token have at most {NAME_BYTES_MAX} bytes, and a member has at most \
-                 {URLS_MAX} peer URLs of {URL_BYTES_MAX} bytes"
-            ),
-            Self::NameTwice(name) => write!(f, "two members are called {name:?}"),
-            Self::NotAMember(name) => {
-                write!(f, "this node's name {name:?} is not in the initial cluster")
-            }
-            Self::NoSuchVoter(name) => {
-                write!(f, "{name:?} has a vote and is not in the initial cluster")
-            }
-            Self::Quorums(why) => write!(f, "these are no quorums: {why}"),
-            Self::OnlyMajorities(protocol) => write!(
-                f,
-                "{} decides by majorities of equal votes alone; other quorums need paxos",
-                protocol.name()
-            ),
-        }
-    }
-}
-
-impl core::error::Error for BootstrapError {}
 
 impl Bootstrap {
     /// The record for these members.
@@ -172,6 +150,15 @@ impl Bootstrap {
         Ok(self)
     }
 
+    /// Appends the thresholds and the weights, unless the quorums are majorities.
+    pub(crate) fn put_quorums(&self, bytes: &mut Vec<u8>) {
+        if !self.voters.is_majority() {
+            bytes.put_u32(self.voters.least(Quorum::Claim));
+            bytes.put_u32(self.voters.least(Quorum::Commit));
+            self.voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
+        }
+    }
+
     /// The member with this name.
     pub fn named(&self, name: &str) -> Result<&Member, BootstrapError> {
         let found = self.members.iter().find(|member| member.name == name);
@@ -192,11 +179,7 @@ impl Bootstrap {
         if self.protocol != ProtocolKind::Raft {
             bytes.put_u8(self.protocol as u8);
         }
-        if !self.voters.is_majority() {
-            bytes.put_u32(self.voters.least(Quorum::Claim));
-            bytes.put_u32(self.voters.least(Quorum::Commit));
-            self.voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
-        }
+        self.put_quorums(&mut bytes);
         ClusterId(base::checksum::hash64(&bytes).max(1))
     }
 }

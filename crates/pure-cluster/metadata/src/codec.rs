@@ -1,102 +1,131 @@
-//! Encoding helpers shared by metadata entries and checkpoints.
+//! The encodings that metadata entries, checkpoints and peer messages share (docs/internals/formats.md).
 
+use crate::bootstrap::Bootstrap;
+use crate::keyspace::{Keyspace, Partition, ServiceKind, Shard};
 use crate::member::{Member, Presence, Role, Site, ZONE_BYTES_MAX};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::NodeId;
-use base::codec::{CodecError, Reader, Writer};
-use base::limits::{MEMBERS_MAX, NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
+use base::codec::{
+    Codec, Fixed, Flag, Format, List, Read, Reader, Text, Usual, Varint, ZeroAsNone, invalid,
+};
+use base::limits::{GROUPS_MAX, MEMBERS_MAX, NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
+use base::{KeyspaceId, NodeId};
+use consensus::quorum::Voters;
 
-/// Appends a list of texts.
-pub fn put_strings(bytes: &mut Vec<u8>, strings: &[String]) {
-    bytes.put_varint(strings.len() as u64);
-    strings.iter().for_each(|string| bytes.put_bytes(string.as_bytes()));
-}
-
-/// At most [`URLS_MAX`] texts of at most [`URL_BYTES_MAX`].
-pub fn take_strings(reader: &mut Reader) -> Result<Vec<String>, CodecError> {
-    take_list(reader, URLS_MAX, |reader| take_text(reader, URL_BYTES_MAX))
-}
-
-/// Appends the ids, names and peer URLs of members.
-pub fn put_members(bytes: &mut Vec<u8>, members: &[Member]) {
-    bytes.put_varint(members.len() as u64);
-    members.iter().for_each(|member| put_member(bytes, member));
-}
-
-/// At most [`MEMBERS_MAX`] members.
-pub fn take_members(reader: &mut Reader) -> Result<Vec<Member>, CodecError> {
-    take_list(reader, MEMBERS_MAX, take_member)
-}
-
-pub(super) fn put_member(bytes: &mut Vec<u8>, member: &Member) {
-    bytes.put_u64(member.id.0);
-    bytes.put_bytes(member.name.as_bytes());
-    put_strings(bytes, &member.peer_urls);
-}
-
+/// The URLs of one member.
+pub type Urls = List<Text<URL_BYTES_MAX>, URLS_MAX>;
+/// The ids, names and peer URLs of members.
+pub type MemberAddresses = List<Address, MEMBERS_MAX>;
 /// A name or a token.
-pub(super) fn take_string(reader: &mut Reader) -> Result<String, CodecError> {
-    take_text(reader, NAME_BYTES_MAX)
+pub(crate) type Name = Text<NAME_BYTES_MAX>;
+/// The nodes of one shard.
+pub(crate) type Nodes = List<Fixed, VOTERS_MAX>;
+/// A map with a value for each member.
+pub(crate) type ByMember = List<(Fixed, Usual), MEMBERS_MAX>;
+
+base::variants!(Role { 0 => Voter, 1 => Standby, 2 => Learner });
+base::variants!(Presence { 0 => Up, 1 => Offline, 2 => Dead });
+base::record!(Site { zone: Text<ZONE_BYTES_MAX>, weight });
+
+/// The id, the name and the peer URLs of a member. It is read as a voter.
+#[derive(Debug)]
+pub struct Address;
+base::record!(Member as Address { id: Fixed, name: Name, peer_urls: Urls, ..blank(Role::Voter) });
+
+/// The same, read as a standby.
+pub(crate) struct Arriving;
+base::record!(Member as Arriving { id: Fixed, name: Name, peer_urls: Urls, ..blank(Role::Standby) });
+
+/// What is known of a member when it is added.
+pub(crate) struct Joining;
+base::record!(Member as Joining {
+    id: Fixed, name: Name, peer_urls: Urls, role, listing, ..blank(Role::Standby)
+});
+
+fn blank(role: Role) -> Member {
+    Member { role, ..Member::new(NodeId::ZERO, String::new(), Vec::new()) }
 }
 
-fn take_text(reader: &mut Reader, bytes_max: usize) -> Result<String, CodecError> {
-    let bytes = reader.bytes()?;
-    let text = str::from_utf8(&bytes).ok().filter(|text| text.len() <= bytes_max);
-    text.map(String::from).ok_or(CodecError::Invalid { what: "text", got: bytes.len() as u64 })
-}
+/// An optional value that is absent if the input ends before it.
+pub(crate) struct Trailing;
 
-pub(super) fn take_member(reader: &mut Reader) -> Result<Member, CodecError> {
-    Ok(Member::new(NodeId(reader.u64()?), take_string(reader)?, take_strings(reader)?))
-}
-
-pub(super) fn put_site(bytes: &mut Vec<u8>, site: &Site) {
-    bytes.put_bytes(site.zone.as_bytes());
-    bytes.put_u32(site.weight);
-}
-
-pub(super) fn take_site(reader: &mut Reader) -> Result<Site, CodecError> {
-    Ok(Site { zone: take_text(reader, ZONE_BYTES_MAX)?, weight: reader.u32()? })
-}
-
-pub(super) fn take_role(reader: &mut Reader) -> Result<Role, CodecError> {
-    take_one_of(reader, "role", [Role::Voter, Role::Standby, Role::Learner])
-}
-
-pub(super) fn take_presence(reader: &mut Reader) -> Result<Presence, CodecError> {
-    take_one_of(reader, "presence", [Presence::Up, Presence::Offline, Presence::Dead])
-}
-
-fn take_one_of<T: Copy>(
-    reader: &mut Reader,
-    what: &'static str,
-    all: [T; 3],
-) -> Result<T, CodecError> {
-    let got = reader.u8()?;
-    all.get(usize::from(got)).copied().ok_or(CodecError::Invalid { what, got: got.into() })
-}
-
-pub(super) fn take_list<T>(
-    reader: &mut Reader,
-    most: usize,
-    item: impl Fn(&mut Reader) -> Result<T, CodecError>,
-) -> Result<Vec<T>, CodecError> {
-    let count = reader.varint()?;
-    if count > most as u64 {
-        return Err(CodecError::Invalid { what: "count", got: count });
+impl<T: Codec> Format<Option<T>> for Trailing {
+    fn put(value: &Option<T>, out: &mut Vec<u8>) {
+        if let Some(value) = value {
+            value.put(out);
+        }
     }
-    (0..count).map(|_| item(reader)).collect()
+
+    fn take(reader: &mut Reader) -> Read<Option<T>> {
+        if reader.left() == 0 { Ok(None) } else { T::take(reader).map(Some) }
+    }
 }
 
-pub(super) fn put_nodes(bytes: &mut Vec<u8>, nodes: &[NodeId]) {
-    bytes.put_varint(nodes.len() as u64);
-    nodes.iter().for_each(|node| bytes.put_u64(node.0));
+/// A keyspace without the fields that are set at its creation, such as groups and holders.
+pub(crate) struct Planned;
+
+impl Format<Keyspace> for Planned {
+    fn put(keyspace: &Keyspace, out: &mut Vec<u8>) {
+        keyspace.name.put(out);
+        out.extend([keyspace.partition.delimiter, keyspace.partition.depth]);
+        out.extend([keyspace.protocol as u8, keyspace.service as u8]);
+        Varint::put(&keyspace.replicas, out);
+        keyspace.has_automatic_replicas.put(out);
+        ZeroAsNone::<Usual>::put(&keyspace.quota, out);
+        List::<Self, GROUPS_MAX>::put(&keyspace.shards, out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Keyspace> {
+        let name = Name::take(reader)?;
+        let service =
+            |got: u8| ServiceKind::from_u8(got).map_or_else(|| invalid("service", got), Ok);
+        Ok(Keyspace {
+            id: KeyspaceId::named(&name),
+            name,
+            partition: Partition { delimiter: reader.u8()?, depth: reader.u8()? },
+            protocol: Codec::take(reader)?,
+            service: service(reader.u8()?)?,
+            replicas: Varint::take(reader)?,
+            has_automatic_replicas: Flag::take(reader)?,
+            quota: ZeroAsNone::<Usual>::take(reader)?,
+            shards: List::<Self, GROUPS_MAX>::take(reader)?,
+        })
+    }
 }
 
-pub(super) fn take_nodes(reader: &mut Reader) -> Result<Vec<NodeId>, CodecError> {
-    take_nodes_of(reader, VOTERS_MAX)
+impl Format<Shard> for Planned {
+    fn put(shard: &Shard, out: &mut Vec<u8>) {
+        Nodes::put(&shard.nodes, out);
+        Fixed::put(&shard.leader, out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Shard> {
+        Ok(Shard::new(Nodes::take(reader)?, Fixed::take(reader)?))
+    }
 }
 
-pub(super) fn take_nodes_of(reader: &mut Reader, most: usize) -> Result<Vec<NodeId>, CodecError> {
-    take_list(reader, most, |reader| Ok(NodeId(reader.u64()?)))
+impl Codec for Bootstrap {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.protocol.put(out);
+        self.token.put(out);
+        MemberAddresses::put(&self.members, out);
+        self.voters.is_majority().put(out);
+        self.put_quorums(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let protocol = Codec::take(reader)?;
+        let token = Name::take(reader)?;
+        let members: Vec<Member> = List::<Address, VOTERS_MAX>::take(reader)?;
+        let mut voters = Voters::majority(members.iter().map(|member| member.id));
+        let is_majority = Flag::take(reader)?;
+        if !is_majority {
+            let claim = reader.u32()?;
+            let commit = reader.u32()?;
+            let votes: Read<_> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();
+            voters = Voters::weighted(votes?, Some(claim), Some(commit))
+                .or(invalid("quorums", claim))?;
+        }
+        Ok(Self { token, protocol, members, voters, joined: None })
+    }
 }

@@ -5,9 +5,9 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 pub use any_model::ServiceKind;
+use base::limits::{KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, VOTERS_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
-use core::fmt;
 use model::Shards;
 use model::acl_memory::SeenAcls;
 pub use placement::partition::Partition;
@@ -151,21 +151,36 @@ pub enum KeyspaceChange {
 }
 
 /// Why a keyspace change was rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyspaceError {
     /// The name is empty, too long, or has other characters than a-z, 0-9, `-`, `_` and `.`.
+    #[error(
+        "a keyspace has a name of 1 to {KEYSPACE_NAME_BYTES_MAX} letters out of a-z, 0-9, -, _ and ."
+    )]
     Name,
     /// There is a keyspace of this name.
+    #[error("there is a keyspace of this name")]
     Exists,
     /// A keyspace of this name was deleted, but the given node may still serve it.
+    #[error(
+        "the keyspace of this name was deleted, and {0} has not removed it yet: try again, \
+         or remove that member if it is gone for good"
+    )]
     Deleted(NodeId),
     /// Too many shards of deleted keyspaces may still be on nodes, such as this one.
+    #[error(
+        "{0} and others have not removed the shards of deleted keyspaces yet: try again, \
+         or remove the members that are gone for good"
+    )]
     Unconfirmed(NodeId),
     /// There is no such keyspace.
+    #[error("there is no such keyspace")]
     Unknown,
     /// The keyspace `default` cannot be deleted or rebuilt.
+    #[error("the keyspace default is always there, and keeps its group")]
     Default,
     /// The number of shards is out of range.
+    #[error("{wanted} shards: there may be 1 to {most}")]
     Shards {
         /// The requested number.
         wanted: usize,
@@ -173,109 +188,72 @@ pub enum KeyspaceError {
         most: usize,
     },
     /// The limit on keyspaces is reached.
+    #[error("there are {KEYSPACES_MAX} keyspaces, as many as there may be")]
     TooMany,
     /// The shards cannot be placed.
+    #[error("{0}")]
     Plan(PlanError),
     /// Without the node, fewer nodes could hold shards than a shard has replicas.
+    #[error(
+        "a keyspace has {replicas} replicas, and the other nodes are too few to hold them: add or \
+         undrain a node first"
+    )]
     TooFewHolders {
         /// The largest replication factor of any keyspace.
         replicas: usize,
     },
     /// The node is a learner, which holds no shards.
+    #[error("this member is a learner, which holds no shards")]
     Learner,
     /// There is no such member.
+    #[error("there is no such member")]
     NoMember,
-    /// The replication factor is above [`base::limits::VOTERS_MAX`].
+    /// The replication factor is above [`VOTERS_MAX`].
+    #[error("a shard has at most {VOTERS_MAX} replicas")]
     Replicas,
     /// There is no such shard.
+    #[error("there is no such shard")]
     NoShard,
     /// A shard cannot be held by these nodes.
+    #[error(
+        "a shard is held by as many members as its keyspace has replicas, each named once, \
+         and neither a learner nor drained"
+    )]
     Nodes,
     /// The shard is already moving.
+    #[error("the shard is moving already: wait until it is there")]
     Moving,
     /// The target node has sent no recent heartbeat.
+    #[error("{0} has not been heard lately: it could take nothing")]
     Away(NodeId),
     /// A rebuild is running, and only one may at a time.
+    #[error(
+        "a keyspace is being rebuilt: wait for that, or cancel it; `trimaran keyspace ls` shows it"
+    )]
     Rebuilding,
     /// That rebuild has ended, or is past the point at which this change is possible.
+    #[error("that rebuild has switched to its new shards, or was cancelled")]
     NoRebuild,
     /// The keyspace was rebuilt or created again since the rebuild was planned.
+    #[error("the keyspace got other shards meanwhile: try again")]
     Replaced,
     /// The keyspace has another data model than the backup.
+    #[error("the keyspace is of another API than the backup")]
     OtherService,
     /// A shard that is to be recovered could still have a quorum.
+    #[error("a shard has a leader, or its remaining holders are a quorum, so it is not lost")]
     NotLost,
     /// The new shards of a rebuild would not fit on a member that must hold some.
+    #[error("the new shards need {}", .0.describe(.0.node))]
     NoRoom(Shortfall),
     /// The membership changed concurrently. Nothing was done, and the request can be retried.
+    #[error("members came or went meanwhile: try again")]
     Changed,
 }
 
-impl fmt::Display for KeyspaceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Name => write!(
-                f,
-                "a keyspace has a name of 1 to {} letters out of a-z, 0-9, -, _ and .",
-                base::limits::KEYSPACE_NAME_BYTES_MAX
-            ),
-            Self::Exists => f.write_str("there is a keyspace of this name"),
-            Self::Deleted(node) => write!(
-                f,
-                "the keyspace of this name was deleted, and {node} has not removed it yet: try again, \
-                 or remove that member if it is gone for good"
-            ),
-            Self::Unconfirmed(node) => write!(
-                f,
-                "{node} and others have not removed the shards of deleted keyspaces yet: try again, \
-                 or remove the members that are gone for good"
-            ),
-            Self::Unknown => f.write_str("there is no such keyspace"),
-            Self::Default => f.write_str("the keyspace default is always there, and keeps its group"),
-            Self::Shards { wanted, most } => write!(f, "{wanted} shards: there may be 1 to {most}"),
-            Self::TooMany => {
-                write!(
-                    f,
-                    "there are {} keyspaces, as many as there may be",
-                    base::limits::KEYSPACES_MAX
-                )
-            }
-            Self::Plan(why) => why.fmt(f),
-            Self::TooFewHolders { replicas } => write!(
-                f,
-                "a keyspace has {replicas} replicas, and the other nodes are too few to hold them: add or \
-                 undrain a node first"
-            ),
-            Self::Learner => f.write_str("this member is a learner, which holds no shards"),
-            Self::NoMember => f.write_str("there is no such member"),
-            Self::Replicas => {
-                write!(f, "a shard has at most {} replicas", base::limits::VOTERS_MAX)
-            }
-            Self::NoShard => f.write_str("there is no such shard"),
-            Self::Nodes => f.write_str(
-                "a shard is held by as many members as its keyspace has replicas, each named once, \
-                 and neither a learner nor drained",
-            ),
-            Self::Moving => f.write_str("the shard is moving already: wait until it is there"),
-            Self::Away(node) => {
-                write!(f, "{node} has not been heard lately: it could take nothing")
-            }
-            Self::Rebuilding => f.write_str("a keyspace is being rebuilt: wait for that, or cancel it; `trimaran keyspace ls` shows it"),
-            Self::NoRebuild => f.write_str("that rebuild has switched to its new shards, or was cancelled"),
-            Self::Replaced => f.write_str("the keyspace got other shards meanwhile: try again"),
-            Self::OtherService => f.write_str("the keyspace is of another API than the backup"),
-            Self::NotLost => f.write_str("a shard has a leader, or its remaining holders are a quorum, so it is not lost"),
-            Self::NoRoom(shortfall) => write!(f, "the new shards need {}", shortfall.describe(shortfall.node)),
-            Self::Changed => f.write_str("members came or went meanwhile: try again"),
-        }
-    }
-}
-
-impl core::error::Error for KeyspaceError {}
-
 /// Whether this can be the name of a keyspace.
 pub fn is_name(name: &str) -> bool {
-    let fits = (1..=base::limits::KEYSPACE_NAME_BYTES_MAX).contains(&name.len());
+    let fits = (1..=KEYSPACE_NAME_BYTES_MAX).contains(&name.len());
     let allowed = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_.".contains(&it);
     fits && name.bytes().all(allowed)
 }

@@ -1,7 +1,5 @@
 //! Says how far a cluster without users is closed, and what the configuration of a node asks for.
 
-use base::codec::{CodecError, Reader};
-
 /// What a caller without credentials may do while authentication is disabled. A higher level allows less.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[repr(u8)]
@@ -15,16 +13,7 @@ pub enum Protection {
     Closed = 2,
 }
 
-impl Protection {
-    pub(crate) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
-        match reader.u8()? {
-            0 => Ok(Self::Open),
-            1 => Ok(Self::ClosedExceptEtcd),
-            2 => Ok(Self::Closed),
-            got => Err(CodecError::Invalid { what: "level of protection", got: got.into() }),
-        }
-    }
-}
+base::variants!(Protection { 0 => Open, 1 => ClosedExceptEtcd, 2 => Closed });
 
 /// The settings of one node that open or close its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -3,7 +3,6 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
-use base::codec::{CodecError, Reader, Writer};
 use core::fmt;
 pub use model::Version;
 
@@ -15,6 +14,8 @@ pub struct Supported {
     pub newest: Version,
 }
 
+base::record!(Supported { oldest, newest });
+
 impl Supported {
     /// The versions that this build supports.
     pub const BUILD: Self = Self { oldest: Version::OLDEST, newest: Version::NEWEST };
@@ -23,15 +24,6 @@ impl Supported {
     pub fn check(self, cluster: Version) -> Result<(), Unsupported> {
         let is_supported = (self.oldest..=self.newest).contains(&cluster);
         is_supported.then_some(()).ok_or(Unsupported { cluster, supported: self })
-    }
-
-    pub(crate) fn put(self, bytes: &mut Vec<u8>) {
-        bytes.put_u16(self.oldest.0);
-        bytes.put_u16(self.newest.0);
-    }
-
-    pub(crate) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
-        Ok(Self { oldest: Version(reader.u16()?), newest: Version(reader.u16()?) })
     }
 }
 

@@ -1,72 +1,30 @@
 //! Defines and encodes the commands of the metadata group.
 
 use crate::bootstrap::Bootstrap;
-use crate::codec::{
-    put_member, put_nodes, put_site, put_strings, take_list, take_member, take_nodes, take_role,
-    take_site, take_string, take_strings,
-};
+use crate::codec::{Arriving, Joining, Name, Nodes, Planned, Trailing, Urls};
 use crate::keyspace::Keyspace;
-use crate::member::{Member, Role, Site, new_member};
+use crate::member::{Member, Site, new_member};
 use crate::protection::Protection;
 use crate::rebuild::{RebuildPlan, RebuildUpdate, SpaceCheck};
-use crate::state::keyspaces::{put_keyspace, take_keyspace, take_quota};
 use crate::users::{Caller, UsersChange};
 use crate::version::{Supported, Version};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
-use base::limits::VOTERS_MAX;
+use base::codec::{
+    CodecError, Fixed, Flag, Read, Reader, Variants, Varint, Writer, ZeroAsNone, invalid,
+};
 use base::{ClusterIdentity, GroupId, Incarnation, Index, KeyspaceId, NodeId};
 use bytes::Bytes;
-use consensus::kind::ProtocolKind;
-use consensus::quorum::{Quorum, Voters};
 use model::acl_memory::SeenAcls;
-use model::codec::Codec;
 use model::servers::{Reconfiguration, Server};
 
 const VERSION: u8 = 5;
-const KIND_BOOTSTRAP: u8 = 1;
-const KIND_PUBLISH: u8 = 2;
-const KIND_INCARNATION: u8 = 3;
-const KIND_JOIN: u8 = 6;
-const KIND_PROMOTE: u8 = 7;
-const KIND_MOVE: u8 = 9;
-const KIND_MOVED: u8 = 53;
-const KIND_DESCRIBE: u8 = 10;
-const KIND_CREATE_KEYSPACE: u8 = 11;
-const KIND_ASSIGN: u8 = 13;
-const KIND_SETTLED: u8 = 14;
-const KIND_DRAIN: u8 = 15;
-const KIND_REPLICATE: u8 = 16;
-const KIND_SET_QUOTA: u8 = 43;
-const KIND_PLACE: u8 = 17;
-const KIND_REMOVE: u8 = 18;
-const KIND_DELETE_KEYSPACE: u8 = 19;
-const KIND_CLEARED: u8 = 20;
-const KIND_USERS: u8 = 21;
+/// Precedes a caller and the change that it has requested.
 const KIND_REQUESTED: u8 = 23;
-const KIND_VOTE: u8 = 24;
-const KIND_LIMIT_VOTERS: u8 = 25;
-const KIND_OFFLINE: u8 = 26;
-const KIND_DEAD: u8 = 27;
-const KIND_RAISE_VERSION: u8 = 28;
-const KIND_SILENT: u8 = 40;
-const KIND_LEAVE: u8 = 41;
-const KIND_REPLACE: u8 = 42;
-const KIND_RECONFIGURE: u8 = 44;
-const KIND_CONFIRM: u8 = 45;
-const KIND_DEMOTE: u8 = 46;
+/// [`Change::BeginRebuild`] has two kinds, because release 0.1 reads only the one without sizes.
 const KIND_BEGIN_REBUILD: u8 = 47;
-const KIND_UPDATE_REBUILD: u8 = 48;
-const KIND_ARRIVE: u8 = 49;
-const KIND_FOLLOWED: u8 = 50;
-const KIND_RETIRE: u8 = 51;
-const KIND_IDENTIFY: u8 = 52;
 const KIND_BEGIN_SIZED_REBUILD: u8 = 54;
-const KIND_PROTECT: u8 = 55;
-const KIND_INHERIT: u8 = 56;
-const KIND_REMEMBER_ACLS: u8 = 57;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -269,6 +227,49 @@ pub enum Change {
     Users(UsersChange),
 }
 
+// Only `Change::encode` and `Change::decode` use this table: they add the version and the kinds above.
+base::variants!(Change {
+    1 => Bootstrap(record),
+    2 => Publish { node: Fixed, client_urls: Urls, supported },
+    3 => Incarnation { node: Fixed, incarnation: Fixed },
+    6 => Join(member: Joining),
+    7 => Promote(node: Fixed),
+    9 => Move { node: Fixed, peer_urls: Urls },
+    10 => Describe { node: Fixed, name: Name, site },
+    11 => CreateKeyspace(keyspace: Planned),
+    13 => Assign { group: Fixed, nodes: Nodes, leader: Fixed },
+    14 => Settled { group: Fixed, assigned: Fixed },
+    15 => Drain { node: Fixed, on: Flag },
+    16 => Replicate { keyspace: Fixed, replicas: Varint },
+    17 => Place { group: Fixed, nodes: Nodes },
+    18 => Remove { node: Fixed, dead: Flag },
+    19 => DeleteKeyspace(id: Fixed),
+    20 => Cleared { node: Fixed, until: Fixed },
+    21 => Users(change),
+    24 => Vote { from: ZeroAsNone<Fixed>, to: ZeroAsNone<Fixed>, after: Fixed },
+    25 => LimitVoters(count),
+    26 => Offline { node: Fixed, on: Flag },
+    27 => Dead { node: Fixed, on: Flag },
+    28 => RaiseVersion(version),
+    40 => Silent { node: Fixed, on: Flag },
+    41 => Leave(node: Fixed),
+    42 => Replace { old: Fixed, new: Fixed },
+    43 => SetQuota { keyspace: Fixed, quota: ZeroAsNone },
+    44 => Reconfigure { change, seed: Fixed },
+    45 => Confirm(servers),
+    46 => Demote(node: Fixed),
+    47 => BeginRebuild(keyspace: Planned, plan, sizes: Trailing),
+    48 => UpdateRebuild(id, update),
+    49 => Arrive(member: Arriving),
+    50 => Followed { node: Fixed, since: Fixed },
+    51 => Retire { node: Fixed, kept },
+    52 => Identify(identity: Fixed),
+    53 => Moved { node: Fixed, peer_urls: Urls },
+    55 => Protect { node: Fixed, level },
+    56 => InheritProtection(level),
+    57 => RememberAcls(seen),
+});
+
 impl Change {
     /// Whether it may change the voters.
     pub const fn is_of_voters(&self) -> bool {
@@ -357,176 +358,15 @@ impl Change {
 
     /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        bytes.put_u8(VERSION);
-        match self {
-            Self::Bootstrap(record) => put_bootstrap(&mut bytes, record),
-            Self::Publish { node, client_urls, supported } => {
-                bytes.put_u8(KIND_PUBLISH);
-                bytes.put_u64(node.0);
-                put_strings(&mut bytes, client_urls);
-                supported.put(&mut bytes);
-            }
-            Self::RaiseVersion(version) => {
-                bytes.put_u8(KIND_RAISE_VERSION);
-                bytes.put_u16(version.0);
-            }
-            Self::Incarnation { node, incarnation } => {
-                bytes.put_u8(KIND_INCARNATION);
-                bytes.put_u64(node.0);
-                bytes.put_u64(incarnation.0);
-            }
-            Self::Join(member) => {
-                bytes.put_u8(KIND_JOIN);
-                put_member(&mut bytes, member);
-                bytes.put_u8(member.role as u8);
-                member.listing.put(&mut bytes);
-            }
-            Self::Promote(node) => {
-                bytes.put_u8(KIND_PROMOTE);
-                bytes.put_u64(node.0);
-            }
-            Self::Remove { node, dead } => put_switch(&mut bytes, KIND_REMOVE, *node, *dead),
-            Self::Replace { old, new } => {
-                bytes.put_u8(KIND_REPLACE);
-                [old, new].iter().for_each(|node| bytes.put_u64(node.0));
-            }
-            Self::Move { node, peer_urls } => put_urls(&mut bytes, KIND_MOVE, *node, peer_urls),
-            Self::Moved { node, peer_urls } => put_urls(&mut bytes, KIND_MOVED, *node, peer_urls),
-            Self::Vote { from, to, after } => {
-                bytes.put_u8(KIND_VOTE);
-                [from, to].iter().for_each(|node| bytes.put_u64(node.unwrap_or_default().0));
-                bytes.put_u64(after.0);
-            }
-            Self::LimitVoters(count) => bytes.extend([KIND_LIMIT_VOTERS, *count]),
-            Self::Offline { node, on } => put_switch(&mut bytes, KIND_OFFLINE, *node, *on),
-            Self::Dead { node, on } => put_switch(&mut bytes, KIND_DEAD, *node, *on),
-            Self::Silent { node, on } => put_switch(&mut bytes, KIND_SILENT, *node, *on),
-            Self::Describe { node, name, site } => {
-                bytes.put_u8(KIND_DESCRIBE);
-                bytes.put_u64(node.0);
-                bytes.put_bytes(name.as_bytes());
-                put_site(&mut bytes, site);
-            }
-            Self::Users(change) => {
-                bytes.put_u8(KIND_USERS);
-                change.put(&mut bytes);
-            }
-            Self::Protect { node, level } => {
-                bytes.put_u8(KIND_PROTECT);
-                bytes.put_u64(node.0);
-                bytes.put_u8(*level as u8);
-            }
-            Self::InheritProtection(level) => bytes.extend([KIND_INHERIT, *level as u8]),
-            other => other.put_of_servers(&mut bytes),
-        }
+        let mut bytes = Vec::from([VERSION, self.kind()]);
+        self.put_fields(&mut bytes);
         bytes.into()
     }
 
-    /// Encodes the commands of the identity, of transitions and of the list of servers.
-    fn put_of_servers(&self, bytes: &mut Vec<u8>) {
+    fn kind(&self) -> u8 {
         match self {
-            Self::Reconfigure { change, seed } => {
-                bytes.put_u8(KIND_RECONFIGURE);
-                change.put(bytes);
-                bytes.put_u64(*seed);
-            }
-            Self::Arrive(member) => {
-                bytes.put_u8(KIND_ARRIVE);
-                put_member(bytes, member);
-            }
-            Self::Followed { node, since } => {
-                bytes.put_u8(KIND_FOLLOWED);
-                bytes.put_u64(node.0);
-                bytes.put_u64(since.0);
-            }
-            Self::Retire { node, kept } => {
-                bytes.put_u8(KIND_RETIRE);
-                bytes.put_u64(node.0);
-                bytes.put_varint(*kept);
-            }
-            Self::Identify(identity) => {
-                bytes.put_u8(KIND_IDENTIFY);
-                bytes.put_u64(identity.0);
-            }
-            Self::Confirm(servers) => {
-                bytes.put_u8(KIND_CONFIRM);
-                servers.put(bytes);
-            }
-            Self::Demote(node) => {
-                bytes.put_u8(KIND_DEMOTE);
-                bytes.put_u64(node.0);
-            }
-            other => other.put_of_keyspaces(bytes),
-        }
-    }
-
-    /// Encodes the keyspace commands.
-    fn put_of_keyspaces(&self, bytes: &mut Vec<u8>) {
-        match self {
-            Self::CreateKeyspace(keyspace) => {
-                bytes.put_u8(KIND_CREATE_KEYSPACE);
-                put_keyspace(bytes, keyspace);
-            }
-            Self::BeginRebuild(keyspace, plan, sizes) => {
-                bytes.put_u8(sizes.map_or(KIND_BEGIN_REBUILD, |_| KIND_BEGIN_SIZED_REBUILD));
-                put_keyspace(bytes, keyspace);
-                plan.put(bytes);
-                if let Some(sizes) = sizes {
-                    sizes.put(bytes);
-                }
-            }
-            Self::UpdateRebuild(id, update) => {
-                bytes.put_u8(KIND_UPDATE_REBUILD);
-                id.put(bytes);
-                update.put(bytes);
-            }
-            Self::DeleteKeyspace(id) => {
-                bytes.put_u8(KIND_DELETE_KEYSPACE);
-                bytes.put_u64(id.0);
-            }
-            Self::Cleared { node, until } => {
-                bytes.put_u8(KIND_CLEARED);
-                bytes.put_u64(node.0);
-                bytes.put_u64(until.0);
-            }
-            Self::Assign { group, nodes, leader } => {
-                bytes.put_u8(KIND_ASSIGN);
-                bytes.put_u64(group.0);
-                put_nodes(bytes, nodes);
-                bytes.put_u64(leader.0);
-            }
-            Self::Settled { group, assigned } => {
-                bytes.put_u8(KIND_SETTLED);
-                bytes.put_u64(group.0);
-                bytes.put_u64(assigned.0);
-            }
-            Self::Drain { node, on } => put_switch(bytes, KIND_DRAIN, *node, *on),
-            Self::Leave(node) => {
-                bytes.put_u8(KIND_LEAVE);
-                bytes.put_u64(node.0);
-            }
-            Self::Replicate { keyspace, replicas } => {
-                bytes.put_u8(KIND_REPLICATE);
-                bytes.put_u64(keyspace.0);
-                bytes.put_varint(*replicas as u64);
-            }
-            Self::Place { group, nodes } => {
-                bytes.put_u8(KIND_PLACE);
-                bytes.put_u64(group.0);
-                put_nodes(bytes, nodes);
-            }
-            Self::SetQuota { keyspace, quota } => {
-                bytes.put_u8(KIND_SET_QUOTA);
-                bytes.put_u64(keyspace.0);
-                bytes.put_varint(quota.unwrap_or(0));
-            }
-            Self::RememberAcls(seen) => {
-                bytes.put_u8(KIND_REMEMBER_ACLS);
-                seen.put(bytes);
-            }
-            // `encode` handles the other variants.
-            _ => {}
+            Self::BeginRebuild(_, _, Some(_)) => KIND_BEGIN_SIZED_REBUILD,
+            other => other.tag(),
         }
     }
 
@@ -543,9 +383,9 @@ impl Change {
                 name if name.is_empty() => Caller::Anonymous,
                 name => Caller::User { name, since: reader.varint()? },
             },
-            _ => return Ok((Caller::Node, Self::take(body)?)),
+            _ => return Ok((Caller::Node, Self::decode_without_caller(body)?)),
         };
-        Ok((caller, Self::take(&reader.rest())?))
+        Ok((caller, Self::decode_without_caller(&reader.rest())?))
     }
 
     /// Encodes the change with the caller that has requested it.
@@ -565,168 +405,18 @@ impl Change {
         bytes.into()
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of change")]
-    fn take(body: &Bytes) -> Result<Self, CodecError> {
+    fn decode_without_caller(body: &Bytes) -> Read<Self> {
         let mut reader = Reader::new(body.clone());
         let version = reader.u8()?;
         if version != VERSION {
-            return Err(CodecError::Invalid { what: "version", got: u64::from(version) });
+            return invalid("version", version);
         }
-        let change = match reader.u8()? {
-            KIND_BOOTSTRAP => Self::Bootstrap(take_bootstrap(&mut reader)?),
-            KIND_IDENTIFY => match reader.u64()? {
-                0 => return Err(CodecError::Invalid { what: "identity", got: 0 }),
-                number => Self::Identify(ClusterIdentity(number)),
-            },
-            KIND_PUBLISH => Self::Publish {
-                node: NodeId(reader.u64()?),
-                client_urls: take_strings(&mut reader)?,
-                supported: Supported::take(&mut reader)?,
-            },
-            KIND_RAISE_VERSION => Self::RaiseVersion(Version(reader.u16()?)),
-            KIND_INCARNATION => Self::Incarnation {
-                node: NodeId(reader.u64()?),
-                incarnation: Incarnation(reader.u64()?),
-            },
-            KIND_JOIN => {
-                let member = take_member(&mut reader)?;
-                let role = take_role(&mut reader)?;
-                Self::Join(Member { role, listing: Codec::take(&mut reader)?, ..member })
-            }
-            KIND_ARRIVE => {
-                Self::Arrive(Member { role: Role::Standby, ..take_member(&mut reader)? })
-            }
-            KIND_FOLLOWED => {
-                Self::Followed { node: NodeId(reader.u64()?), since: Index(reader.u64()?) }
-            }
-            KIND_RECONFIGURE => {
-                Self::Reconfigure { change: Codec::take(&mut reader)?, seed: reader.u64()? }
-            }
-            KIND_RETIRE => Self::Retire { node: NodeId(reader.u64()?), kept: reader.varint()? },
-            KIND_CONFIRM => Self::Confirm(Codec::take(&mut reader)?),
-            KIND_DEMOTE => Self::Demote(NodeId(reader.u64()?)),
-            KIND_PROMOTE => Self::Promote(NodeId(reader.u64()?)),
-            KIND_REMOVE => Self::Remove { node: NodeId(reader.u64()?), dead: reader.u8()? != 0 },
-            KIND_REPLACE => {
-                Self::Replace { old: NodeId(reader.u64()?), new: NodeId(reader.u64()?) }
-            }
-            KIND_MOVE => {
-                Self::Move { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
-            }
-            KIND_MOVED => {
-                Self::Moved { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
-            }
-            KIND_DESCRIBE => Self::Describe {
-                node: NodeId(reader.u64()?),
-                name: take_string(&mut reader)?,
-                site: take_site(&mut reader)?,
-            },
-            KIND_VOTE => {
-                let node = |id| (id != 0).then_some(NodeId(id));
-                let from = node(reader.u64()?);
-                let to = node(reader.u64()?);
-                Self::Vote { from, to, after: Index(reader.u64()?) }
-            }
-            KIND_LIMIT_VOTERS => Self::LimitVoters(reader.u8()?),
-            KIND_OFFLINE => Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
-            KIND_DEAD => Self::Dead { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
-            KIND_SILENT => Self::Silent { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
-            KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),
-            KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
-            KIND_BEGIN_REBUILD => {
-                Self::BeginRebuild(take_keyspace(&mut reader)?, Codec::take(&mut reader)?, None)
-            }
-            KIND_BEGIN_SIZED_REBUILD => Self::BeginRebuild(
-                take_keyspace(&mut reader)?,
-                Codec::take(&mut reader)?,
-                Some(Codec::take(&mut reader)?),
-            ),
-            KIND_UPDATE_REBUILD => {
-                Self::UpdateRebuild(Codec::take(&mut reader)?, Codec::take(&mut reader)?)
-            }
-            KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),
-            KIND_CLEARED => {
-                Self::Cleared { node: NodeId(reader.u64()?), until: Index(reader.u64()?) }
-            }
-            KIND_ASSIGN => Self::Assign {
-                group: GroupId(reader.u64()?),
-                nodes: take_nodes(&mut reader)?,
-                leader: NodeId(reader.u64()?),
-            },
-            KIND_SETTLED => {
-                Self::Settled { group: GroupId(reader.u64()?), assigned: Index(reader.u64()?) }
-            }
-            KIND_DRAIN => Self::Drain { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
-            KIND_REPLICATE => {
-                let keyspace = KeyspaceId(reader.u64()?);
-                let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
-                Self::Replicate { keyspace, replicas }
-            }
-            KIND_PLACE => {
-                Self::Place { group: GroupId(reader.u64()?), nodes: take_nodes(&mut reader)? }
-            }
-            KIND_REMEMBER_ACLS => Self::RememberAcls(Codec::take(&mut reader)?),
-            KIND_SET_QUOTA => Self::SetQuota {
-                keyspace: KeyspaceId(reader.u64()?),
-                quota: take_quota(&mut reader)?,
-            },
-            KIND_PROTECT => {
-                Self::Protect { node: NodeId(reader.u64()?), level: Protection::take(&mut reader)? }
-            }
-            KIND_INHERIT => Self::InheritProtection(Protection::take(&mut reader)?),
-            KIND_USERS => Self::Users(UsersChange::take(&mut reader)?),
-            kind => return Err(CodecError::Invalid { what: "kind", got: u64::from(kind) }),
-        };
-        reader.finish().map(|()| change)
+        let kind = reader.u8()?;
+        let tag = if kind == KIND_BEGIN_SIZED_REBUILD { KIND_BEGIN_REBUILD } else { kind };
+        match Self::take_fields(tag, &mut reader)? {
+            Some(Self::Identify(ClusterIdentity(0))) => invalid("identity", 0_u8),
+            Some(change) if change.kind() == kind => reader.finish().map(|()| change),
+            _ => invalid("kind", kind),
+        }
     }
-}
-
-fn put_switch(bytes: &mut Vec<u8>, kind: u8, node: NodeId, on: bool) {
-    bytes.put_u8(kind);
-    bytes.put_u64(node.0);
-    bytes.put_u8(u8::from(on));
-}
-
-fn put_bootstrap(bytes: &mut Vec<u8>, record: &Bootstrap) {
-    bytes.put_u8(KIND_BOOTSTRAP);
-    bytes.put_u8(record.protocol as u8);
-    bytes.put_bytes(record.token.as_bytes());
-    bytes.put_varint(record.members.len() as u64);
-    record.members.iter().for_each(|member| put_member(bytes, member));
-    bytes.put_u8(u8::from(record.voters.is_majority()));
-    if !record.voters.is_majority() {
-        put_quorums(bytes, &record.voters);
-    }
-}
-
-fn take_bootstrap(reader: &mut Reader) -> Result<Bootstrap, CodecError> {
-    let got = reader.u8()?;
-    let protocol = ProtocolKind::from_u8(got)
-        .ok_or(CodecError::Invalid { what: "protocol", got: got.into() })?;
-    let token = take_string(reader)?;
-    let members = take_list(reader, VOTERS_MAX, take_member)?;
-    let majority = Voters::majority(members.iter().map(|member| member.id));
-    let voters = if reader.u8()? != 0 { majority } else { take_quorums(reader, &majority)? };
-    Ok(Bootstrap { token, protocol, members, voters, joined: None })
-}
-
-fn put_quorums(bytes: &mut Vec<u8>, voters: &Voters) {
-    bytes.put_u32(voters.least(Quorum::Claim));
-    bytes.put_u32(voters.least(Quorum::Commit));
-    voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
-}
-
-/// Decodes the voters' weights and the quorum thresholds.
-fn take_quorums(reader: &mut Reader, voters: &Voters) -> Result<Voters, CodecError> {
-    let claim = reader.u32()?;
-    let commit = reader.u32()?;
-    let votes: Result<_, _> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();
-    let invalid = CodecError::Invalid { what: "quorums", got: claim.into() };
-    Voters::weighted(votes?, Some(claim), Some(commit)).map_err(|_| invalid)
-}
-
-fn put_urls(bytes: &mut Vec<u8>, kind: u8, node: NodeId, urls: &[String]) {
-    bytes.put_u8(kind);
-    bytes.put_u64(node.0);
-    put_strings(bytes, urls);
 }

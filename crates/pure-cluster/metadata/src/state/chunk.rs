@@ -9,7 +9,7 @@ use crate::users::Users;
 use crate::version::Version;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Reader, Writer};
 use base::limits::{
     CHUNK_BYTES_MAX, GONE_MAX, GROUPS_MAX, KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, MEMBERS_MAX,
     NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, USERS_BYTES_MAX, VOTERS_MAX,

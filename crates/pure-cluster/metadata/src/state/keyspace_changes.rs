@@ -169,6 +169,10 @@ mod tests {
         let plan = RebuildPlan::new(RebuildKind::Restore, None);
         let change = Change::BeginRebuild(planned(), plan.into(), sizes);
         assert_eq!(change.since(), Version::V2);
+        let entry = change.encode();
+        assert!(Change::decode(&entry.slice(..entry.len() - 32)).is_err(), "kind 54 needs sizes");
+        let of_v1 = [&[entry[0], 47], &entry[2..]].concat();
+        assert!(Change::decode(&of_v1.into()).is_err(), "kind 47 has none");
         let mut metadata = draining(4);
         metadata.apply(metadata.applied().next(), Change::decode(&change.encode()).ok());
         assert_eq!(Metadata::decode(&metadata.encode()).unwrap().rebuilds().sizes(), sizes);

@@ -7,6 +7,7 @@
 
 use super::keyspaces::Keyspaces;
 use super::members::Membership;
+use crate::codec::Trailing;
 use crate::keyspace::{Keyspace, KeyspaceError};
 use crate::rebuild::{
     CURSOR_BYTES_MAX, CancelReason, CopyProgress, Rebuild, RebuildKind, RebuildPlan, RebuildStage,
@@ -14,11 +15,10 @@ use crate::rebuild::{
 };
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Fixed, Format, List, Reader};
 use base::limits::{KEYSPACES_MAX, MEMBERS_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId, invariant};
 use bytes::Bytes;
-use model::codec::Codec;
 use model::transfer::{Fingerprint, TransferCursor};
 
 /// What the metadata keeps of rebuilds.
@@ -37,11 +37,8 @@ impl Rebuilds {
     pub(super) fn put(&self, bytes: &mut Vec<u8>) {
         if let Some(newest) = &self.newest {
             newest.put(bytes);
-            bytes.put_varint(self.filled.len() as u64);
-            self.filled.iter().for_each(|id| bytes.put_u64(id.0));
-            if let Some(sizes) = &self.sizes {
-                sizes.put(bytes);
-            }
+            List::<Fixed, KEYSPACES_MAX>::put(&self.filled, bytes);
+            Trailing::put(&self.sizes, bytes);
         }
     }
 
@@ -51,9 +48,8 @@ impl Rebuilds {
             return Ok(Self::default());
         }
         let newest = Some(Rebuild::take(reader)?);
-        let filled = crate::codec::take_list(reader, KEYSPACES_MAX, |it| it.u64().map(KeyspaceId))?;
-        let sizes = if reader.left() > 0 { Some(SpaceCheck::take(reader)?) } else { None };
-        Ok(Self { newest, filled: filled.into_iter().collect(), sizes })
+        let filled = List::<Fixed, KEYSPACES_MAX>::take(reader)?;
+        Ok(Self { newest, filled, sizes: Trailing::take(reader)? })
     }
 
     /// The rebuild that runs, or else the last one.

@@ -83,7 +83,7 @@ impl Metadata {
         let all =
             self.keyspaces.all().flat_map(|it| it.shards.iter().map(|shard| (shard, it.replicas)));
         all.filter(move |(shard, replicas)| {
-            shard.complete_holders().all(|holder| holder != node)
+            !shard.is_complete_on(node)
                 && shard.complete_holders().filter(|it| self.members.lives(*it)).count() < *replicas
                 && shard.has_majority(|holder| self.members.lives(holder))
         })

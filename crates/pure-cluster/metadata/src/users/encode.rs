@@ -2,11 +2,8 @@
 
 use super::{Access, Permission, ROOT, Scope, User, Users, UsersChange};
 use alloc::vec::Vec;
-use base::KeyspaceId;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Read, Reader, Writer};
 use bytes::Bytes;
-
-type Read<T> = Result<T, CodecError>;
 
 /// Kinds of changes.
 mod kind {
@@ -27,9 +24,8 @@ mod kind {
     pub(super) const CLOSE: u8 = 15;
 }
 
-impl UsersChange {
-    /// Appends the change.
-    pub fn put(&self, bytes: &mut Vec<u8>) {
+impl Codec for UsersChange {
+    fn put(&self, bytes: &mut Vec<u8>) {
         let (kind, names): (u8, &[&Bytes]) = match self {
             Self::Enable { secret } => (kind::ENABLE, &[secret]),
             Self::Begin { password, secret } => (kind::BEGIN, &[password, secret]),
@@ -52,17 +48,13 @@ impl UsersChange {
         bytes.put_varint(names.len() as u64);
         names.iter().for_each(|name| bytes.put_bytes(name));
         match self {
-            Self::GrantPermission { permission: Permission { scope, access }, .. } => {
-                scope.put(bytes);
-                bytes.put_u8(*access as u8);
-            }
+            Self::GrantPermission { permission, .. } => permission.put(bytes),
             Self::RevokePermission { scope, .. } => scope.put(bytes),
             _ => {}
         }
     }
 
-    /// The inverse of [`UsersChange::put`].
-    pub fn take(reader: &mut Reader) -> Read<Self> {
+    fn take(reader: &mut Reader) -> Read<Self> {
         let kind = reader.u8()?;
         let count = reader.varint()?;
         let mut names = (0..count.min(2)).map(|_| reader.bytes()).collect::<Read<Vec<Bytes>>>()?;
@@ -89,9 +81,7 @@ impl UsersChange {
             (kind::ADD_ROLE, Some(name), None) => Self::AddRole(name),
             (kind::DELETE_ROLE, Some(name), None) => Self::DeleteRole(name),
             (kind::GRANT_PERMISSION, Some(role), None) => {
-                let permission =
-                    Permission { scope: Scope::take(reader)?, access: take_access(reader)? };
-                Self::GrantPermission { role, permission }
+                Self::GrantPermission { role, permission: Permission::take(reader)? }
             }
             (kind::REVOKE_PERMISSION, Some(role), None) => {
                 Self::RevokePermission { role, scope: Scope::take(reader)? }
@@ -101,27 +91,9 @@ impl UsersChange {
     }
 }
 
-impl Scope {
-    fn put(&self, bytes: &mut Vec<u8>) {
-        bytes.put_varint(self.keyspace.0);
-        bytes.put_bytes(&self.key);
-        bytes.put_bytes(&self.range_end);
-    }
-
-    fn take(reader: &mut Reader) -> Read<Self> {
-        let keyspace = KeyspaceId(reader.varint()?);
-        Ok(Self { keyspace, key: reader.bytes()?, range_end: reader.bytes()? })
-    }
-}
-
-fn take_access(reader: &mut Reader) -> Read<Access> {
-    match reader.u8()? {
-        0 => Ok(Access::Read),
-        1 => Ok(Access::Write),
-        2 => Ok(Access::ReadWrite),
-        got => Err(CodecError::Invalid { what: "access", got: got.into() }),
-    }
-}
+base::record!(Scope { keyspace, key, range_end });
+base::record!(Permission { scope, access });
+base::variants!(Access { 0 => Read, 1 => Write, 2 => ReadWrite });
 
 impl Users {
     /// Appends all users and roles.
@@ -129,21 +101,12 @@ impl Users {
         bytes.put_u8(u8::from(self.enabled));
         [self.revision, self.changes, self.restricted].iter().for_each(|it| bytes.put_varint(*it));
         bytes.put_bytes(&self.secret);
-        bytes.put_varint(self.roles.len() as u64);
-        for (name, role) in &self.roles {
-            bytes.put_bytes(name);
-            bytes.put_varint(role.len() as u64);
-            for (scope, access) in role {
-                scope.put(bytes);
-                bytes.put_u8(*access as u8);
-            }
-        }
+        self.roles.put(bytes);
         bytes.put_varint(self.users.len() as u64);
         for (name, user) in &self.users {
             bytes.put_bytes(name);
             bytes.put_varint(user.since);
-            bytes.put_u8(u8::from(user.password.is_some()));
-            user.password.iter().for_each(|password| bytes.put_bytes(password));
+            user.password.put(bytes);
             bytes.put_varint(user.roles.len() as u64);
             user.roles.iter().for_each(|role| bytes.put_bytes(role));
         }
@@ -165,7 +128,7 @@ impl Users {
                 let own = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
                 let scope = Scope { keyspace, key: own(key), range_end: own(range_end) };
                 users.bytes += scope.cost();
-                role.insert(scope, take_access(reader)?);
+                role.insert(scope, Access::take(reader)?);
             }
         }
         for _ in 0..reader.varint()? {

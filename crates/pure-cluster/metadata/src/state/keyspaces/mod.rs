@@ -10,15 +10,14 @@ pub(super) mod tombstones;
 mod validate;
 
 use self::tombstones::{HOLDERS_MAX, Tombstones};
-use crate::codec::{put_nodes, take_list, take_nodes, take_nodes_of, take_string};
-use crate::keyspace::{Holder, Keyspace, KeyspaceError, Partition, ServiceKind, Shard, is_name};
+use crate::codec::{Nodes, Planned};
+use crate::keyspace::{Holder, Keyspace, KeyspaceError, Shard, is_name};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Codec, CodecError, Fixed, Flag, Format, List, Read, Reader, Usual, write_list};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX, MEMBERS_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
-use consensus::kind::ProtocolKind;
-use model::codec::invalid;
+use placement::place::Placed;
 use placement::risk::ShardLayout;
 
 /// The first group id after the built-in groups.
@@ -311,49 +310,19 @@ impl Keyspaces {
 
     /// The format has the drained members between the keyspaces and the tombstones.
     pub(super) fn put(&self, drained: &[NodeId], bytes: &mut Vec<u8>) {
-        bytes.put_varint(self.next.0);
-        bytes.put_varint(self.all.len() as u64);
-        for keyspace in self.all.values() {
-            put_keyspace(bytes, keyspace);
-            for shard in &keyspace.shards {
-                bytes.put_varint(shard.group.0);
-                bytes.put_varint(shard.made.0);
-                bytes.put_varint(shard.assigned.0);
-                bytes.put_varint(shard.settled.0);
-                put_nodes(bytes, &shard.founders);
-                bytes.put_u8(u8::from(shard.moving));
-                bytes.put_varint(shard.holders.len() as u64);
-                for Holder { node, since } in &shard.holders {
-                    bytes.put_u64(node.0);
-                    bytes.put_varint(since.0);
-                }
-            }
-        }
-        put_nodes(bytes, drained);
+        self.next.put(bytes);
+        write_list(bytes, self.all.values(), |bytes, keyspace| keyspace.put(bytes));
+        write_list(bytes, drained.iter(), |bytes, node| Fixed::put(node, bytes));
         self.tombstones.put(bytes);
     }
 
     /// The inverse of [`Keyspaces::put`].
     pub(super) fn take(reader: &mut Reader) -> Result<(Self, Vec<NodeId>), CodecError> {
-        let next = GroupId(reader.varint()?);
-        let all = take_list(reader, KEYSPACES_MAX, |reader| {
-            let mut keyspace = take_keyspace(reader)?;
-            for shard in &mut keyspace.shards {
-                shard.group = GroupId(reader.varint()?);
-                shard.made = Index(reader.varint()?);
-                shard.assigned = Index(reader.varint()?);
-                shard.settled = Index(reader.varint()?);
-                shard.founders = take_nodes(reader)?;
-                shard.moving = reader.u8()? != 0;
-                shard.holders = take_list(reader, HOLDERS_MAX, |reader| {
-                    Ok(Holder { node: NodeId(reader.u64()?), since: Index(reader.varint()?) })
-                })?;
-            }
-            Ok((keyspace.id, keyspace))
-        })?;
-        let drained = take_nodes_of(reader, MEMBERS_MAX)?;
+        let next = GroupId::take(reader)?;
+        let all: Vec<Keyspace> = List::<Usual, KEYSPACES_MAX>::take(reader)?;
+        let drained = List::<Fixed, MEMBERS_MAX>::take(reader)?;
         let tombstones = Tombstones::take(reader)?;
-        let all: BTreeMap<KeyspaceId, Keyspace> = all.into_iter().collect();
+        let all: BTreeMap<_, _> = all.into_iter().map(|it| (it.id, it)).collect();
         let places = all.values().flat_map(places).collect();
         Ok((Self { all, next, places, tombstones }, drained))
     }
@@ -389,6 +358,32 @@ impl Keyspaces {
         let Self { all, places, .. } = self;
         places.retain(|_, (keyspace, _)| all.contains_key(keyspace));
         self.shards().find(|shard| !has(shard)).map(|shard| shard.group)
+    }
+}
+
+/// The fields of a shard that [`Planned`] omits.
+struct Created;
+base::record!(Shard as Created {
+    group, made, assigned, settled, founders: Nodes, moving: Flag, holders: List<Usual, HOLDERS_MAX>,
+    ..Shard::default()
+});
+base::record!(Holder { node: Fixed, since });
+
+impl Codec for Keyspace {
+    fn put(&self, out: &mut Vec<u8>) {
+        Planned::put(self, out);
+        for shard in &self.shards {
+            Created::put(shard, out);
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let mut keyspace: Self = Planned::take(reader)?;
+        for shard in &mut keyspace.shards {
+            let nodes = core::mem::take(&mut shard.nodes);
+            *shard = Shard { nodes, leader: shard.leader, ..Created::take(reader)? };
+        }
+        Ok(keyspace)
     }
 }
 
@@ -435,67 +430,29 @@ impl Shard {
         self.holders.iter().filter(|holder| holder.since <= self.settled).map(|holder| holder.node)
     }
 
+    /// Whether a node is one of those.
+    pub fn is_complete_on(&self, node: NodeId) -> bool {
+        self.complete_holders().any(|it| it == node)
+    }
+
+    /// Its assignment, as the input of a plan.
+    pub fn placed(&self) -> Placed {
+        Placed { replicas: self.nodes.clone(), leader: Some(self.leader) }
+    }
+
     /// The index at which a node became a holder.
     pub fn since(&self, node: NodeId) -> Option<Index> {
         self.holders.iter().find(|holder| holder.node == node).map(|holder| holder.since)
     }
 }
 
-/// Encodes a keyspace without the fields set at creation, such as groups and founders.
-pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
-    bytes.put_bytes(keyspace.name.as_bytes());
-    bytes.put_u8(keyspace.partition.delimiter);
-    bytes.put_u8(keyspace.partition.depth);
-    bytes.extend([keyspace.protocol as u8, keyspace.service as u8]);
-    bytes.put_varint(keyspace.replicas as u64);
-    bytes.put_u8(u8::from(keyspace.has_automatic_replicas));
-    bytes.put_varint(keyspace.quota.unwrap_or(0));
-    bytes.put_varint(keyspace.shards.len() as u64);
-    for shard in &keyspace.shards {
-        put_nodes(bytes, &shard.nodes);
-        bytes.put_u64(shard.leader.0);
-    }
-}
-
-pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError> {
-    let name = take_string(reader)?;
-    let partition = Partition { delimiter: reader.u8()?, depth: reader.u8()? };
-    let protocol = reader.u8()?;
-    let service = reader.u8()?;
-    let protocol =
-        ProtocolKind::from_u8(protocol).map_or_else(|| invalid("protocol", protocol), Ok)?;
-    let service = ServiceKind::from_u8(service).map_or_else(|| invalid("service", service), Ok)?;
-    let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
-    let has_automatic_replicas = reader.u8()? != 0;
-    let quota = take_quota(reader)?;
-    let shards = take_list(reader, GROUPS_MAX, |reader| {
-        let nodes = take_nodes(reader)?;
-        let leader = NodeId(reader.u64()?);
-        Ok(Shard::new(nodes, leader))
-    })?;
-    let id = KeyspaceId::named(&name);
-    Ok(Keyspace {
-        id,
-        name,
-        service,
-        partition,
-        protocol,
-        replicas,
-        has_automatic_replicas,
-        quota,
-        shards,
-    })
-}
-
-/// 0 stands for a quota that is not set.
-pub(super) fn take_quota(reader: &mut Reader) -> Result<Option<u64>, CodecError> {
-    Ok(Some(reader.varint()?).filter(|bytes| *bytes > 0))
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::keyspace::Partition;
+    use crate::keyspace::ServiceKind;
     use alloc::string::String;
+    use consensus::kind::ProtocolKind;
 
     pub(in super::super) const GROUP: GroupId = FIRST_GROUP;
 

@@ -4,11 +4,10 @@
 //! their clients would read deleted data and lose their writes. So each node confirms when its replicas are
 //! permanently removed, and the name is freed when no shard has a majority left.
 
-use crate::codec::{put_nodes, take_list, take_nodes_of};
 use crate::keyspace::{Keyspace, Shard};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Fixed, List, Usual};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{Index, KeyspaceId, NodeId};
 
@@ -17,7 +16,9 @@ pub(in crate::state) const HOLDERS_MAX: usize = 32;
 
 /// The deleted keyspaces whose names are still reserved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::state) struct Tombstones(BTreeMap<KeyspaceId, Tombstone>);
+pub(in crate::state) struct Tombstones {
+    all: BTreeMap<KeyspaceId, Tombstone>,
+}
 
 /// A deleted keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,6 +38,10 @@ struct RemainingHolders {
     nodes: Vec<NodeId>,
 }
 
+base::record!(Tombstones { all: List<(Fixed, Usual), KEYSPACES_MAX> });
+base::record!(Tombstone { deleted, left: List<Usual, GROUPS_MAX> });
+base::record!(RemainingHolders { quorum, nodes: List<Fixed, HOLDERS_MAX> });
+
 impl RemainingHolders {
     /// A removed member stays a holder until the move has settled. It would never confirm the deletion, so it is left out.
     fn of(shard: &Shard, is_member: impl Fn(NodeId) -> bool) -> Self {
@@ -51,13 +56,13 @@ impl RemainingHolders {
 
 impl Tombstones {
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.all.len()
     }
 
     /// A node that has yet to confirm a deletion, if more than [`GROUPS_MAX`] sets of holders are left. No keyspace is
     /// created then, so the sets never exceed twice that number.
     pub(super) fn overdue(&self) -> Option<NodeId> {
-        let sets = || self.0.values().flat_map(|it| &it.left);
+        let sets = || self.all.values().flat_map(|it| &it.left);
         sets().nth(GROUPS_MAX).and_then(|_| sets().find_map(|it| it.nodes.first().copied()))
     }
 
@@ -71,23 +76,23 @@ impl Tombstones {
             keyspace.shards.iter().map(|shard| RemainingHolders::of(shard, &is_member)).collect();
         left.sort_unstable();
         left.dedup();
-        self.0.insert(keyspace.id, Tombstone { deleted, left });
+        self.all.insert(keyspace.id, Tombstone { deleted, left });
     }
 
     /// A node that may still answer for the deleted keyspace of this id.
     pub(super) fn holder(&self, id: KeyspaceId) -> Option<NodeId> {
-        self.0.get(&id)?.left.first()?.nodes.first().copied()
+        self.all.get(&id)?.left.first()?.nodes.first().copied()
     }
 
     /// The newest deletion that `node` has not confirmed.
     pub(super) fn newest_of(&self, node: NodeId) -> Option<Index> {
         let held = |it: &&Tombstone| it.left.iter().any(|left| left.nodes.contains(&node));
-        self.0.values().filter(held).map(|it| it.deleted).max()
+        self.all.values().filter(held).map(|it| it.deleted).max()
     }
 
     /// Records that `node` has removed all keyspaces deleted up to `until`.
     pub(in crate::state) fn on_cleared(&mut self, node: NodeId, until: Index) {
-        self.0.retain(|_, it| {
+        self.all.retain(|_, it| {
             if it.deleted <= until {
                 it.left.iter_mut().for_each(|left| left.nodes.retain(|other| *other != node));
                 it.left.retain(|left| left.nodes.len() as u64 >= left.quorum);
@@ -95,40 +100,14 @@ impl Tombstones {
             !it.left.is_empty()
         });
     }
-
-    pub(super) fn put(&self, bytes: &mut Vec<u8>) {
-        bytes.put_varint(self.0.len() as u64);
-        for (id, Tombstone { deleted, left }) in &self.0 {
-            bytes.put_u64(id.0);
-            bytes.put_varint(deleted.0);
-            bytes.put_varint(left.len() as u64);
-            for RemainingHolders { quorum, nodes } in left {
-                bytes.put_varint(*quorum);
-                put_nodes(bytes, nodes);
-            }
-        }
-    }
-
-    pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
-        let left = |reader: &mut Reader| {
-            Ok(RemainingHolders {
-                quorum: reader.varint()?,
-                nodes: take_nodes_of(reader, HOLDERS_MAX)?,
-            })
-        };
-        let all = take_list(reader, KEYSPACES_MAX, |reader| {
-            let id = KeyspaceId(reader.u64()?);
-            let deleted = Index(reader.varint()?);
-            Ok((id, Tombstone { deleted, left: take_list(reader, GROUPS_MAX, left)? }))
-        })?;
-        Ok(Self(all.into_iter().collect()))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::tests::{assign, keyspaces};
     use super::*;
+    use base::codec::Codec;
+    use base::codec::Reader;
 
     const ORDERS: &str = "orders";
 

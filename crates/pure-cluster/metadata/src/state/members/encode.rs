@@ -1,16 +1,15 @@
 //! Encodes the members' two sections of the metadata checkpoint.
 
 use super::Membership;
-use crate::codec::{
-    put_member, put_nodes, put_site, put_strings, take_list, take_member, take_nodes_of,
-    take_presence, take_role, take_site, take_strings,
-};
+use crate::codec::{Address, ByMember, Urls};
 use crate::member::{Member, Transition};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::Incarnation;
+use base::codec::{Codec, Fixed, Flag, Format, List, Read, Reader, ZeroAsNone, invalid};
 use base::limits::{GONE_MAX, MEMBERS_MAX};
-use base::{Incarnation, Index, NodeId};
-use model::codec::{Codec, Read};
+
+type Gone = List<(Fixed, Urls), GONE_MAX>;
+type Retired = List<Fixed, { MEMBERS_MAX + GONE_MAX }>;
 
 impl Membership {
     /// Appends the first section, without the number of members that precedes it: the state's hash omits that.
@@ -18,85 +17,81 @@ impl Membership {
         for member in self.all() {
             put_record(bytes, member, self.incarnation(member.id).unwrap_or_default());
         }
-        bytes.put_u64(self.roles_changed.0);
-        bytes.put_u64(self.list_changed.0);
-        bytes.put_u8(self.voters_limit.unwrap_or_default());
-        bytes.put_varint(self.gone.len() as u64);
-        for (node, urls) in &self.gone {
-            bytes.put_u64(node.0);
-            put_strings(bytes, urls);
-        }
+        AfterMembers::put(self, bytes);
     }
 
     /// Reads the number of members and the first section.
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
-        let mut members = Self::default();
-        for (member, incarnation) in take_list(reader, MEMBERS_MAX, take_record)? {
+        let count = reader.varint()?;
+        if count > MEMBERS_MAX as u64 {
+            return invalid("count", count);
+        }
+        let records: Vec<_> = (0..count).map(|_| take_record(reader)).collect::<Read<_>>()?;
+        let mut members = AfterMembers::take(reader)?;
+        for (member, incarnation) in records {
             if base::mutant!(IncarnationsNotRestored, incarnation > Incarnation::ZERO, false) {
                 members.incarnations.insert(member.id, incarnation);
             }
             members.current.insert(member.id, member);
         }
-        members.roles_changed = Index(reader.u64()?);
-        members.list_changed = Index(reader.u64()?);
-        members.voters_limit = Some(reader.u8()?).filter(|count| *count > 0);
-        let gone = |reader: &mut Reader| Ok((NodeId(reader.u64()?), take_strings(reader)?));
-        members.gone.extend(take_list(reader, GONE_MAX, gone)?);
         Ok(members)
     }
 
     /// Appends the section that a checkpoint has from cluster version 2 on.
     pub(crate) fn put_v2(&self, bytes: &mut Vec<u8>) {
-        bytes.put_varint(self.transitions.len() as u64);
-        for (node, transition) in self.transitions() {
-            put_transition(bytes, node, transition);
-        }
-        put_nodes(bytes, &Vec::from_iter(self.retired.iter().copied()));
+        ByMember::put(&self.transitions, bytes);
+        Retired::put(&self.retired, bytes);
     }
 
     pub(crate) fn take_v2(&mut self, reader: &mut Reader) -> Read<()> {
-        self.transitions.extend(take_list(reader, MEMBERS_MAX, take_transition)?);
-        self.retired.extend(take_nodes_of(reader, MEMBERS_MAX + GONE_MAX)?);
+        self.transitions = ByMember::take(reader)?;
+        self.retired = Retired::take(reader)?;
         Ok(())
     }
 }
 
+/// The rest of the first section.
+struct AfterMembers;
+base::record!(Membership as AfterMembers {
+    roles_changed: Fixed, list_changed: Fixed, voters_limit: ZeroAsNone, gone: Gone,
+    ..Membership::default()
+});
+
 fn put_record(bytes: &mut Vec<u8>, member: &Member, incarnation: Incarnation) {
-    put_member(bytes, member);
-    put_strings(bytes, &member.client_urls);
-    bytes.put_u64(incarnation.0);
+    Address::put(member, bytes);
+    Urls::put(&member.client_urls, bytes);
+    Fixed::put(&incarnation, bytes);
     bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_silent)]);
-    put_site(bytes, &member.site);
+    member.site.put(bytes);
     member.listing.put(bytes);
 }
 
-fn take_record(reader: &mut Reader) -> Result<(Member, Incarnation), CodecError> {
-    let member = take_member(reader)?;
-    let client_urls = take_strings(reader)?;
-    let incarnation = Incarnation(reader.u64()?);
-    let role = take_role(reader)?;
-    let presence = take_presence(reader)?;
-    let is_silent = reader.u8()? != 0;
-    let site = take_site(reader)?;
-    let listing = Codec::take(reader)?;
-    Ok((Member { client_urls, role, presence, is_silent, site, listing, ..member }, incarnation))
+fn take_record(reader: &mut Reader) -> Read<(Member, Incarnation)> {
+    let mut member = Address::take(reader)?;
+    member.client_urls = Urls::take(reader)?;
+    let incarnation = Fixed::take(reader)?;
+    member.role = Codec::take(reader)?;
+    member.presence = Codec::take(reader)?;
+    member.is_silent = Flag::take(reader)?;
+    member.site = Codec::take(reader)?;
+    member.listing = Codec::take(reader)?;
+    Ok((member, incarnation))
 }
 
-fn put_transition(bytes: &mut Vec<u8>, node: NodeId, transition: &Transition) {
-    let Transition { since, shown, is_newcomer, removed } = transition;
-    bytes.put_u64(node.0);
-    bytes.put_u64(since.0);
-    bytes.extend([*shown as u8, u8::from(*is_newcomer), u8::from(removed.is_some())]);
-    if let Some(member) = removed {
-        put_record(bytes, member, Incarnation::ZERO);
+base::record!(Transition { since: Fixed, shown, is_newcomer: Flag, removed: Removed });
+
+/// A flag, and then the record of a removed member, which has no incarnation.
+struct Removed;
+
+impl Format<Option<Member>> for Removed {
+    fn put(removed: &Option<Member>, out: &mut Vec<u8>) {
+        removed.is_some().put(out);
+        if let Some(member) = removed {
+            put_record(out, member, Incarnation::ZERO);
+        }
     }
-}
 
-fn take_transition(reader: &mut Reader) -> Result<(NodeId, Transition), CodecError> {
-    let node = NodeId(reader.u64()?);
-    let since = Index(reader.u64()?);
-    let shown = take_role(reader)?;
-    let is_newcomer = reader.u8()? != 0;
-    let removed = if reader.u8()? != 0 { Some(take_record(reader)?.0) } else { None };
-    Ok((node, Transition { since, shown, is_newcomer, removed }))
+    fn take(reader: &mut Reader) -> Read<Option<Member>> {
+        Ok(if Flag::take(reader)? { Some(take_record(reader)?.0) } else { None })
+    }
 }

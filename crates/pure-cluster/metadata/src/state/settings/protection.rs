@@ -4,7 +4,7 @@
 //! of all. So the recorded level is at least what each member asks for (I213). It does not fall when a member stops
 //! asking or leaves, and an administrator can open the cluster only when no member asks for protection.
 
-use crate::codec::take_list;
+use crate::codec::ByMember;
 use crate::keyspace::{KeyspaceError, ServiceKind};
 use crate::protection::Protection;
 use crate::state::keyspaces::Keyspaces;
@@ -13,11 +13,9 @@ use crate::users::{Users, UsersChange, UsersError};
 use crate::version::Version;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::codec::{Reader, Writer};
-use base::limits::MEMBERS_MAX;
+use base::codec::{Codec, Format, Read, Reader};
 use base::{NodeId, invariant};
 use model::acl_memory::{AclMemory, SeenAcls};
-use model::codec::{Codec, Read};
 
 /// Who may use the cluster: the users, the level of protection, and what is remembered of Consul's ACLs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -105,19 +103,14 @@ impl AccessControl {
     /// Appends what a checkpoint has beside the users, from cluster version 2 on.
     pub(crate) fn put_v2(&self, bytes: &mut Vec<u8>) {
         bytes.extend([self.users.protection as u8, u8::from(self.inherits_protection)]);
-        bytes.put_varint(self.asked_levels.len() as u64);
-        for (node, level) in &self.asked_levels {
-            bytes.put_u64(node.0);
-            bytes.put_u8(*level as u8);
-        }
+        ByMember::put(&self.asked_levels, bytes);
         self.acls.put(bytes);
     }
 
     pub(crate) fn take_v2(&mut self, reader: &mut Reader) -> Read<()> {
         self.users.protection = Protection::take(reader)?;
         self.inherits_protection = reader.u8()? != 0;
-        let asked = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Protection::take(reader)?));
-        self.asked_levels.extend(take_list(reader, MEMBERS_MAX, asked)?);
+        self.asked_levels = ByMember::take(reader)?;
         self.acls = Codec::take(reader)?;
         Ok(())
     }

@@ -1,14 +1,12 @@
 //! Stores the cluster version, and the versions that the members support.
 
-use crate::codec::take_list;
+use crate::codec::ByMember;
 use crate::state::members::Membership;
 use crate::version::{Supported, Version};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::codec::{Reader, Writer};
-use base::limits::MEMBERS_MAX;
+use base::codec::{Codec, Format, Read, Reader};
 use base::{NodeId, invariant};
-use model::codec::Read;
 
 /// The cluster version and the reports from which it follows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -17,6 +15,18 @@ pub(crate) struct Versions {
     pub(super) cluster: Option<Version>,
     /// The versions that each member has reported last. It names only members (I210).
     pub(super) supported: BTreeMap<NodeId, Supported>,
+}
+
+impl Codec for Versions {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.cluster.unwrap_or(Version(0)).put(out);
+        ByMember::put(&self.supported, out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let cluster = Some(Version::take(reader)?).filter(|version| version.0 > 0);
+        Ok(Self { cluster, supported: ByMember::take(reader)? })
+    }
 }
 
 impl Versions {
@@ -31,22 +41,6 @@ impl Versions {
     /// Drops the report of a removed member.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.supported.remove(&node);
-    }
-
-    pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u16(self.cluster.map_or(0, |version| version.0));
-        bytes.put_varint(self.supported.len() as u64);
-        for (node, supported) in &self.supported {
-            bytes.put_u64(node.0);
-            supported.put(bytes);
-        }
-    }
-
-    pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
-        let cluster = Some(Version(reader.u16()?)).filter(|version| version.0 > 0);
-        let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
-        let supported = take_list(reader, MEMBERS_MAX, report)?.into_iter().collect();
-        Ok(Self { cluster, supported })
     }
 
     /// Stops the process on a violation.

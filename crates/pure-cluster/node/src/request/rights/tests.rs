@@ -5,7 +5,7 @@ use crate::request::response::RequestError;
 use crate::request::{Body, Request, StateQuery};
 use any_model::request::{Command, KeyRange};
 use base::KeyspaceId;
-use base::codec::Reader;
+use base::codec::{Codec, Reader};
 use base::prng::Prng;
 use bytes::Bytes;
 use metadata::users::{

@@ -1,4 +1,4 @@
-//! Sessions: objects with a time to live that own keys, such as etcd's leases. It uses `tree` and `digest`.
+//! Sessions: objects with a time to live that own keys, such as etcd's leases. It uses `tree`, `request` and `digest`.
 //!
 //! [`Sessions`] is replicated: a data model keeps it in its state and changes it when it applies commands.
 //! [`SessionLeader`] runs on the leader alone. It counts time, answers renewals, and asks for the log entries that

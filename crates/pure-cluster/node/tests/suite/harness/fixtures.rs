@@ -1,6 +1,6 @@
 //! The bytes that each release has written, in `tests/golden/RELEASE`. The unit tests use this file too.
 //!
-//! `MAKE_GOLDEN=1 cargo test -p node --test suite golden` rewrites the folder of the [`COMING`] release. That of a published release never
+//! `MAKE_GOLDEN=1 cargo test -p node --lib --test suite golden` rewrites the folder of the [`COMING`] release. That of a published release never
 //! changes.
 
 #![allow(dead_code, reason = "the unit tests and the suite each use a part")]

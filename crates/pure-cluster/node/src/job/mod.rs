@@ -242,7 +242,6 @@ impl JobKind {
                 job.on_read(None);
                 None
             }
-
             Self::Survey(job) if matches!(job.next_op(), Some(DiskOp::Read { .. })) => {
                 job.on_read(&[]);
                 None

@@ -55,7 +55,6 @@ impl Lane {
         let group = request.group();
         let response = match self.execute(now, id, group, &mut request, out) {
             Ok(None) => return,
-
             Ok(Some(response)) => response,
             Err(why) => Response::Error(why),
         };

@@ -37,7 +37,6 @@ use crate::request::snapshot::Snapshot;
 use crate::state::budget::WorkKind;
 use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
-
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::SWEEP_SLICE_MAX;

@@ -207,7 +207,6 @@ impl RemoteCalls {
             only_node: request.only_node(),
             needs_leader: needs_leader(request),
             sent_at: now,
-
             extensions: if is_poll { POLL_TIMEOUTS_MAX - 1 } else { 0 },
             ..RemoteCall::default()
         };

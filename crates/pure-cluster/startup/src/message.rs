@@ -254,6 +254,14 @@ impl Answer {
         self.remedy = remedy;
     }
 
+    /// The remedy of a refusal by any release. A member of release 0.1 sends it only as a part of the refusal.
+    pub(crate) fn named_remedy(&self) -> Option<&str> {
+        if !self.remedy.is_empty() {
+            return Some(&self.remedy);
+        }
+        self.refusal.split_once("\n  try: ").map(|(_, remedy)| remedy)
+    }
+
     /// The listing of the cluster with this id, if the node is a member of it.
     pub(crate) fn listing(&self, cluster: ClusterId) -> Option<ClusterListing> {
         let members = self.members.iter();
@@ -289,4 +297,18 @@ pub(crate) fn are_valid(urls: &[String]) -> bool {
 /// A later release may append fields.
 pub(crate) fn unpack<T: Codec>(bytes: &Bytes) -> Option<T> {
     T::take(&mut Reader::new(bytes.clone())).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Answer;
+
+    #[test]
+    fn the_remedy_in_a_refusal_of_release_0_1_is_found() {
+        let refusal = "no member has the peer URL u\n  try: trimaran member add NAME --peer-urls u";
+        let mut answer = Answer { refusal: refusal.into(), ..Answer::default() };
+        assert_eq!(answer.named_remedy(), Some("trimaran member add NAME --peer-urls u"));
+        answer.refuse("the cluster is full", "".into());
+        assert_eq!(answer.named_remedy(), None);
+    }
 }

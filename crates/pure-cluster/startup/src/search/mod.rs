@@ -323,10 +323,11 @@ impl Search {
             }
             None if answer.refusal.is_empty() => {}
             None => {
-                if answer.has_begun && !answer.remedy.is_empty() {
+                if answer.has_begun
+                    && let Some(remedy) = answer.named_remedy()
+                {
                     let what = format!("{AWAITS_ADMISSION} to the cluster of {url}");
-                    self.admission_problem =
-                        Some(StartProblem { what, remedy: answer.remedy.clone() });
+                    self.admission_problem = Some(StartProblem { what, remedy: remedy.into() });
                 }
                 self.on_refusal(cx, url, &answer.refusal);
             }

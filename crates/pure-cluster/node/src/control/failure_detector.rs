@@ -40,7 +40,7 @@ const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The metadata leader asks the other voters about silent members once in so many ticks.
 const PROBE_TICKS: u32 = 4;
 
-/// Keeps [`ReplicaHost::net`] current, suspects silent peers, and has silent connections replaced.
+/// Keeps [`Network::links`] current, suspects silent peers, and has silent connections replaced.
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     pub(crate) redial: Redial,

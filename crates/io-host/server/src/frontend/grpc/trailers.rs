@@ -113,6 +113,11 @@ fn encoded(text: &str, bytes_max: usize) -> String {
             _ => drop(write!(encoded, "%{byte:02X}")),
         }
     }
+    // HTTP/2 forbids a value that ends with a space (RFC 9113, section 8.2.1), as a text that is cut off may do.
+    if encoded.ends_with(' ') {
+        encoded.pop();
+        encoded.push_str("%20");
+    }
     encoded
 }
 
@@ -155,6 +160,7 @@ mod tests {
 
     #[test]
     fn grpc_message_is_percent_encoded() {
+        assert_eq!(encoded("cut off", 4), "cut%20");
         assert_eq!(encoded("etcdserver: too large", TEXT_BYTES_MAX), "etcdserver: too large");
         assert_eq!(encoded("100%\n\u{e9}", TEXT_BYTES_MAX), "100%25%0A%C3%A9");
     }

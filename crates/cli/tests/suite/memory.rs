@@ -55,7 +55,8 @@ fn nested_range_transaction_uses_bounded_memory() {
     let many = |op, count| Op::RequestTxn(txn(vec![op; count]));
     let peak = |at: usize| kibibytes(nodes[at].pid.expect("it runs"), "VmHWM") >> 10;
     Runtime::new().expect("a runtime").block_on(async {
-        let connect = |at: usize| Client::new([&nodes[at].endpoint]);
+        // A late attempt would be repeated at another node, which would then build the response too.
+        let connect = |at: usize| Client::builder([&nodes[at].endpoint]).timeout(PATIENCE).build();
         let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
         for hundred in 0..10 {
             let puts = (0..100).map(|at| put(format!("k{hundred}{at:02}")));

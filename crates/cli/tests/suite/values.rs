@@ -36,7 +36,7 @@ fn write(endpoint: &str, numbers: impl Iterator<Item = u64>, is_over: &AtomicBoo
 /// Lists all keys in pages from the node's own replica.
 fn assert_has_all(endpoint: &str) {
     Runtime::new().expect("a runtime").block_on(async {
-        let client = client(endpoint);
+        let client = client(endpoint).plain();
         for first in (0..KEYS).step_by(200) {
             let page = RangeRequest {
                 key: key(first),

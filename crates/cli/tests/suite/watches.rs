@@ -43,7 +43,7 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
             start_revision,
             ..Default::default()
         };
-        let mut watch = connect(&follower.endpoint).send_watch(create);
+        let mut watch = connect(&follower.endpoint).plain().send_watch(create);
         assert!(watch.next().await.expect("it is created").created);
         for _ in 0..5 {
             send(pid, Signal::STOP);

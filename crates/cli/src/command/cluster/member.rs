@@ -6,7 +6,7 @@ use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
 use crate::output::write;
-use crate::print::{self};
+use crate::print;
 use client::Consistency;
 use client::wire::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,

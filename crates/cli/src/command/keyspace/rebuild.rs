@@ -10,8 +10,8 @@ use client::own::rebuild::Stage;
 use client::own::rebuild_plan::Kind;
 use client::own::{
     AllowLocksRequest, BeginRebuildRequest, CancelRebuildRequest, CheckRebuildRequest,
-    CreateKeyspaceRequest, DataSize, EndUploadRequest, Keyspace, KeyspacesResponse,
-    ListKeyspacesRequest, Rebuild, RebuildPlan, UploadRequest,
+    CreateKeyspaceRequest, DataSize, EndUploadRequest, Keyspace, KeyspacesResponse, Rebuild,
+    RebuildPlan, UploadRequest,
 };
 use client::{Call, Error, through_outage};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
@@ -355,7 +355,7 @@ async fn send_patiently<C: Call + Clone>(
 }
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
-    let listed = send_patiently(ListKeyspacesRequest::default(), context).await;
+    let listed = send_patiently(CURRENT_KEYSPACES, context).await;
     listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace ls")))
 }
 

@@ -101,7 +101,7 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Fail
             if outcome.is_ok() { due_from + every } else { (due_from + every).min(began + retry) };
         retry = if outcome.is_ok() { RETRY } else { (retry * 2).min(every) };
         // Backups go on if nobody reads the output.
-        outcome.and_then(|text| write(text)).unwrap_or_else(|failure| note!("{}", failure.words()));
+        outcome.and_then(write).unwrap_or_else(|failure| note!("{}", failure.words()));
         sleep_until(next).await;
     }
 }

@@ -19,7 +19,6 @@ use std::io::{self, BufRead, Write};
 pub(crate) async fn run(
     args: &TxnArgs,
     context: &ClientContext,
-
     stdin: Stdin,
 ) -> Result<(), Failure> {
     if !args.words.is_empty() {

@@ -36,24 +36,23 @@ pub fn shards(chunk: &Bytes) -> Result<(Vec<ShardOf>, bool), BackupError> {
     let metadata =
         Metadata::decode(chunk).map_err(|_| BackupError::Damaged { what: "directory" })?;
     let reached = |node| metadata.members().get(node)?.client_urls.first().cloned();
-    let all =
-        metadata.keyspaces().all().filter(|it| !metadata.rebuilds().is_staging(it.id)).flat_map(
-            |keyspace| {
-                keyspace.shards.iter().enumerate().map(|(number, shard)| {
-                    // Until a move completes, the previous holders have the data.
-                    let holders = shard.holders.iter().map(|holder| holder.node);
-                    let mut nodes = Vec::from([shard.leader]);
-                    for node in shard.nodes.iter().copied().chain(holders) {
-                        if !nodes.contains(&node) {
-                            nodes.push(node);
-                        }
-                    }
-                    let holders = nodes.into_iter().filter_map(reached).collect();
-                    ShardOf { keyspace: keyspace.name.clone(), number, group: shard.group, holders }
-                })
-            },
-        );
-    Ok((all.collect(), metadata.access().is_restricted()))
+    let mut all = Vec::new();
+    for keyspace in metadata.keyspaces().all().filter(|it| !metadata.rebuilds().is_staging(it.id)) {
+        for (number, shard) in keyspace.shards.iter().enumerate() {
+            // Until a move completes, the previous holders have the data.
+            let holders = shard.holders.iter().map(|holder| holder.node);
+            let mut nodes = Vec::from([shard.leader]);
+            for node in shard.nodes.iter().copied().chain(holders) {
+                if !nodes.contains(&node) {
+                    nodes.push(node);
+                }
+            }
+            let holders = nodes.into_iter().filter_map(reached).collect();
+            let keyspace = keyspace.name.clone();
+            all.push(ShardOf { keyspace, number, group: shard.group, holders });
+        }
+    }
+    Ok((all, metadata.access().is_restricted()))
 }
 
 /// Encodes the trailer that follows `count` backups. It has the same length as a backup header.

@@ -64,7 +64,8 @@ pub(super) fn args() -> Vec<Arg> {
 /// Whether this table or [`KeyArgs`](crate::KeyArgs) has a flag of this name.
 pub(super) fn is_declared(name: &str) -> bool {
     let mut flags = SECTIONS.iter().flat_map(|it| it.flags);
-    flags.any(|it| it.name == name) || name.starts_with("encryption-key-")
+    flags.any(|it| it.name == name)
+        || matches!(name, "encryption-key-file" | "encryption-key-command")
 }
 
 const SECTIONS: [Section; 5] = [

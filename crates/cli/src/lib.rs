@@ -105,7 +105,7 @@ fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
         EtcdutlCommand::Snapshot(command) => {
             // etcdutl reads no variables.
             let client = args::ClientArgs { write_out, ..args::ClientArgs::default() };
-            let context = ClientContext::resolve(&client, &args::env::FixedEnv(&[]))?;
+            let context = ClientContext::resolve(&client, &flags::env::FixedEnv(&[]))?;
             let command = args::RootCommand::Snapshot(args::SnapshotCommand::File(command));
             os::block_on(command::run(&command, &context, command::Stdin::Readable))
         }
@@ -131,10 +131,10 @@ fn client_command(words: &[OsString]) -> Result<(), Failure> {
     {
         return os::block_on(guard::run(words));
     }
-    let mut context = ClientContext::resolve(&args.client, &args::env::ProcessEnv)?;
+    let mut context = ClientContext::resolve(&args.client, &flags::env::ProcessEnv)?;
     if Program::current() == Program::Trimaran && command::is_administrative(&args.command) {
         let reads_once = command::reads_once(&args.command);
-        context.allow_search(&args.client, &args::env::ProcessEnv, reads_once);
+        context.allow_search(&args.client, &flags::env::ProcessEnv, reads_once);
     }
     os::block_on(async {
         let hints = context.find_socket().await?;

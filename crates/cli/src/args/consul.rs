@@ -1,8 +1,8 @@
 //! Defines the arguments of the commands that use Consul's API: `service`, and `import` of an export.
 
-use super::duration;
 use super::snapshot::RestoreArgs;
 use clap::{Args, Subcommand};
+use flags::duration;
 use std::time::Duration;
 
 /// The credentials of Consul's API.

@@ -1,8 +1,8 @@
 //! Defines the arguments of `keyspace`, `shard`, `node` and `events`.
 
-use super::duration;
 use super::snapshot::IdentityArgs;
 use clap::{ArgGroup, Args, Subcommand, value_parser};
+use flags::duration;
 use std::path::PathBuf;
 use std::time::Duration;
 

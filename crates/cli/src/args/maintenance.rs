@@ -1,7 +1,7 @@
 //! Defines the arguments of the membership, maintenance and benchmark commands.
 
-use super::value;
 use clap::{Args, Subcommand, value_parser};
+use flags::value;
 use std::ffi::OsString;
 use std::path::PathBuf;
 

@@ -17,7 +17,7 @@ pub(crate) use self::{
     client::*, consul::*, keyspace::*, kv::*, maintenance::*, security::*, snapshot::*,
 };
 use clap::{Args, Parser, Subcommand};
-pub(crate) use flags::{duration, env, value};
+use flags::duration;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Defines the arguments of `snapshot`, as in etcdctl and etcdutl.
 
-use super::{duration, value};
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 use flags::KeyArgs;
+use flags::{duration, value};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! Resolves the options that all client commands share: endpoints, credentials and output format.
 
-use crate::args::env::{Environment, resolve_option};
 use crate::args::options::ClientOptions;
 use crate::args::{ClientArgs, transport};
 use crate::failure::Failure;
@@ -11,6 +10,7 @@ use crate::print::{Format, Printer};
 use client::own::ListKeyspacesRequest;
 use client::wire::{Member, MemberListRequest};
 use client::{Builder, Call, Client, Policy, Timeouts, Transport};
+use flags::env::{Environment, resolve_option};
 use prost::Message;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -348,7 +348,7 @@ fn credentials(options: &ClientOptions) -> Result<Option<Credentials>, Failure> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::FixedEnv;
+    use flags::env::FixedEnv;
 
     #[tokio::test]
     async fn secure_discovery_is_refused_by_name() {

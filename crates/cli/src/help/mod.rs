@@ -6,10 +6,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::args::value;
 use crate::failure::Failure;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Parser};
+use flags::value;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
 

@@ -1,6 +1,5 @@
 //! Opens the files and the listeners of an agent, and runs it until a signal or a request ends it.
 
-use crate::args::env::ProcessEnv;
 use crate::failure::Failure;
 use crate::server::log;
 use crate::{help, os};
@@ -9,6 +8,7 @@ use agent_runtime::Store;
 use agent_runtime::dns::{self, Freshness, Resolver};
 use agent_runtime::{Identity, Metrics, Runtime, Setup};
 use flags::agent::{AgentArgs, Options, log_format};
+use flags::env::ProcessEnv;
 use flags::raise_file_limit;
 use futures_util::future::join_all;
 use ingress::task::{self, Workers};

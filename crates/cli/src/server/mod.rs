@@ -12,11 +12,12 @@ pub(crate) mod proxy;
 pub(crate) mod rehearsal;
 mod serve;
 
-use crate::args::{RestoreArgs, env};
+use crate::args::RestoreArgs;
 use crate::failure::Failure;
 use crate::help;
 use config::ServerConfig;
 use flags::agent::Embedded;
+use flags::env;
 use flags::{Program, ServerArgs, Settings, Unused};
 use std::ffi::OsString;
 use std::path::Path;

@@ -1,10 +1,10 @@
 //! Tries a start line for `doctor`: reads its flags and files, but opens no port and writes nothing.
 
-use crate::args::env::ProcessEnv;
 use crate::failure::Failure;
 use crate::help;
 use config::ServerConfig;
 use diagnosis::doctor::start_line::StartLineFacts;
+use flags::env::ProcessEnv;
 use flags::{AUTO_DIR, ServerArgs, Settings};
 use std::ffi::OsString;
 use tls::{Options, Refused, Security, Target};

@@ -1,9 +1,9 @@
 //! Defines the arguments of `sim`.
 
-use crate::args::duration;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use core::ops::Range;
+use flags::duration;
 use sim::params::{Network, ProtocolKind, Theme};
 use sim::run::report::VERSION;
 use sim_view::picture::Window;

@@ -1,9 +1,9 @@
 //! Resolves each client option by precedence: flag, `TRIMARAN_…`, `ETCDCTL_…`, default.
 
 use super::ClientArgs;
-use crate::args::env::{Environment, resolve_option, variable};
-use crate::args::{duration, value};
 use crate::failure::Failure;
+use flags::env::{Environment, resolve_option, variable};
+use flags::{duration, value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -2,9 +2,9 @@
 
 pub(crate) mod key_range;
 
-use super::value;
 use clap::{Args, Subcommand};
 use flags::Program;
+use flags::value;
 use key_range::RangeFlags;
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
 //! Defines the arguments of `auth`, `user` and `role`, as in etcdctl.
 
 use crate::args::kv::key_range::RangeFlags;
-use crate::args::value;
 use clap::{ArgAction, Args, Subcommand};
+use flags::value;
 use std::ffi::OsString;
 
 /// `auth`.

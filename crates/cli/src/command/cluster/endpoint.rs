@@ -1,8 +1,7 @@
 //! `endpoint status`, `health` and `hashkv`: query individual members.
 
 use super::fan_out::reach_advertised;
-use crate::args::env::{ProcessEnv, resolve_option};
-use crate::args::{EndpointArgs, EndpointCommand, value};
+use crate::args::{EndpointArgs, EndpointCommand};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::join_all;
@@ -10,6 +9,8 @@ use crate::output::{note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
 use client::wire::{AlarmRequest, HashKvRequest, StatusRequest};
 use client::{Cause, Client, Error, MemberStatus};
+use flags::env::{ProcessEnv, resolve_option};
+use flags::value;
 use std::time::Instant;
 
 pub(crate) async fn run(args: &EndpointArgs, context: &ClientContext) -> Result<(), Failure> {

@@ -1,7 +1,6 @@
 //! Sends requests of Consul's HTTP API to the endpoints, with the TLS settings and the credentials of all commands.
 
 use crate::args::TokenArgs;
-use crate::args::env::{Environment, ProcessEnv};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use client::driver::SharedMembers;
 use client_core::{
     CallFailure, CallPlan, Failure as AttemptFailure, Placement, Profile, Repeat, Target,
 };
+use flags::env::{Environment, ProcessEnv};
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};

@@ -1,12 +1,13 @@
 //! `consul reload` and `consul leave`, with Consul's flags and variables.
 
 use super::api::Api;
-use crate::args::env::{Environment, FixedEnv, ProcessEnv};
-use crate::args::{ClientArgs, TokenArgs, value};
+use crate::args::{ClientArgs, TokenArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::{os, output};
 use clap::Parser;
+use flags::env::{Environment, FixedEnv, ProcessEnv};
+use flags::value;
 use std::ffi::OsString;
 
 /// A leave waits for the servers.

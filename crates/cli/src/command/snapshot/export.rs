@@ -1,11 +1,11 @@
 //! `export`: writes the files from which a ZooKeeper starts.
 
 use super::failure;
-use crate::args::env::ProcessEnv;
 use crate::args::{ExportArgs, RestoreArgs};
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::server as node;
+use flags::env::ProcessEnv;
 use offline::zookeeper_export::{Exported, export};
 use std::path::Path;
 

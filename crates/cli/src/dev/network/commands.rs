@@ -1,13 +1,13 @@
 //! Implements `slow`, `partition` and `heal`, for the prompt and for other terminals.
 
 use super::relay;
-use crate::args::duration;
 use crate::dev::actions::{current_leader, removed, running};
 use crate::dev::cluster::faults::{Faults, parse_sides};
 use crate::dev::cluster::state::{ClusterDir, DevState};
 use crate::dev::downtime::{self, Loss, stamp};
 use crate::failure::Failure;
 use crate::output::write;
+use flags::duration;
 use std::time::{Duration, Instant};
 
 /// The longest delay. A longer one cannot be told from a partition.

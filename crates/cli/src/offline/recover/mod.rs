@@ -2,7 +2,6 @@
 
 pub(crate) mod args;
 
-use crate::args::env::ProcessEnv;
 use crate::failure::Failure;
 use crate::help;
 use crate::output::{note, write};
@@ -10,6 +9,7 @@ use crate::print::{self, Format};
 use args::RecoverArgs;
 use diagnosis::address::{address_of, is_loopback, joining};
 use encryption::KeySource;
+use flags::env::ProcessEnv;
 use offline::rescue::{self, Chosen, LostValues, MemberSpec, RescueFault, Survivor};
 use std::ffi::OsString;
 use std::path::Path;

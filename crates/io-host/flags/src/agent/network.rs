@@ -3,7 +3,7 @@
 //! The client port is `ports.serf_lan`, so every address in `retry_join` is a client address, whatever its port. The
 //! peer port is `ports.server`, where Consul's servers replicate too.
 
-use super::AgentArgs;
+use super::args::AgentArgs;
 use super::options::{self, SERF_PORT, server_name, with_port};
 use agent_config::{Config, Port, TlsEndpoint};
 use std::collections::BTreeMap;

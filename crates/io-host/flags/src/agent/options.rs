@@ -1,6 +1,6 @@
 //! Merges the flags of an agent with its configuration files.
 
-use super::AgentArgs;
+use super::args::AgentArgs;
 use super::review::{Review, Role};
 use crate::proxy::TlsArgs;
 use crate::resolve::consul::{dns_address, is_label, read_token};

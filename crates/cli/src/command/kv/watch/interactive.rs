@@ -2,7 +2,6 @@
 
 use super::{KEY_VARIABLE, command, ended, request, text};
 use crate::args::WatchArgs;
-use crate::args::env::{Environment, ProcessEnv};
 use crate::command::context::ClientContext;
 use crate::command::kv::txn::split;
 use crate::failure::Failure;
@@ -12,6 +11,7 @@ use crate::print::Printer;
 use clap::Parser;
 use client::WatchStream;
 use client::wire::WatchResponse;
+use flags::env::{Environment, ProcessEnv};
 use ingress::task;
 use std::ffi::OsString;
 use std::io::BufRead;

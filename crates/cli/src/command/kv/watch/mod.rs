@@ -5,7 +5,6 @@ mod interactive;
 mod resume_file;
 
 use crate::args::WatchArgs;
-use crate::args::env::{Environment, ProcessEnv};
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::command::Stdin;
 use crate::command::context::ClientContext;
@@ -14,6 +13,7 @@ use crate::output::{note, write};
 use crate::print::Printer;
 use client::Error;
 use client::wire::{WatchCreateRequest, WatchResponse};
+use flags::env::{Environment, ProcessEnv};
 use std::ffi::OsString;
 
 const KEY_VARIABLE: &str = "ETCDCTL_WATCH_KEY";
@@ -116,7 +116,7 @@ fn ended(error: Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::FixedEnv;
+    use flags::env::FixedEnv;
 
     #[test]
     fn watch_key_comes_from_the_environment_if_no_argument_is_given() {

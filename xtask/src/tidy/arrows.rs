@@ -237,13 +237,6 @@ const NARROW: &[(&str, &str, &[&str], &str)] = &[
         &["partition"],
         "a caller finds the shard of a key, it plans nothing",
     ),
-    (
-        "diagnosis",
-        "placement",
-        &["risk", "sizing"],
-        "it judges a placement and a disk, it plans nothing",
-    ),
-    ("data-dir", "journal", &["disk"], "it performs disk operations, it does not read logs"),
     ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
     (
         "sim",
@@ -271,6 +264,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("placement", &[]),
     ("client-core", &["bytes", "thiserror", "tonic"]),
     ("journal", &["bytes", "thiserror"]),
+    ("metadata", &["bytes", "thiserror"]),
     ("model", &["bytes", "spin"]),
     ("proto", &["pbjson", "prost", "serde", "tonic", "tonic-prost"]),
     (

@@ -94,6 +94,11 @@ impl Code {
         while let Some(token) = tokens.peek() {
             let line = token.line;
             let in_use = token.text == "use";
+            // A path that begins with `$crate` is resolved where the macro is used.
+            if tokens.next_if(|it| it.text == "$").is_some() {
+                tokens.next_if(|it| it.text == "crate");
+                continue;
+            }
             tokens.next_if(|_| in_use);
             let found = parse_tree(&mut tokens, Vec::new());
             let found = found.into_iter().filter(|parts| in_use || parts.len() > 1);

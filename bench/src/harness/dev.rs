@@ -16,7 +16,6 @@ pub(crate) struct DevNode {
     pub(crate) name: String,
     pub(crate) pid: u32,
     pub(crate) endpoint: String,
-    pub(crate) leads: bool,
 }
 
 impl Dev {
@@ -48,7 +47,7 @@ fn parse_node(line: &str) -> Option<DevNode> {
     let mut columns = line.split_whitespace().map(str::to_owned);
     let name = columns.next()?;
     let pid = columns.nth(1)?.parse().ok()?;
-    Some(DevNode { name, pid, endpoint: columns.next()?, leads: columns.nth(1).is_some() })
+    Some(DevNode { name, pid, endpoint: columns.next()? })
 }
 
 #[cfg(test)]
@@ -58,8 +57,7 @@ mod tests {
     #[test]
     fn only_the_lines_of_running_nodes_are_parsed() {
         let node = parse_node("n4  running  42  a:5  a:6  term 2").unwrap();
-        assert_eq!((&*node.name, node.pid, &*node.endpoint, node.leads), ("n4", 42, "a:5", true));
-        assert!(!parse_node("n4  running  42  a:5  a:6").unwrap().leads);
+        assert_eq!((&*node.name, node.pid, &*node.endpoint), ("n4", 42, "a:5"));
         assert!(parse_node("NODE STATE PID ETCD API PEER").is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! Encodes what one node tells another of groups and nodes that the other does not see for itself.
 
 use alloc::vec::Vec;
-use base::codec::{Codec, CodecError, Fixed, Format, List, Reader, Writer, invalid};
+use base::codec::{Codec, CodecError, Fixed, Format, List, Reader, Variants, Writer, invalid};
 use base::limits::VOTERS_MAX;
 use base::{GroupId, NodeId};
 use core::time::Duration;
@@ -33,7 +33,7 @@ impl Codec for LeaderReport {
         frame.put_u64(self.leader.unwrap_or_default().0);
         frame.put_varint(self.term);
         frame.put_varint(u64::try_from(self.last_contact.as_millis()).unwrap_or(u64::MAX));
-        frame.put_u8(self.alarm.map_or(0, |kind| kind as u8));
+        frame.put_u8(self.alarm.map_or(0, |kind| kind.tag()));
         frame.put_u8(self.has_acls.map_or(0, |it| 1 + u8::from(it)));
         VoterList::put(&self.voters, frame);
     }
@@ -45,9 +45,10 @@ impl Codec for LeaderReport {
         let last_contact = Duration::from_millis(body.varint()?);
         let alarm = match body.u8()? {
             0 => None,
-            1 => Some(AlarmKind::NoSpace),
-            2 => Some(AlarmKind::Corrupt),
-            other => return invalid("kind of alarm", other),
+            tag => match AlarmKind::take_fields(tag, body)? {
+                None => return invalid("kind of alarm", tag),
+                kind => kind,
+            },
         };
         let has_acls = match body.u8()? {
             0 => None,

@@ -147,6 +147,7 @@ impl Builder {
         let client = Client {
             members: Arc::new(SharedMembers::new(slots, profile, self.policy)),
             timeouts,
+            background_timeouts: timeouts,
             context: KeyspaceContext::new(None, CallMetadata::new(login)),
             session: Arc::default(),
             plain: false,

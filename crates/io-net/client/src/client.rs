@@ -21,7 +21,10 @@ const DEFAULT: &str = "default";
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) members: Arc<SharedMembers<MemberSlot>>,
+    /// A call with a timeout of its own changes these in its clone of the client.
     pub(crate) timeouts: Timeouts,
+    /// Those of the builder, for work that outlives the call which has started it.
+    pub(crate) background_timeouts: Timeouts,
     pub(crate) context: Arc<KeyspaceContext>,
     pub(crate) session: Arc<SessionState>,
     /// See [`Client::plain`].

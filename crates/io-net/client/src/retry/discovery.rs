@@ -53,7 +53,7 @@ impl Client {
 
     fn spawn_discovery(&self, discovery: Discovery) -> Following {
         let (following, released) = oneshot::channel();
-        let client = self.clone();
+        let client = Self { timeouts: self.background_timeouts, ..self.clone() };
         tokio::spawn(async move {
             if let Some(start) = discovery.deadline().filter(|at| now() < *at) {
                 sleep_until(instant(start)).await;

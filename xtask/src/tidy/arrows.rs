@@ -237,6 +237,7 @@ const NARROW: &[(&str, &str, &[&str], &str)] = &[
         &["partition"],
         "a caller finds the shard of a key, it plans nothing",
     ),
+    ("data-dir", "journal", &["disk"], "it performs disk operations, it does not read logs"),
     ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
     (
         "sim",

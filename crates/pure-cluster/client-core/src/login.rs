@@ -12,7 +12,10 @@ const AUTH_BACKOFF: Duration = Duration::from_millis(10);
 /// Refusals in a row after which a call or a watch fails.
 const REFUSALS_MAX: u32 = 4;
 
-/// The auth token that the calls of a client share. The driver runs one login at a time.
+/// The auth token that the calls of a client share.
+///
+/// The driver runs one login at a time at each member. An attempt never waits for a login at another member: if that one
+/// hung, the attempt would time out, and its healthy member would be blamed.
 #[derive(Debug)]
 pub struct Login<T> {
     token: Option<T>,

@@ -138,7 +138,7 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
         loop {
             if !std::mem::take(&mut skips_login) {
                 is_logging_in = true;
-                generation = metadata.login.ensure(&channel).await?;
+                generation = metadata.login.ensure(&slot, &channel).await?;
                 is_logging_in = false;
             }
             let status = match call(metadata.until(until, channel.clone())).await {

@@ -241,3 +241,26 @@ async fn a_client_with_one_endpoint_lists_the_members_without_a_further_call() {
         assert_eq!(method.as_deref(), Some(expected));
     }
 }
+
+#[tokio::test]
+async fn a_login_at_a_hung_member_holds_up_no_call_at_another() {
+    let has_begun = Arc::new(tokio::sync::Notify::new());
+    let notifier = Arc::clone(&has_begun);
+    let hung = Member::new(move |_, _| {
+        notifier.notify_one();
+        Then::Silence
+    })
+    .await;
+    let healthy = Member::new(|method, _| match method {
+        "Authenticate" => told(&wire::AuthenticateResponse { header: None, token: "t".into() }),
+        _ => told(&RangeResponse::default()),
+    })
+    .await;
+    let builder = Client::builder([&hung.address, &healthy.address]).user("user", "password");
+    let client = builder.timeout(PATIENT).build().expect("a client");
+    let patient = client.clone();
+    let _waiting = tokio::spawn(async move { patient.send(RangeRequest::default()).await });
+    has_begun.notified().await;
+    let read = client.with_timeout(TIMEOUT).send(RangeRequest::default()).await;
+    read.expect("the healthy member serves it");
+}

@@ -48,8 +48,8 @@ pub(super) struct CoreDriver<'w> {
     endpoints: Vec<usize>,
     members: RefCell<Members<String>>,
     login: RefCell<Login<Rc<SlidingToken>>>,
-    /// The attempt that logs in holds a clone, so that it releases the lock also when it is dropped.
-    login_lock: Rc<()>,
+    /// By node. The attempt that logs in there holds a clone, so that it releases the lock also when it is dropped.
+    login_locks: Vec<Rc<()>>,
     writers: RefCell<Writers<()>>,
     hung: RefCell<HungMembers>,
 }
@@ -77,6 +77,7 @@ impl<'w> CoreDriver<'w> {
     ) -> Rc<Self> {
         let runtime = Rc::clone(&transport.runtime);
         let seed = runtime.prng().next();
+        let machines = runtime.world().size();
         let urls = endpoints.iter().copied().map(client_url).collect();
         let login = match transport.params.token_ttl {
             Some(_) => Login::with_password(),
@@ -89,7 +90,7 @@ impl<'w> CoreDriver<'w> {
             endpoints,
             members: RefCell::new(Members::new(runtime.now(), urls, profile, None, seed)),
             login: RefCell::new(login),
-            login_lock: Rc::default(),
+            login_locks: (0..machines).map(|_| Rc::default()).collect(),
             writers: RefCell::new(Writers::new(seed, false)),
             hung: RefCell::default(),
             runtime,
@@ -185,20 +186,26 @@ impl<'w> CoreDriver<'w> {
         if !self.transport.dial(node).await {
             return Err(Failure::Unsent("no connection".into()));
         }
+        let lock = self.login_locks.get(node).expect("every machine has a lock");
+        let is_held = |lock| Rc::strong_count(lock) > 1;
         loop {
             if let Some(generation) = self.login.borrow().generation() {
                 return Ok(generation);
             }
             // A proxy hedges its caller's login like any other call.
-            if self.is_proxy || Rc::strong_count(&self.login_lock) == 1 {
+            if self.is_proxy {
                 break;
             }
-            if may_skip_login && self.login.borrow().token().is_some() {
+            let is_running = self.login_locks.iter().any(is_held);
+            if may_skip_login && is_running && self.login.borrow().token().is_some() {
                 return Ok(0);
+            }
+            if !is_held(lock) {
+                break;
             }
             self.runtime.sleep(LOGIN_POLL).await;
         }
-        let _lock = Rc::clone(&self.login_lock);
+        let _lock = Rc::clone(lock);
         match self.transport.log_in(node).await {
             Ok(token) => Ok(self.login.borrow_mut().on_logged_in(Some(token))),
             Err(cause) => {

@@ -251,16 +251,16 @@ async fn a_login_at_a_hung_member_holds_up_no_call_at_another() {
         Then::Silence
     })
     .await;
-    let healthy = Member::new(|method, _| match method {
-        "Authenticate" => told(&wire::AuthenticateResponse { header: None, token: "t".into() }),
-        _ => told(&RangeResponse::default()),
-    })
-    .await;
+    let refusal = "etcdserver: authentication failed, invalid user ID or password";
+    let healthy = Member::new(move |_, _| Then::Refuse(3, refusal)).await;
     let builder = Client::builder([&hung.address, &healthy.address]).user("user", "password");
-    let client = builder.timeout(PATIENT).build().expect("a client");
+    let client = builder.timeout(10 * PATIENT).build().expect("a client");
     let patient = client.clone();
     let _waiting = tokio::spawn(async move { patient.send(RangeRequest::default()).await });
     has_begun.notified().await;
-    let read = client.with_timeout(TIMEOUT).send(RangeRequest::default()).await;
-    read.expect("the healthy member serves it");
+    // A watch leaves a silent member after the time for a connection, long before the read does.
+    let mut watch = client.send_watch(WatchCreateRequest::default());
+    let result = tokio::time::timeout(PATIENT, watch.next()).await.expect("it is not held up");
+    assert!(result.is_err());
+    assert!(!healthy.heard("Authenticate").is_empty());
 }

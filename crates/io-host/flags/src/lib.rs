@@ -17,10 +17,14 @@ pub use self::proxy::{ProxyArgs, raise_file_limit};
 pub use keys::KeyArgs;
 pub use program::Program;
 pub use resolve::discovery::client_urls;
+pub use resolve::log::LogSettings;
 pub use resolve::security::AUTO_DIR;
 pub use resolve::warnings::log_warnings;
 pub use resolve::{JoinAddresses, Resolved, resolve, resolve_offline};
 pub use sources::args::ServerArgs;
-pub use sources::etcd::with_two_dashes;
-pub use sources::settings::{Settings, Unused};
+pub use sources::etcd::{refuse_etcd_command, with_two_dashes};
+pub use sources::settings::Settings;
+pub use sources::zoo_cfg::jvm::link::{
+    ZooKeeperLink, ZooKeeperVerb, is_java_line, with_jvm_options,
+};
 pub use sources::zoo_cfg::read_servers;

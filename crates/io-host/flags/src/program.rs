@@ -1,6 +1,7 @@
-//! Tells by which name the program was called. Links named like the programs of etcd and Consul stand in for them.
+//! Tells by which name the program was called. Links named like the programs of etcd, ZooKeeper and Consul stand in for them.
 
-use std::path::PathBuf;
+use std::ffi::OsStr;
+use std::path::Path;
 
 /// The role that the name selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,20 +16,32 @@ pub enum Program {
     Etcdutl,
     /// The agent or a server, with Consul's flags.
     Consul,
+    /// ZooKeeper's script, which starts, stops and probes a server.
+    ZkServer,
+    /// Kafka's script that starts ZooKeeper.
+    KafkaZooKeeper,
 }
 
 /// The version of Consul that `/v1/agent/self` reports too; a test compares them.
 const CONSUL_VERSION: &str = "1.16.0";
+/// The version of ZooKeeper that `srvr` reports too; a test compares them.
+const ZOOKEEPER_VERSION: &str = "3.9.5";
 
 impl Program {
     /// The role of this process.
     pub fn current() -> Self {
-        let path = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-        match path.file_name().and_then(|name| name.to_str()) {
+        Self::named(&std::env::args_os().next().unwrap_or_default())
+    }
+
+    /// The role of a process that is called by this path.
+    pub fn named(path: &OsStr) -> Self {
+        match Path::new(path).file_name().and_then(|name| name.to_str()) {
             Some("etcd") => Self::Etcd,
             Some("etcdctl") => Self::Etcdctl,
             Some("etcdutl") => Self::Etcdutl,
             Some("consul") => Self::Consul,
+            Some("zkServer.sh" | "zkServer") => Self::ZkServer,
+            Some("zookeeper-server-start.sh" | "zookeeper-server-start") => Self::KafkaZooKeeper,
             _ => Self::Trimaran,
         }
     }
@@ -42,6 +55,9 @@ impl Program {
             Self::Etcd => format!("etcd Version: {api}\n"),
             Self::Etcdctl => format!("etcdctl version: {api}\n"),
             Self::Etcdutl => format!("etcdutl version: {api}\n"),
+            Self::ZkServer | Self::KafkaZooKeeper => {
+                format!("Apache ZooKeeper, version {ZOOKEEPER_VERSION}\n")
+            }
             Self::Consul => format!("Consul v{CONSUL_VERSION}\n"),
         };
         let (minor, _patch) = api.rsplit_once('.').unwrap_or((api, ""));
@@ -52,7 +68,9 @@ impl Program {
             Self::Etcdctl | Self::Etcdutl => {
                 format!("{first}API version: {minor}\ntrimaran version: {own}\n")
             }
-            Self::Consul => format!("{first}trimaran version: {own}\n"),
+            Self::Consul | Self::ZkServer | Self::KafkaZooKeeper => {
+                format!("{first}trimaran version: {own}\n")
+            }
         }
     }
 }

@@ -30,6 +30,25 @@ pub struct ServerArgs {
     pub keys: KeyArgs,
     #[command(flatten)]
     pub(crate) given: FlagValues,
+    #[command(flatten)]
+    pub(crate) jvm: JvmArgs,
+}
+
+/// What ZooKeeper's start scripts pass to Java.
+#[derive(Args, Debug, Default)]
+pub(crate) struct JvmArgs {
+    /// A system property of ZooKeeper, such as -Djute.maxbuffer=4194304; needs --zookeeper-config
+    #[arg(short = 'D', value_name = "NAME=VALUE", help_heading = "ZooKeeper options")]
+    pub(crate) properties: Vec<String>,
+    /// Another word of Java's command line.
+    #[arg(long, hide = true)]
+    pub(crate) jvm_option: Vec<String>,
+    /// `ZOOCFGDIR`; for the link `zkServer.sh`.
+    #[arg(long, hide = true)]
+    pub(crate) zookeeper_conf_dir: Option<std::path::PathBuf>,
+    /// The directory of that link.
+    #[arg(long, hide = true)]
+    pub(crate) zookeeper_bin_dir: Option<std::path::PathBuf>,
 }
 
 impl ServerArgs {
@@ -42,7 +61,7 @@ impl ServerArgs {
 
     /// Acts as if the command line had the flag `name` with this value, if there is one.
     pub fn set(&mut self, name: &str, value: Option<String>) {
-        debug_assert!(table::is_declared(name), "--{name} is no flag");
+        assert!(table::is_declared(name), "--{name} is no flag");
         if let Some(value) = value {
             self.given.0.insert(name.into(), value);
         }

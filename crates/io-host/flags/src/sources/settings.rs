@@ -1,8 +1,9 @@
 //! Looks up a server setting by flag name, in the flags, the environment and the configuration file.
 
 use super::args::ServerArgs;
-use super::etcd::{EXPERIMENTAL, Flag, Treatment, boolean};
+use super::etcd::{EXPERIMENTAL, Flag, boolean};
 use super::urls;
+use super::zoo_cfg::jvm::Launch;
 use super::zoo_cfg::{self, GivenFlags, TLS_FLAGS, ZooCfg};
 use super::{file, table};
 use crate::duration;
@@ -15,6 +16,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
+use treatment::{Notices, Treatment};
 
 /// Listen URLs and their socket addresses.
 pub(crate) struct Listening {
@@ -64,37 +66,36 @@ pub struct Settings<'a> {
     pub program: Program,
     environment: &'a dyn Environment,
     pub(crate) args: &'a ServerArgs,
-    file: Option<BTreeMap<String, String>>,
+    file: Option<file::ConfigFile>,
     pub(crate) zoo_cfg: ZooCfg,
     /// What Consul's files say, by the names of the flags.
     pub(crate) of_consul: BTreeMap<&'static str, String>,
 }
 
-/// What must be said about the settings that have no effect.
-#[derive(Debug, Default)]
-pub struct Unused {
-    /// The node must not start.
-    pub refusals: Vec<String>,
-    /// A setting as it was given, and why it is ignored.
-    pub ignored: Vec<(String, &'static str)>,
-    /// The same, for those that are probably mistakes.
-    pub suspect: Vec<(String, &'static str)>,
-}
-
 impl<'a> Settings<'a> {
     /// Reads the configuration files that are named.
     pub fn new(args: &'a ServerArgs, environment: &'a dyn Environment) -> Result<Self, String> {
-        Self::read(args, environment, false)
+        Self::for_program(Program::current(), args, environment)
+    }
+
+    /// The same for a start line, whose program may have another name than this process.
+    pub fn for_program(
+        program: Program,
+        args: &'a ServerArgs,
+        environment: &'a dyn Environment,
+    ) -> Result<Self, String> {
+        Self::read(program, args, environment, false)
     }
 
     /// `is_offline` is for a command that makes a data directory.
     pub(crate) fn read(
+        program: Program,
         args: &'a ServerArgs,
         environment: &'a dyn Environment,
         is_offline: bool,
     ) -> Result<Self, String> {
         let plain = Self {
-            program: Program::current(),
+            program,
             environment,
             args,
             file: None,
@@ -108,11 +109,15 @@ impl<'a> Settings<'a> {
                 tls: TLS_FLAGS.into_iter().filter(|it| settings.of(it).is_some()).collect(),
                 peer_url: settings.of("initial-advertise-peer-urls"),
                 is_offline,
+                has_log_outputs: settings.of("log-outputs").is_some(),
             };
             if settings.is_set("peer-auto-tls")? {
                 given.tls.extend(["peer-cert-file", "peer-trusted-ca-file"]);
             }
-            settings.zoo_cfg = zoo_cfg::read(&path, &given, environment)?;
+            let launch = Launch { program, args: &args.jvm, environment };
+            settings.zoo_cfg = zoo_cfg::read(path.as_ref(), &given, &launch)?;
+        } else if !args.jvm.properties.is_empty() || !args.jvm.jvm_option.is_empty() {
+            return Err("-D and Java's other options need --zookeeper-config".into());
         }
         Ok(settings)
     }
@@ -120,7 +125,7 @@ impl<'a> Settings<'a> {
     /// An empty value selects the default.
     pub fn of(&self, name: &str) -> Option<String> {
         let old_name = format!("{EXPERIMENTAL}{name}");
-        debug_assert!(table::is_declared(name), "--{name} is no flag");
+        assert!(table::is_declared(name), "--{name} is no flag");
         self.find(name)
             .or_else(|| self.find(&old_name))
             .filter(|it| !it.is_empty())
@@ -151,9 +156,9 @@ impl<'a> Settings<'a> {
         let flag = self.args.given.0.get(name).map(String::as_str);
         match &self.file {
             None => resolve_option(flag, name, "ETCD_", self.environment),
-            Some(file) if Flag::named(name).is_some() => file.get(name).cloned(),
+            Some(file) if Flag::named(name).is_some() => file.values.get(name).cloned(),
             Some(file) => resolve_option(flag, name, "TRIMARAN_", self.environment)
-                .or_else(|| file.get(name).cloned()),
+                .or_else(|| file.values.get(name).cloned()),
         }
     }
 
@@ -164,9 +169,16 @@ impl<'a> Settings<'a> {
         flag.or_else(|| variables.find(|it| self.environment.get(it).is_some()))
     }
 
-    /// Sorts out the settings that have no effect. Values are left out, because some are passwords.
-    pub fn unused(&self) -> Unused {
-        let mut unused = Unused::default();
+    /// Sorts out the flags, the variables and the keys of both files that are not obeyed.
+    pub fn notices(&self) -> Notices {
+        for name in self.zoo_cfg.values.keys().chain(self.of_consul.keys()) {
+            assert!(table::is_declared(name), "a key was translated to --{name}, which is no flag");
+        }
+        let mut notices = self.zoo_cfg.notices.clone();
+        if let Some(file) = &self.file {
+            notices.extend(file.notices.clone());
+        }
+        let has_data = self.of("data-dir").is_some_and(|it| data_dir::has_node(it.as_ref()));
         let command = ServerArgs::command();
         let names: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
         for (name, flag) in names.iter().filter_map(|name| Some((*name, Flag::named(name)?))) {
@@ -174,24 +186,34 @@ impl<'a> Settings<'a> {
             if let Some(origin) =
                 origin.take_if(|_| self.file.is_some()).filter(|_| name != "config-file")
             {
-                unused.suspect.push((origin, "--config-file replaces etcd's flags and variables"));
+                let why = "--config-file replaces etcd's flags and variables";
+                notices.warn(origin, why, "move it into the file, or remove it");
             }
             let origin = origin.unwrap_or_else(|| format!("{name} in --config-file"));
-            let value = self.find(name).filter(|it| !it.is_empty());
-            match value.map(|value| flag.with(&value)) {
-                Some(Treatment::Refused(why)) => {
-                    unused.refusals.push(format!("{origin} is refused: {why}"))
-                }
-                Some(Treatment::Ignored(why)) => unused.ignored.push((origin, why)),
-                Some(Treatment::Done(_)) | None => {}
+            if let Some(value) = self.find(name).filter(|it| !it.is_empty()) {
+                flag.note(&origin, &value, has_data, &mut notices);
             }
         }
-        let is_unknown = |it: &String| {
-            it.starts_with("ETCD_") && !names.iter().any(|name| variable("ETCD_", name) == *it)
-        };
-        let unknown = self.environment.names().into_iter().filter(is_unknown);
-        unused.suspect.extend(unknown.map(|name| (name, "this variable matches no flag")));
-        unused
+        self.note_unknown_variables(&names, &mut notices);
+        notices
+    }
+
+    /// Images and Kubernetes set many variables with these prefixes, so only one that resembles a flag gets a warning.
+    fn note_unknown_variables(&self, flags: &[&str], notices: &mut Notices) {
+        for name in self.environment.names() {
+            let mut prefixes = ["TRIMARAN_", "ETCD_"].into_iter();
+            let Some(prefix) = prefixes.find(|it| name.starts_with(it)) else { continue };
+            let as_flag = name.trim_start_matches(prefix).replace('_', "-").to_lowercase();
+            match table::nearest(&as_flag, flags).map(|it| variable(prefix, it)) {
+                Some(meant) if meant == name => {}
+                Some(meant) => notices.warn(name, "this variable matches no flag", &meant),
+                None if prefix == "ETCD_" => {
+                    notices
+                        .add(name, Treatment::Ignored("etcd does not read this variable either"));
+                }
+                None => {}
+            }
+        }
     }
 
     /// A list, separated by commas.

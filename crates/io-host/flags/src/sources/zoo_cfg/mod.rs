@@ -1,41 +1,55 @@
 //! Translates a `zoo.cfg`, its `myid` and the system properties of ZooKeeper's start scripts into the values of flags.
-//! Each key is honoured, known to be harmless, or refused.
+//! The translation takes the keys that it obeys, and `table` judges the rest.
 
-mod other_keys;
+pub(crate) mod jvm;
+mod login;
 mod properties;
+mod table;
 #[cfg(test)]
 mod tests;
 mod tls;
 
-use crate::env::{Environment, ProcessEnv};
+use crate::sources::jaas;
 use crate::value;
 use config::{ListedServer, ServerFile, ZOOKEEPER_WORDS, client_address, parse_server};
+use jvm::Launch;
 use properties::{Keys, take_switch, take_with_prefix};
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
+#[cfg(test)]
+pub(crate) use table::rows;
+use treatment::{Notices, Treatment};
 
 /// What a `zoo.cfg` means for this node.
 #[derive(Debug, Default)]
 pub(crate) struct ZooCfg {
     /// The values by the names of their flags.
     pub(crate) values: BTreeMap<&'static str, String>,
-    /// The keys that have no effect, and need none.
-    pub(crate) ignored: Vec<String>,
-    /// The keys that ask for the AdminServer.
-    pub(crate) of_admin_server: Vec<String>,
+    /// The settings that are not obeyed.
+    pub(crate) notices: Notices,
     /// The `server.N` lines, if there are any.
     pub(crate) servers: Option<ServerFile>,
     /// ZooKeeper would run as an ensemble, even with one server.
     pub(crate) is_ensemble: bool,
-    /// A directory with ZooKeeper's snapshots or logs, if there is one.
-    pub(crate) old_data: Option<PathBuf>,
     /// `dataDir` and `dataLogDir`.
     pub(crate) directories: Option<[PathBuf; 2]>,
     /// Where the file is.
     pub(crate) path: Option<PathBuf>,
     /// `dynamicConfigFile`.
     pub(crate) dynamic_file: Option<PathBuf>,
+    pub(crate) client_tls: PortTls,
+    pub(crate) peer_tls: PortTls,
+    pub(crate) jaas: jaas::Selection,
+}
+
+/// The settings of one port that have no flag of their own. An empty text selects the default.
+#[derive(Debug, Default)]
+pub(crate) struct PortTls {
+    pub(crate) passwords: ::tls::Passwords,
+    pub(crate) version_min: &'static str,
+    pub(crate) version_max: &'static str,
+    pub(crate) suites: String,
 }
 
 /// The flags that change what the file means.
@@ -47,6 +61,8 @@ pub(crate) struct GivenFlags {
     pub(crate) peer_url: Option<String>,
     /// The command makes a data directory, and so needs no listeners and no certificates.
     pub(crate) is_offline: bool,
+    /// `--log-outputs` is given, which settles where the log goes.
+    pub(crate) has_log_outputs: bool,
 }
 
 /// The flags that take the place of key stores.
@@ -54,21 +70,23 @@ pub(crate) const TLS_FLAGS: [&str; 4] =
     ["cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file"];
 
 /// Reads the file, and those that it names or that lie beside it.
-pub(crate) fn read(
-    path: &str,
-    given: &GivenFlags,
-    environment: &dyn Environment,
-) -> Result<ZooCfg, String> {
+pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Result<ZooCfg, String> {
+    let mut keys = properties::read(path)?;
+    let notices = launch.add_properties(path, &mut keys)?;
+    let of_log = keys.clone();
+    keys.retain(|key, _| !table::matches(table::OF_LOG, key));
     let myid = |dir: &Path| std::fs::read_to_string(dir.join("myid")).ok();
-    properties::read(Path::new(path), environment)
-        .and_then(|keys| translate(keys, given, myid))
-        .map(|it| ZooCfg { path: Some(path.into()), ..it })
-        .map_err(|why| format!("--zookeeper-config {path}: {why}"))
+    let mut cfg = translate(keys, given, myid)
+        .map_err(|why| format!("--zookeeper-config {}: {why}", path.display()))?;
+    cfg.path = Some(path.into());
+    cfg.notices.extend(notices);
+    cfg.add_logging(&of_log, launch, given.has_log_outputs);
+    Ok(cfg)
 }
 
 /// Reads only the `server.N` lines, for a node that runs.
 pub fn read_servers(path: &Path, scheme: &str) -> Result<Vec<ListedServer>, String> {
-    let mut keys = properties::read(path, &ProcessEnv)?;
+    let mut keys = properties::read(path)?;
     properties::drop_empty(&mut keys)?;
     servers(&mut keys, scheme)
 }
@@ -106,9 +124,14 @@ fn translate(
     cfg.add_listeners(&mut keys, given)?;
     cfg.add_timeouts(&mut keys)?;
     cfg.add_access(&mut keys);
+    cfg.add_login(&mut keys)?;
     cfg.add_features(&mut keys)?;
-    refusals.extend(cfg.sort_out(keys));
-    if refusals.is_empty() { Ok(cfg) } else { Err(refusals.join("\n  ")) }
+    cfg.sort_out(keys);
+    // An import reports no notices, and must not begin a move that no start can finish.
+    if given.is_offline || !refusals.is_empty() {
+        refusals.extend(cfg.notices.check().err());
+    }
+    if refusals.is_empty() { Ok(cfg) } else { Err(refusals.join("\n")) }
 }
 
 /// Takes the `server.N` lines.
@@ -154,17 +177,34 @@ fn address(host: &str, port: &str) -> String {
 }
 
 impl ZooCfg {
+    /// Notes the keys that the translation has left.
+    fn sort_out(&mut self, keys: Keys) {
+        let has_admin_server =
+            !keys.get("admin.enableServer").is_some_and(|it| it.eq_ignore_ascii_case("false"));
+        for (key, value) in keys {
+            let treatment = match table::treatment(&key, &value) {
+                _ if !has_admin_server && key.starts_with("admin.") => table::UNUSED,
+                _ if !self.is_ensemble && table::matches(table::OF_ENSEMBLE, &key) => table::UNUSED,
+                // It only begins like a key that is obeyed.
+                Treatment::Obeyed(_) => table::NO_EFFECT,
+                other => other,
+            };
+            self.notices.add(key, treatment);
+        }
+    }
+
     /// Returns `dataDir`.
     fn add_directories(&mut self, keys: &mut Keys) -> Result<PathBuf, String> {
         let dir = PathBuf::from(keys.remove("dataDir").ok_or("dataDir is missing")?);
         let log_dir = keys.remove("dataLogDir").map_or_else(|| dir.clone(), PathBuf::from);
+        if !log_dir.starts_with(&dir) {
+            self.notices.add("dataLogDir", table::treatment("dataLogDir", ""));
+        }
         let may_create =
             keys.remove("datadir.autocreate").is_none_or(|it| it.eq_ignore_ascii_case("true"));
         if !may_create && !dir.is_dir() {
             return Err(format!("{} is missing, and datadir.autocreate is off", dir.display()));
         }
-        let mut old = [&log_dir, &dir].map(|it| it.join("version-2")).into_iter();
-        self.old_data = old.find(|it| it.read_dir().is_ok_and(|mut files| files.next().is_some()));
         self.values.insert("data-dir", dir.join("trimaran").display().to_string());
         self.directories = Some([dir.clone(), log_dir]);
         Ok(dir)
@@ -272,17 +312,6 @@ impl ZooCfg {
         };
         let words: Vec<&str> = ZOOKEEPER_WORDS.into_iter().filter(is_answered).collect();
         self.values.insert("zookeeper-words", words.join(","));
-        for (key, flag) in [
-            ("DigestAuthenticationProvider.superDigest", "zookeeper-super-digest"),
-            (properties::JAAS, "zookeeper-sasl-users"),
-        ] {
-            self.values.extend(keys.remove(key).map(|value| (flag, value)));
-        }
-        // The subject of a certificate has commas.
-        let mut users = Vec::from_iter(take_with_prefix(keys, "superUser").into_values());
-        users.extend(keys.remove("X509AuthenticationProvider.superUser"));
-        self.values
-            .extend((!users.is_empty()).then(|| ("zookeeper-super-users", users.join(";") + ";")));
         // ZooKeeper takes no other word for it.
         let skips_acls = keys.remove("skipACL").is_some_and(|it| it == "yes");
         self.values.insert("zookeeper-skip-acl", skips_acls.to_string());

@@ -1,8 +1,8 @@
-//! Collects ZooKeeper's settings from all places in which its start scripts take them.
+//! Reads ZooKeeper's configuration file, which has the format of Java's properties.
 
-use crate::env::Environment;
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
 /// The settings that have not been translated yet. A system property has no prefix `zookeeper.` here.
@@ -11,9 +11,8 @@ pub(super) type Keys = BTreeMap<String, String>;
 /// The system property that names the JAAS file.
 pub(super) const JAAS: &str = "java.security.auth.login.config";
 
-/// The scripts beside `zoo.cfg` and the variables that have options for the JVM. A later one takes precedence.
-const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
-const VARIABLES: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
+/// A larger file is neither a configuration nor a start script.
+pub(super) const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// With an empty address ZooKeeper listens on loopback, and with one of the others empty it does not start.
 const NEVER_EMPTY: [&str; 8] = [
@@ -27,51 +26,56 @@ const NEVER_EMPTY: [&str; 8] = [
     "quorum.auth.serverRequireSasl",
 ];
 
-/// The system properties, overridden by the file, and that by its `dynamicConfigFile`.
-pub(super) fn read(path: &Path, environment: &dyn Environment) -> Result<Keys, String> {
-    let text = fs::read_to_string(path).map_err(|why| why.to_string())?;
-    let scripts =
-        SCRIPTS.iter().filter_map(|name| fs::read_to_string(path.with_file_name(name)).ok());
-    let variables = VARIABLES.iter().filter_map(|name| environment.get(name));
-    let mut keys: Keys = variables.chain(scripts).flat_map(|it| system_properties(&it)).collect();
-    keys.extend(parse(&text));
-    if let Some(dynamic) = keys.get("dynamicConfigFile").filter(|it| !it.is_empty()).cloned() {
-        let text = fs::read_to_string(&dynamic)
-            .map_err(|why| format!("dynamicConfigFile {dynamic}: {why}"))?;
+/// The keys of the file, overridden by those of its `dynamicConfigFile`.
+pub(super) fn read(path: &Path) -> Result<Keys, String> {
+    let mut keys = parse(&read_text(path)?);
+    if let Some(dynamic) = keys.get("dynamicConfigFile").filter(|it| !it.is_empty()) {
+        let text =
+            read_text(dynamic.as_ref()).map_err(|why| format!("dynamicConfigFile: {why}"))?;
         keys.retain(|key, _| !key.starts_with("server."));
         keys.extend(parse(&text));
     }
     Ok(keys)
 }
 
-/// Parses Java properties.
-pub(super) fn parse(text: &str) -> Keys {
-    let text = text.replace("\r\n", "\n");
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
-    let text = lines.collect::<Vec<_>>().join("\n").replace("\\\n", "");
-    let entry = |line: &str| {
-        let (key, value) = line.split_once(['=', ':', ' ', '\t']).unwrap_or((line, ""));
-        let value =
-            value.trim_start_matches(['=', ' ', '\t']).replace("\\:", ":").replace("\\=", "=");
-        (!key.is_empty()).then(|| (key.trim_start_matches("zookeeper.").to_owned(), value))
-    };
-    text.lines().filter_map(entry).collect()
+/// Reads a file whose comments may have any encoding.
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|why| format!("cannot read {}: {why}", path.display()))?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(format!("{} is larger than {FILE_BYTES_MAX} bytes", path.display()));
+    }
+    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n"))
 }
 
-/// Finds the `-D` options that concern ZooKeeper in a line of options, or in a script, which is not run.
-pub(super) fn system_properties(text: &str) -> Keys {
-    let lines = text.lines().filter(|line| !line.trim().starts_with('#'));
-    let lines: Vec<&str> = lines.filter_map(|line| line.split(" #").next()).collect();
-    let text = lines.join("\n").replace("\\\n", " ");
-    let code = text.lines().filter(|line| !line.contains("CLIENT_JVMFLAGS="));
-    let words = code.flat_map(str::split_whitespace).map(|word| word.replace(['"', '\''], ""));
-    let property = |word: String| {
-        let (key, value) = word.split_once("-D")?.1.split_once('=')?;
-        let is_unprefixed = key == "jute.maxbuffer" || key == JAAS;
-        let key = key.strip_prefix("zookeeper.").or(is_unprefixed.then_some(key))?;
-        Some((key.to_owned(), value.to_owned()))
-    };
-    words.filter_map(property).collect()
+/// Parses Java properties.
+pub(super) fn parse(text: &str) -> Keys {
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
+    let mut keys = Keys::new();
+    for line in unescape(&Vec::from_iter(lines).join("\n")).lines() {
+        let (key, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        let value = rest.trim_start().strip_prefix(['=', ':']).unwrap_or(rest);
+        if !key.is_empty() {
+            keys.insert(key.trim_start_matches("zookeeper.").into(), value.trim().into());
+        }
+    }
+    keys
+}
+
+/// Joins continued lines, and removes the backslashes that Java writes before signs.
+fn unescape(text: &str) -> String {
+    let mut plain = String::new();
+    let mut letters = text.chars();
+    while let Some(letter) = letters.next() {
+        if letter == '\\' {
+            plain.extend(letters.next().filter(|it| *it != '\n'));
+        } else {
+            plain.push(letter);
+        }
+    }
+    plain
 }
 
 /// Drops the keys without a value. Fails for one whose default protects less.

@@ -37,7 +37,7 @@ fn ensemble_config_is_translated_into_server_flags() {
             ("zookeeper-words", "dump,mntr,ruok,srvr"),
         ],
     );
-    assert_eq!(cfg.ignored, ["initLimit"]);
+    assert_eq!(Vec::from_iter(cfg.notices.ignored.into_values()), [["initLimit"]]);
 }
 
 #[test]
@@ -68,64 +68,48 @@ fn keys_that_change_what_clients_or_monitors_get_are_honoured() {
             ("zookeeper-super-users", "ann;CN=b,O=c;"),
         ],
     );
-    assert!(cfg.ignored.is_empty());
-    assert_eq!(cfg.of_admin_server, ["admin.serverPort"]);
+    assert!(cfg.notices.ignored.is_empty());
+    assert_eq!(cfg.notices.warnings[0].setting, "admin.serverPort");
 }
 
 #[test]
 fn all_refused_keys_are_named_at_once() {
-    let keys = [
-        "weight.1",
-        "ensembleAuthName",
-        "skipAcl",
-        "authProvider.1",
-        "db.autocreate",
-        "metricsProvider.className",
-    ];
-    let text =
-        keys.map(|key| format!("{key}=x\n")).concat() + "clientPort=1\nenforce.auth.enabled=false";
-    let error = parsed(&text, None).unwrap_err();
-    assert!(keys.iter().all(|key| error.contains(&format!("{key} is refused"))), "{error}");
-    assert_eq!(error.lines().count(), keys.len(), "{error}");
+    let keys = ["authProvider.1", "db.autocreate", "quorum.auth.serverRequireSasl", "weight.1"];
+    let text = keys.map(|key| format!("{key}=x\n")).concat()
+        + "clientPort=1\nstandaloneEnabled=false\nserver.1=127.0.0.1:2:3";
+    let refusals = parsed(&text, None).unwrap().notices.refusals;
+    assert_eq!(Vec::from_iter(refusals.iter().map(|it| &it.setting)), keys);
+    translated(&text, None, &GivenFlags { is_offline: true, ..GivenFlags::default() }).unwrap_err();
+}
+
+/// Some of these were refused although ZooKeeper starts with them, and the others were dropped.
+#[test]
+fn a_key_that_disappoints_its_owner_gets_a_warning() {
+    let lines = "skipAcl=yes requireClientAuthScheme=sasl superUsers=a maxClientCnxns=60 dataLogDir=/no/log enforceQuota=false";
+    for line in lines.split(' ') {
+        let notices = parsed(&format!("clientPort=1\n{line}"), None).unwrap().notices;
+        assert!(notices.refusals.is_empty(), "{line}");
+        assert!(line.starts_with(&notices.warnings[0].setting), "{line}");
+    }
 }
 
 #[test]
-fn the_documents_list_the_harmless_keys() {
-    let page = include_str!("../../../../../../docs/zookeeper/configuration.md");
-    let section = page.split("## Harmless keys").nth(1).unwrap();
-    let listed = section.split("```").nth(1).unwrap().split_whitespace().skip(1);
-    assert!(listed.eq(other_keys::HARMLESS.split_whitespace()));
+fn the_keys_of_unused_features_are_ignored() {
+    let text = "clientPort=1\nmaxClientCnxns=0\nadmin.enableServer=false\nadmin.serverPort=1\ndataLogDir=/no/zk\n\
+                quorum.auth.serverRequireSasl=true\nkerberos.removeHostFromPrincipal=true\njvm.pause.monitor=true\n\
+                authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+    let notices = parsed(text, None).unwrap().notices;
+    assert!(notices.warnings.is_empty() && notices.refusals.is_empty(), "{notices:?}");
 }
 
 #[test]
-fn options_for_the_jvm_are_found_in_variables_and_scripts() {
-    let script = "# -Dzookeeper.skipACL=yes\nexport JVMFLAGS=\"-Djute.maxbuffer=4194304 -Xmx1g -Duser.timezone=UTC $JVMFLAGS\"\n\
-                  X='-Dzookeeper.4lw.commands.whitelist=*' # -Dzookeeper.a=b\nCLIENT_JVMFLAGS=\"-Xmx1g \\\n -Djute.maxbuffer=1\"";
-    let expected = [("4lw.commands.whitelist", "*"), ("jute.maxbuffer", "4194304")];
-    assert_eq!(
-        properties::system_properties(script),
-        Keys::from(expected.map(|(key, value)| (key.into(), value.into())))
-    );
+fn a_password_keeps_its_signs() {
+    let keys = properties::parse("a : b\nc==d\\#\\\\\ne f");
+    assert_eq!(Vec::from_iter(keys.values()), ["b", "=d#\\", "f"]);
 }
 
 #[test]
-fn a_java_key_store_needs_its_flags_and_pem_needs_none() {
-    let text = "secureClientPort=1\nssl.keyStore.location=/k.jks\nssl.keyStore.password=secret\nssl.trustStore.location=/t.p12";
-    let error = parsed(text, None).unwrap_err();
-    assert!(
-        error.contains("-srckeystore /k.jks")
-            && error.contains("-keystore /t.p12")
-            && !error.contains("secret"),
-        "{error}"
-    );
-    let with = |flags: &[&'static str]| {
-        translated(text, None, &GivenFlags { tls: flags.into(), ..GivenFlags::default() })
-    };
-    assert!(
-        with(&["cert-file"]).unwrap_err().contains("--trusted-ca-file"),
-        "clients would not be verified"
-    );
-    with(&["cert-file", "trusted-ca-file"]).unwrap();
+fn the_stores_of_the_quorum_become_the_flags_of_peers() {
     let text = "clientPort=1\nserver.1=127.0.0.1:2:3\nsslQuorum=true\nssl.quorum.keyStore.location=/k.pem\n\
                 ssl.quorum.trustStore.location=/t\nssl.quorum.trustStore.type=PEM";
     assert_values(
@@ -143,7 +127,11 @@ fn a_java_key_store_needs_its_flags_and_pem_needs_none() {
 fn a_flag_names_the_address_behind_a_wildcard() {
     let text = "clientPort=1\nserver.1=0.0.0.0:2:3\nserver.2=b:2:3";
     let offline = |peer_url| {
-        translated(text, Some("1"), &GivenFlags { peer_url, is_offline: true, tls: Vec::new() })
+        translated(
+            text,
+            Some("1"),
+            &GivenFlags { peer_url, is_offline: true, ..GivenFlags::default() },
+        )
     };
     assert!(offline(None).unwrap().servers.unwrap().lacks_own_address());
     assert_values(

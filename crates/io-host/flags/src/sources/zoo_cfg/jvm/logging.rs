@@ -1,0 +1,57 @@
+//! Translates the properties by which ZooKeeper's usual configuration of log4j selects a level and a file.
+
+use super::Launch;
+use crate::program::Program;
+use crate::sources::zoo_cfg::ZooCfg;
+use crate::sources::zoo_cfg::properties::Keys;
+use std::path::{Path, PathBuf};
+
+/// The files that ZooKeeper finds beside its configuration.
+const FILES: [&str; 3] = ["log4j.properties", "log4j2.yaml", "logback.xml"];
+
+impl ZooCfg {
+    /// `has_outputs` says that `--log-outputs` is given, which settles where the log goes.
+    pub(crate) fn add_logging(&mut self, keys: &Keys, launch: &Launch<'_>, has_outputs: bool) {
+        let text = |key: &str| keys.get(key).map(String::as_str).filter(|it| !it.is_empty());
+        let logger = text("root.logger").unwrap_or_default().to_uppercase();
+        let has_file = logger.contains("FILE") || logger.contains("RFA");
+        let threshold = text(if has_file { "log.threshold" } else { "console.threshold" });
+        let level = strictest_level(&format!("{logger},{}", threshold.unwrap_or_default()));
+        self.values.extend(level.map(|it| ("log-level", it.into())));
+        if has_outputs {
+            return;
+        }
+        let remedy = "set --log-outputs and --log-level (TRIMARAN_LOG_OUTPUTS, TRIMARAN_LOG_LEVEL)";
+        let is_stand_in = launch.program != Program::Trimaran || launch.is_java();
+        let mut outputs = String::from(if is_stand_in { "stdout" } else { "stderr" });
+        let mut file = PathBuf::from(text("log.dir").unwrap_or("."));
+        file.push(text("log.file").unwrap_or("zookeeper.log"));
+        if has_file {
+            // ZooKeeper starts without its log file too.
+            if let Err(why) = data_dir::can_append(&file) {
+                let why = format!("{} cannot be written: {why}", file.display());
+                self.notices.warn("root.logger", &why, remedy);
+            } else {
+                outputs += &format!(",{}", file.display());
+                self.values.insert("enable-log-rotation", "true".into());
+                self.values.insert("log-rotation-config-json", r#"{"maxbackups":10}"#.into());
+            }
+        }
+        let why = format!("Java's configuration of logging is not read; the log goes to {outputs}");
+        let config = self.path.as_deref().unwrap_or(Path::new(""));
+        for name in FILES.into_iter().filter(|it| config.with_file_name(it).exists()) {
+            self.notices.warn(name, &why, remedy);
+        }
+        for key in keys.keys().filter(|it| it.starts_with("-Dlog") && it.contains(".config")) {
+            self.notices.warn(key, &why, remedy);
+        }
+        self.values.insert("log-outputs", outputs);
+    }
+}
+
+/// Our name of the highest level in a list of levels and appenders.
+fn strictest_level(list: &str) -> Option<&'static str> {
+    let has = |name: &str| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(name));
+    let level = ["fatal", "error", "warn", "info", "debug"].into_iter().find(|it| has(it));
+    level.or(has("trace").then_some("debug"))
+}

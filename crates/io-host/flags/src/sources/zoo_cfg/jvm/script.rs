@@ -1,0 +1,204 @@
+//! Follows the assignments in shell scripts such as `java.env`. It runs nothing, because a dry run must have no effects
+//! and an image may have no shell. It records what it cannot follow.
+
+use crate::env::Environment;
+use crate::sources::zoo_cfg::properties::{FILE_BYTES_MAX, read_text};
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Peekable;
+use std::path::{Path, PathBuf};
+use std::str::Chars;
+
+/// Stands for the part of a value that only a shell could compute. No real variable can hold it.
+pub(super) const UNKNOWN: char = '\0';
+
+/// Bounds the scripts that are read, and the levels of quotes and expansions.
+const NESTING_MAX: usize = 32;
+
+type Text<'a> = Peekable<Chars<'a>>;
+
+/// The variables after the scripts that have been read.
+#[derive(Default)]
+pub(super) struct Shell {
+    /// The variables before the first script.
+    pub(super) inherited: BTreeMap<String, String>,
+    pub(super) variables: BTreeMap<String, String>,
+    /// The words of commands and of conditional assignments, by their script.
+    pub(super) unfollowed: BTreeMap<PathBuf, String>,
+    /// The scripts that include one that cannot be found.
+    pub(super) incomplete: BTreeSet<PathBuf>,
+    visited: BTreeSet<PathBuf>,
+    /// The number of open conditions, loops and functions.
+    blocks: usize,
+}
+
+impl Shell {
+    pub(super) fn new(environment: &dyn Environment) -> Self {
+        let mut shell = Self::default();
+        for name in environment.names() {
+            shell.inherit(&name, &environment.get(&name).unwrap_or_default());
+        }
+        shell
+    }
+
+    pub(super) fn inherit(&mut self, name: &str, value: &str) {
+        self.inherited.insert(name.into(), value.into());
+        self.variables.insert(name.into(), value.into());
+    }
+
+    /// The value of a variable, unless it is empty. It may contain [`UNKNOWN`].
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.variables.get(name).map(String::as_str).filter(|it| !it.is_empty())
+    }
+
+    /// Reads a script once, if it exists.
+    pub(super) fn source(&mut self, path: &Path) -> Result<(), String> {
+        let Ok(real) = path.canonicalize() else { return Ok(()) };
+        if !real.is_file() || !self.visited.insert(real) {
+            return Ok(());
+        }
+        if self.visited.len() > NESTING_MAX {
+            return Err(format!("{}: at most {NESTING_MAX} scripts are read", path.display()));
+        }
+        let script = read_text(path)?;
+        let mut text = script.chars().peekable();
+        let outer_blocks = self.blocks;
+        let mut words = Vec::new();
+        let mut is_after_operator = false;
+        while let Some(&next) = text.peek() {
+            match next {
+                '#' => while text.next_if(|it| *it != '\n').is_some() {},
+                ' ' | '\t' => _ = text.next(),
+                '\n' | ';' | '&' | '|' => {
+                    text.next();
+                    if !words.is_empty() {
+                        self.command(&std::mem::take(&mut words), path, is_after_operator)?;
+                        is_after_operator = matches!(next, '&' | '|');
+                    }
+                }
+                _ => {
+                    let word = self.word(&mut text, " \t\n;&|", 0);
+                    if !word.is_empty() {
+                        words.push(word);
+                    }
+                }
+            }
+        }
+        self.command(&words, path, is_after_operator)?;
+        self.blocks = outer_blocks;
+        Ok(())
+    }
+
+    fn command(&mut self, words: &[String], path: &Path, is_guarded: bool) -> Result<(), String> {
+        let mut rest = Vec::new();
+        for word in words {
+            match word.as_str() {
+                _ if word.ends_with('{') && !word.contains('=') => self.blocks += 1,
+                _ if !rest.is_empty() => rest.push(word.as_str()),
+                "if" | "case" | "for" | "while" | "until" => self.blocks += 1,
+                "fi" | "esac" | "done" | "}" => self.blocks = self.blocks.saturating_sub(1),
+                "then" | "else" | "do" | "export" | "readonly" => {}
+                // The pattern of a `case`, or the name of a function.
+                _ if word.ends_with(')') && !word.contains('=') => {}
+                _ => rest.push(word.as_str()),
+            }
+        }
+        let outer_blocks = self.blocks;
+        self.blocks += usize::from(is_guarded);
+        match rest.as_slice() {
+            ["." | "source", name]
+                if name.contains(UNKNOWN) || self.blocks == 0 && !Path::new(name).exists() =>
+            {
+                self.incomplete.insert(path.into());
+            }
+            ["." | "source", name] => self.source(Path::new(name))?,
+            ["unset", names @ ..] if self.blocks == 0 => {
+                self.variables.retain(|name, _| !names.contains(&name.as_str()));
+            }
+            _ if rest.iter().all(|it| it.contains('=') && !it.starts_with('-')) => {
+                for (name, value) in rest.iter().filter_map(|it| it.split_once('=')) {
+                    self.assign(name, value, path);
+                }
+            }
+            _ => self.skip(&rest.join(" ").replace("=-D", " -D"), path),
+        }
+        self.blocks = outer_blocks;
+        Ok(())
+    }
+
+    fn assign(&mut self, target: &str, value: &str, path: &Path) {
+        let name = target.trim_end_matches('+');
+        if self.blocks == 0 {
+            let kept = if name == target { "" } else { self.get(name).unwrap_or_default() };
+            self.variables.insert(name.into(), format!("{kept}{value}"));
+        } else if !name.starts_with("CLIENT_") {
+            self.skip(value, path);
+            // Options are judged one by one. An inherited variable stays, because the usual condition is that it is not set.
+            let is_options = |text: &str| text.split_whitespace().any(|it| it.starts_with('-'));
+            let has_options = is_options(value) || self.get(name).is_some_and(is_options);
+            if !has_options && !self.inherited.contains_key(name) {
+                self.variables.insert(name.into(), UNKNOWN.into());
+            }
+        }
+    }
+
+    fn skip(&mut self, words: &str, path: &Path) {
+        self.unfollowed.entry(path.into()).or_default().extend([" ", words]);
+    }
+
+    /// Reads up to one of `ends`, which it leaves. It removes quotes, and expands variables.
+    fn word(&self, text: &mut Text<'_>, ends: &str, depth: usize) -> String {
+        let is_quoted = ends == "\"";
+        let mut word = String::new();
+        while let Some(next) = text.next_if(|it| !ends.contains(*it)) {
+            match next {
+                _ if depth > NESTING_MAX || word.len() > FILE_BYTES_MAX => word = UNKNOWN.into(),
+                '\\' => match text.next() {
+                    None | Some('\n') => {}
+                    Some(it) if is_quoted && !"\"\\$`".contains(it) => word.extend(['\\', it]),
+                    Some(it) => word.push(it),
+                },
+                '\'' if !is_quoted => word.extend(text.take_while(|it| *it != '\'')),
+                '"' => word += &self.enclosed(text, "\"", depth),
+                '`' => word += &computed(&self.enclosed(text, "`", depth)),
+                '(' if ends == ")" => word += &self.enclosed(text, ")", depth),
+                '$' => word += &self.expansion(text, depth),
+                _ => word.push(next),
+            }
+        }
+        word
+    }
+
+    fn enclosed(&self, text: &mut Text<'_>, end: &str, depth: usize) -> String {
+        let inner = self.word(text, end, depth + 1);
+        text.next();
+        inner
+    }
+
+    /// Reads what follows a `$`.
+    fn expansion(&self, text: &mut Text<'_>, depth: usize) -> String {
+        if text.next_if_eq(&'(').is_some() {
+            return computed(&self.enclosed(text, ")", depth));
+        }
+        let has_braces = text.next_if_eq(&'{').is_some();
+        let mut name = String::new();
+        while let Some(letter) = text.next_if(|it| it.is_ascii_alphanumeric() || *it == '_') {
+            name.push(letter);
+        }
+        let operation = if has_braces { self.enclosed(text, "}", depth) } else { String::new() };
+        match operation.trim_start_matches(':').strip_prefix(['-', '=']) {
+            Some(default) => self.get(&name).unwrap_or(default).into(),
+            None if !operation.is_empty() => computed(&operation),
+            None if name.is_empty() => "$".into(),
+            None => self.get(&name).unwrap_or_default().into(),
+        }
+    }
+}
+
+/// What `code` expands to. The properties in it stay with an unknown value, so that they are noticed, but not used.
+fn computed(code: &str) -> String {
+    let mut result = String::from(UNKNOWN);
+    for word in code.split_whitespace().filter(|it| it.starts_with("-D")) {
+        result += &format!(" {word}{UNKNOWN}");
+    }
+    result
+}

@@ -1,0 +1,132 @@
+//! Properties in variables and in scripts, and the command lines of the links.
+
+use super::link::{MAIN_CLASS, ZooKeeperLink, is_java_line, with_jvm_options};
+use super::*;
+use crate::env::FixedEnv;
+use crate::sources::zoo_cfg::{GivenFlags, ZooCfg, read};
+use std::ffi::OsString;
+use std::fs;
+
+const LOGIN: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
+
+/// Reads a `zoo.cfg` with these variables, and with these files beside it.
+fn started(program: Program, variables: &[(&str, &str)], files: &[(&str, &str)]) -> ZooCfg {
+    let name = format!("trimaran-jvm-{}-{:?}", std::process::id(), std::thread::current().id());
+    let dir = std::env::temp_dir().join(name);
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("zoo.cfg"), b"# \xe9\ndataDir=/no/zk\nclientPort=1").unwrap();
+    for (name, text) in files {
+        fs::write(dir.join(name), text).unwrap();
+    }
+    let launch = Launch { program, args: &JvmArgs::default(), environment: &FixedEnv(variables) };
+    let cfg = read(&dir.join("zoo.cfg"), &GivenFlags::default(), &launch);
+    fs::remove_dir_all(dir).unwrap();
+    cfg.unwrap()
+}
+
+fn words(line: &str) -> Vec<OsString> {
+    line.split(' ').map(Into::into).collect()
+}
+
+/// They were dropped, and anonymous clients could write.
+#[test]
+fn the_variables_of_all_start_scripts_are_read() {
+    let options = format!("-Xmx1g {LOGIN} -Dreadonlymode.enabled=true -Dzookeeper.server.realm=A");
+    let names = "KAFKA_OPTS EXTRA_ARGS JAVA_OPTS JAVA_TOOL_OPTIONS _JAVA_OPTIONS PULSAR_EXTRA_OPTS";
+    for name in names.split(' ') {
+        let cfg = started(Program::Trimaran, &[(name, &options)], &[("environment", "JAVA_OPTS=")]);
+        assert_eq!(cfg.values["zookeeper-require-auth"], "sasl", "{name}");
+        assert_eq!(cfg.values["zookeeper-read-only-mode"], "true", "{name}");
+        assert_eq!(cfg.notices.warnings, [], "{name}");
+    }
+}
+
+#[test]
+fn a_property_in_another_variable_is_reported_and_not_used() {
+    let variables = [("KAFKA_OPTS", "-Dzookeeper.skipACL=yes"), ("MY_FLAGS", LOGIN)];
+    let cfg = started(Program::ZkServer, &variables, &[]);
+    assert_eq!(cfg.values["zookeeper-skip-acl"], "false");
+    assert_eq!(cfg.notices.warnings[0].setting, "skipACL in KAFKA_OPTS");
+    assert_eq!(cfg.notices.refusals[0].setting, "sessionRequireClientSASLAuth in MY_FLAGS");
+}
+
+#[test]
+fn assignments_are_followed_as_a_shell_would() {
+    for script in [
+        "JAVA_OPTS=\"-Xmx1g \\\n -verbose:gc\n -Djute.maxbuffer=7\" # it's -Djute.maxbuffer=1",
+        "N=7; X=-Djute.maxbuffer=${N}\nexport JVMFLAGS=\"$JVMFLAGS $X\"",
+        "JVMFLAGS=${JVMFLAGS:-\" -Djute.maxbuffer=7\"}\nJVMFLAGS+=' -Xloggc:'$(date +%s).log",
+        "if [ -z \"$A\" ]; then JVMFLAGS=-Da=b; fi\nf() { true; }\nJVMFLAGS=-Djute.maxbuffer=7",
+        "CLIENT_JVMFLAGS=-Djute.maxbuffer=1\n. \"$ZOOCFGDIR/more\"",
+    ] {
+        let more = "source $ZOOCFGDIR/more\nSERVER_JVMFLAGS='-Djute.maxbuffer=7'";
+        let cfg = started(Program::ZkServer, &[], &[("environment", script), ("more", more)]);
+        assert_eq!(cfg.values["zookeeper-max-buffer-bytes"], "7", "{script}");
+        assert!(cfg.notices.warnings.is_empty() && cfg.notices.refusals.is_empty(), "{script}");
+    }
+}
+
+#[test]
+fn a_property_that_only_a_shell_could_compute_is_refused() {
+    for script in [
+        "if true; then\n JVMFLAGS=-Djute.maxbuffer=7\nfi",
+        "[ -n \"$A\" ] &&\n JVMFLAGS=-Djute.maxbuffer=7",
+        "case $A in a) JVMFLAGS=-Djute.maxbuffer=7;; esac",
+        "N=1; true && N=7; JVMFLAGS=-Djute.maxbuffer=$N",
+        "JVMFLAGS=-Djute.maxbuffer=$((3 + 4))",
+        "JVMFLAGS=`echo -Djute.maxbuffer=7`",
+        "declare -x JVMFLAGS=-Djute.maxbuffer=7",
+    ] {
+        let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
+        assert!(cfg.notices.check().is_err_and(|it| it.contains("jute.maxbuffer in")), "{script}");
+    }
+}
+
+#[test]
+fn options_that_are_lost_get_a_warning() {
+    let nested = "$(".repeat(100_000);
+    for option in [
+        "$(cat f)",
+        "@f",
+        "-javaagent:a.jar=1",
+        "-DskipACL=yes",
+        "-Dlog4j.configuration=f",
+        &nested,
+    ] {
+        let cfg = started(Program::ZkServer, &[], &[("java.env", &format!("JVMFLAGS={option}"))]);
+        assert_eq!(cfg.notices.warnings.len(), 1, "{option}");
+    }
+}
+
+#[test]
+fn the_root_logger_selects_the_level_and_the_file() {
+    let script = "ZOO_LOG_DIR=$ZOOCFGDIR\nZOO_LOG4J_PROP=WARN,ROLLINGFILE";
+    let cfg = started(Program::ZkServer, &[], &[("environment", script)]);
+    assert_eq!(cfg.values["log-level"], "warn");
+    assert!(cfg.values["log-outputs"].ends_with("/zookeeper.log"));
+    let cfg = started(Program::ZkServer, &[], &[("environment", &script.replace('$', "/no/"))]);
+    assert_eq!(cfg.notices.warnings[0].setting, "root.logger");
+}
+
+#[test]
+fn the_configuration_is_found_as_by_the_script() {
+    let environment = FixedEnv(&[("ZOOCFGDIR", "/no/a"), ("ZOOCFG", "b.cfg")]);
+    for (line, file) in [
+        ("status", "/no/a/b.cfg"),
+        ("--config /no/c start-foreground --insecure", "/no/c/b.cfg"),
+        ("start d.cfg", "/no/a/d.cfg"),
+        ("stop conf/d.cfg", "conf/d.cfg"),
+    ] {
+        let words = words(line);
+        let link = ZooKeeperLink::parse("zkServer.sh".as_ref(), &words, &environment).unwrap();
+        assert_eq!(link.file, Path::new(file));
+    }
+}
+
+#[test]
+fn only_a_line_for_java_is_changed() {
+    assert!(is_java_line(&words(&format!("-cp a {MAIN_CLASS} f"))));
+    assert!(!is_java_line(&words(&format!("--endpoints=a put {MAIN_CLASS} f"))));
+    let of_etcd = words("-name a --advertise-client-urls b");
+    assert_eq!(with_jvm_options(&of_etcd), of_etcd);
+}

@@ -15,7 +15,6 @@ mod sim;
 
 use args::EtcdutlCommand;
 use command::concurrency::lock::guard;
-use command::consul::control::Order;
 use command::context::ClientContext;
 use failure::{Failure, FailureText};
 use flags::Program;
@@ -34,6 +33,7 @@ pub fn main() -> ExitCode {
     }
     let outcome = match Program::current() {
         Program::Trimaran => run(&words),
+        Program::ZkServer | Program::KafkaZooKeeper => server::zookeeper::run(&words),
         Program::Etcd => as_etcd(&words),
         Program::Etcdctl => client_command(&words),
         Program::Etcdutl => as_etcdutl(&words),
@@ -64,6 +64,7 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
             let name = first.display();
             Err(Failure::arguments(format!("unknown command `{name}`\n  try: trimaran dev{meant}")))
         }
+        _ if flags::is_java_line(words) => server::run(words, dev::network::relay::start),
         _ => client_command(words),
     }
 }
@@ -71,9 +72,6 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
 fn as_etcd(words: &[OsString]) -> Result<(), Failure> {
     match words.first().and_then(|word| word.to_str()) {
         Some("--version" | "-version") => output::write(Program::Etcd.version()),
-        Some(name @ ("grpc-proxy" | "gateway")) => Err(Failure::feature(format!(
-            "`etcd {name}` is not implemented\n  try: trimaran proxy --help"
-        ))),
         _ => server::run(words, dev::network::relay::start),
     }
 }
@@ -87,13 +85,17 @@ fn as_consul(words: &[OsString]) -> Result<(), Failure> {
         "agent" => server::consul::run(rest),
         "validate" => server::consul::validate(rest),
         "keygen" if rest.is_empty() => server::consul::keygen(),
-        "reload" => command::consul::control::run(Order::Reload, rest),
-        "leave" => command::consul::control::run(Order::Leave, rest),
+        "members" | "join" | "reload" | "leave" => command::consul::control::run(words),
+        "snapshot" => Err(Failure::unsupported(
+            "consul snapshot",
+            "`trimaran --endpoints SERVER:8301 snapshot save FILE` on a server. `trimaran snapshot status` inspects such a \
+             file, and docs/guides/backup.md says how to restore it",
+        )),
         "version" | "-v" | "-version" | "--version" if rest.is_empty() => {
             output::write(Program::Consul.version())
         }
         name => Err(Failure::feature(format!(
-            "this `consul` is Trimaran, and has only `agent`, `reload`, `leave`, `validate`, `keygen` and a plain `version`\n  \
+            "this `consul` is Trimaran, and has only `agent`, `members`, `join`, `reload`, `leave`, `validate`, `keygen` and a plain `version`\n  \
              try: `{name}` with Consul's own program, which works against this agent"
         ))),
     }

@@ -16,6 +16,9 @@ const FILES: &[(&str, &str)] = &[
     ("deploy/completions/trimaran.zsh", "share/zsh/site-functions/_trimaran"),
 ];
 
+/// Links in `lib/trimaran`. In `bin` they would hide the scripts of a ZooKeeper that is still in use.
+const LINKS: [&str; 3] = ["zkServer.sh", "zookeeper-server-start.sh", "zookeeper-server-start"];
+
 pub(super) const UNITS: [&str; 4] = [
     "trimaran.service",
     "trimaran-agent.service",
@@ -30,6 +33,11 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
     copy(bom, &prefix.join("share/doc/trimaran/bom.cdx.json"))?;
     for (from, to) in FILES {
         copy(from, &prefix.join(to))?;
+    }
+    let links = prefix.join("lib/trimaran");
+    std::fs::create_dir_all(&links)?;
+    for name in LINKS {
+        std::os::unix::fs::symlink("../../bin/trimaran", links.join(name))?;
     }
     for unit in UNITS {
         copy(format!("deploy/systemd/{unit}"), &prefix.join("lib/systemd/system").join(unit))?;

@@ -11,36 +11,63 @@ mod log;
 pub(crate) mod proxy;
 pub(crate) mod rehearsal;
 mod serve;
+pub(crate) mod zookeeper;
 
 use crate::args::RestoreArgs;
 use crate::failure::Failure;
 use crate::help;
-use config::ServerConfig;
+use config::{LogOutput, ServerConfig};
 use flags::agent::Embedded;
 use flags::env;
-use flags::{Program, ServerArgs, Settings, Unused};
+use flags::{LogSettings, Program, Resolved, ServerArgs, Settings};
+use serve::check_node;
 use std::ffi::OsString;
 use std::path::Path;
+
+/// A node whose start has had no effect yet.
+struct PreparedNode {
+    args: ServerArgs,
+    resolved: Resolved,
+    log: LogSettings,
+    /// Whether its files and addresses can be used. A start reports a failure here only once it has a log.
+    verdict: Result<(), Failure>,
+}
+
+/// Does all of a start that has no effect. A dry run ends after this.
+fn prepare(program: Program, words: &[OsString]) -> Result<PreparedNode, Failure> {
+    flags::refuse_etcd_command(words).map_err(Failure::feature)?;
+    let args = parse(words)?;
+    let settings = Settings::for_program(program, &args, &env::ProcessEnv);
+    let mut settings = settings.map_err(Failure::arguments)?;
+    let files = Embedded::read(&mut settings).map_err(Failure::error)?;
+    let notices = settings.notices();
+    let mut resolved = match (notices.check(), flags::resolve(&settings)) {
+        (Ok(()), resolved) => resolved.map_err(Failure::arguments)?,
+        (Err(refusals), Ok(_)) => return Err(Failure::feature(refusals)),
+        (Err(refusals), Err(why)) => return Err(Failure::feature(format!("{refusals}\n{why}"))),
+    };
+    let config = &mut resolved.config;
+    config.notices.extend(notices);
+    files.complete(config).map_err(Failure::arguments)?;
+    check_data_dir(&config.data_dir, settings.of("data-dir").is_none())?;
+    let log = LogSettings::resolve(&settings, &mut config.notices).map_err(Failure::arguments)?;
+    log::check(&log.level, &log.outputs, log.format.as_deref())?;
+    let verdict = check_node(config);
+    Ok(PreparedNode { args, resolved, log, verdict })
+}
+
+fn parse(words: &[OsString]) -> Result<ServerArgs, Failure> {
+    help::parse(&flags::with_two_dashes(&flags::with_jvm_options(words)))
+}
 
 /// `start_relay` gets the value of `--dev-relay` and the node's name. Its result is dropped when the node has stopped.
 pub(crate) fn run<R>(
     words: &[OsString],
     start_relay: impl FnOnce(&Path, &str) -> Result<R, Failure>,
 ) -> Result<(), Failure> {
-    let words = flags::with_two_dashes(words);
-    let args = help::parse::<ServerArgs>(&words)?;
-    let mut settings = Settings::new(&args, &env::ProcessEnv).map_err(Failure::arguments)?;
-    let files = Embedded::read(&mut settings).map_err(Failure::error)?;
-    let Unused { mut refusals, ignored, suspect } = settings.unused();
-    let resolved = flags::resolve(&settings);
-    if !refusals.is_empty() {
-        refusals.extend(resolved.err());
-        return Err(Failure::feature(refusals.join("\n")));
-    }
-    let mut resolved = resolved.map_err(Failure::arguments)?;
-    files.complete(&mut resolved.config).map_err(Failure::arguments)?;
-    // Before certificates are written there, and before a cluster is asked to add this node.
-    check_data_dir(&resolved.config.data_dir, settings.of("data-dir").is_none())?;
+    let program = Program::current();
+    let PreparedNode { args, resolved, log, verdict } = prepare(program, words)?;
+    let Resolved { config, join, validity } = resolved;
     if args.own_session {
         // It fails only if the process already leads a session, which is fine.
         let _ = rustix::process::setsid();
@@ -48,29 +75,17 @@ pub(crate) fn run<R>(
     if let Some(guardian) = &args.die_with {
         guard::die_with(guardian)?;
     }
-    let relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &resolved.config.name));
-    let _relay = relay.transpose()?;
-    let outputs = settings.list("log-outputs");
-    let format = settings.of("log-format");
-    let log = log::start(&settings.text("log-level", "info"), &outputs, format.as_deref())?;
-    for (setting, why) in ignored {
-        tracing::info!(setting, why, "ignored a setting of etcd");
-    }
-    for (setting, why) in suspect {
-        tracing::warn!(setting, why, "ignored a setting");
-    }
-
+    let _relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &config.name)).transpose()?;
     // Those who run etcd parse every line of its output.
-    let has_banner =
-        settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout");
-    let banner = if has_banner { banner::of(&resolved.config) } else { String::new() };
-    let mut config = resolved.config;
-    files.review.log();
-    flags::log_warnings(&config, &settings);
+    let has_banner = program == Program::Trimaran && !log.outputs.contains(&LogOutput::Stdout);
+    let banner = if has_banner { banner::of(&config) } else { String::new() };
+    let log = log::start(&log.level, &log.outputs, log.format.as_deref())?;
+    config.notices.log();
+    flags::log_warnings(&config);
     let start = || {
-        serve::load_keys(&mut config)?;
-        auto_tls::prepare(&config, resolved.validity)?;
-        serve::serve(config, resolved.join, &banner, &[], || reload(&args, &log))
+        verdict?;
+        auto_tls::prepare(&config, validity)?;
+        serve::serve(config, join, &banner, &[], || reload(&args, &log))
     };
     start().inspect_err(log_fatal)
 }
@@ -94,16 +109,15 @@ fn check_data_dir(data_dir: &Path, is_default: bool) -> Result<(), Failure> {
     check(data_dir)
 }
 
-/// Handles SIGHUP. Certificates and the audit log need none: they follow their files.
+/// Handles SIGHUP. Certificates and the logs need none: they follow their files.
 fn reload(args: &ServerArgs, log: &log::Log) {
-    log.reopen();
     let level = Settings::new(args, &env::ProcessEnv).map(|it| it.text("log-level", "info"));
     match level.and_then(|level| log.set_level(&level).map(|()| level)) {
         Ok(log_level) => tracing::info!(
             log_level,
-            "reopened the log and read its level; other settings need a restart"
+            "read the level of the log again; other settings need a restart"
         ),
-        Err(why) => tracing::warn!(why, "reopened the log, but kept its level"),
+        Err(why) => tracing::warn!(why, "kept the level of the log"),
     }
 }
 

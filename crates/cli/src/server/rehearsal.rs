@@ -1,65 +1,142 @@
-//! Tries a start line for `doctor`: reads its flags and files, but opens no port and writes nothing.
+//! Makes the dry run of a start line for `doctor`: the preparation of the real start, and then handshakes in memory.
 
-use crate::failure::Failure;
+use super::agent::PreparedAgent;
+use super::consul::PreparedConsul;
+use super::{PreparedNode, agent, auto_tls, consul, parse, prepare, proxy, zookeeper};
+use crate::failure::{Failure, FailureText};
 use crate::help;
 use config::ServerConfig;
 use diagnosis::doctor::start_line::StartLineFacts;
 use flags::env::ProcessEnv;
-use flags::{AUTO_DIR, ServerArgs, Settings};
+use flags::{Program, Settings, ZooKeeperLink, ZooKeeperVerb};
+use server::Listeners;
 use std::ffi::OsString;
-use tls::{Options, Refused, Security, Target};
+use tls::{Refused, Security, Target};
+use treatment::Notices;
 
-/// `words` may begin with the program and its command. `client` has the certificates of a client to try.
+const NO_START_LINE: &str = "this line starts no server\n  try: begin it with `trimaran server`, `trimaran agent`, \
+    `trimaran proxy`, `etcd`, `zkServer.sh`, `zookeeper-server-start.sh` or `consul agent`; put variables before `trimaran doctor`";
+
+/// `words` may leave out `trimaran` or `trimaran server`. `client` has the certificates of a client to try.
 pub(crate) fn collect_facts(
     words: &[OsString],
     client: Option<&Security>,
 ) -> Result<StartLineFacts, Failure> {
-    let is_flag = |word: &OsString| word.as_encoded_bytes().starts_with(b"-");
-    let mut before_flags = words.iter().take_while(|it| !is_flag(it));
-    if before_flags.any(|it| it.as_encoded_bytes().contains(&b'=')) {
-        return Err(Failure::arguments(
-            "the start line sets a variable; put that before `trimaran`",
-        ));
+    let Some((path, rest)) = words.split_first() else {
+        return Err(Failure::arguments(NO_START_LINE));
+    };
+    let first = path.to_string_lossy();
+    let (program, words) = if first.starts_with('-') {
+        return try_node(Program::Trimaran, words, client);
+    } else if first.contains('=') {
+        return Err(Failure::arguments(NO_START_LINE));
+    } else if ["server", "agent", "proxy"].contains(&&*first) {
+        (Program::Trimaran, words)
+    } else {
+        (Program::named(path), rest)
+    };
+    let command = words.first().and_then(|it| it.to_str()).unwrap_or_default();
+    let flags = words.get(1..).unwrap_or_default();
+    match (program, command) {
+        (Program::Trimaran, "server") => try_node(program, flags, client),
+        (Program::Trimaran, _) if flags::is_java_line(words) => try_node(program, words, client),
+        (Program::ZkServer | Program::KafkaZooKeeper, _) => {
+            let link = ZooKeeperLink::parse(path.as_ref(), words, &ProcessEnv);
+            try_link(&link.map_err(Failure::error)?, client)
+        }
+        (Program::Etcd, _) => try_node(program, words, client),
+        (Program::Trimaran, "proxy") => try_proxy(flags).or_else(failed),
+        (Program::Trimaran, "agent") => {
+            agent::prepare(crate::help::parse(flags)?).map(of_agent).or_else(failed)
+        }
+        (Program::Consul, "agent") => match consul::prepare(flags) {
+            Ok(PreparedConsul::Agent(agent)) => Ok(of_agent(*agent)),
+            Ok(PreparedConsul::Server { server, .. }) => Ok(of_node(&server.config, client)),
+            Err(failure) => failed(failure),
+        },
+        _ => Err(Failure::arguments(NO_START_LINE)),
     }
-    let words: Vec<OsString> = words.iter().skip_while(|it| !is_flag(it)).cloned().collect();
-    let mut args = help::parse::<ServerArgs>(&flags::with_two_dashes(&words))?;
-    let settings = Settings::new(&args, &ProcessEnv).map_err(Failure::arguments)?;
-    let mut flags = settings.unused().refusals;
-    if let Err(why) = flags::resolve(&settings) {
-        // One line for each listener that is open, and an indented one for its remedy.
-        let errors = why.split("\n--").enumerate();
-        flags.extend(errors.map(|(at, it)| if at == 0 { it.into() } else { format!("--{it}") }));
-    }
-    // An open listener must not hide what is wrong with the certificates.
-    args.set("insecure", Some("true".into()));
-    let resolved = Settings::new(&args, &ProcessEnv).and_then(|it| flags::resolve(&it));
-    Ok(match resolved {
-        Ok(resolved) => StartLineFacts { flags, ..try_certificates(resolved.config, client) },
-        Err(_) => StartLineFacts { flags, ..StartLineFacts::default() },
-    })
 }
 
-fn try_certificates(mut config: ServerConfig, client: Option<&Security>) -> StartLineFacts {
-    // The node will generate these itself.
-    let generated = config.data_dir.join(AUTO_DIR);
-    let is_generated = |it: &mut Options| {
-        it.files
-            .own
-            .as_ref()
-            .is_some_and(|own| !own.key.exists() && own.key.starts_with(&generated))
-    };
-    config.client_tls.take_if(is_generated);
-    config.peer_tls.take_if(is_generated);
-    let all = [&config.client_tls, &config.peer_tls, &config.peer_client_tls].into_iter().flatten();
-    let errors = all.filter_map(|options| Security::new(options.clone()).err());
-    let mut files: Vec<String> = errors.map(|why| why.to_string()).collect();
-    files.dedup();
-    if !files.is_empty() {
-        return StartLineFacts { files: Some(files), ..StartLineFacts::default() };
+fn passed(notices: Notices) -> StartLineFacts {
+    StartLineFacts { notices: Some(notices), ..StartLineFacts::default() }
+}
+
+/// A usage error and a help text are printed as the start prints them.
+fn failed(failure: Failure) -> Result<StartLineFacts, Failure> {
+    match failure.text {
+        FailureText::Plain(failure) => Ok(StartLineFacts { failure, ..StartLineFacts::default() }),
+        FailureText::Clap(_) | FailureText::Reported => Err(failure),
     }
-    let peers = Vec::from_iter(server::rehearse_peers(&config).err());
-    let clients = try_client(&config, client);
-    StartLineFacts { flags: Vec::new(), files: Some(files), peers: Some(peers), clients }
+}
+
+fn try_link(
+    link: &ZooKeeperLink<'_>,
+    client: Option<&Security>,
+) -> Result<StartLineFacts, Failure> {
+    let files = match link.verb {
+        ZooKeeperVerb::Foreground => Ok(()),
+        ZooKeeperVerb::Start | ZooKeeperVerb::Restart => zookeeper::check_files(link),
+        _ => return Err(Failure::arguments(NO_START_LINE)),
+    };
+    files.and_then(|()| try_node(link.program, &link.server_words(), client)).or_else(failed)
+}
+
+fn try_proxy(words: &[OsString]) -> Result<StartLineFacts, Failure> {
+    let proxy = proxy::prepare(&help::parse(words)?)?;
+    let occupied = Vec::from_iter(proxy.is_occupied.then(|| proxy.address.to_string()));
+    Ok(StartLineFacts { occupied, ..passed(Notices::default()) })
+}
+
+fn try_node(
+    program: Program,
+    words: &[OsString],
+    client: Option<&Security>,
+) -> Result<StartLineFacts, Failure> {
+    match prepare(program, words) {
+        Ok(PreparedNode { resolved, verdict: Ok(()), .. }) => Ok(of_node(&resolved.config, client)),
+        Ok(PreparedNode { resolved, verdict: Err(failure), .. }) => {
+            Ok(StartLineFacts { notices: Some(resolved.config.notices), ..failed(failure)? })
+        }
+        Err(failure) => {
+            let mut facts = failed(failure)?;
+            if let Some(config) = despite_refusals(program, words) {
+                add_handshakes(&mut facts, &config, client);
+            }
+            Ok(facts)
+        }
+    }
+}
+
+fn of_agent(agent: PreparedAgent) -> StartLineFacts {
+    let occupied = agent.occupied.iter().map(ToString::to_string).collect();
+    StartLineFacts { occupied, ..passed(agent.options.config.notices) }
+}
+
+/// The facts of a node that would start.
+fn of_node(config: &ServerConfig, client: Option<&Security>) -> StartLineFacts {
+    let mut facts = passed(config.notices.clone());
+    facts.occupied.extend(Listeners::occupied(config).iter().flatten().map(ToString::to_string));
+    if data_dir::holder(&config.data_dir).is_some() {
+        facts.occupied.push(config.data_dir.display().to_string());
+    }
+    add_handshakes(&mut facts, config, client);
+    facts
+}
+
+/// A refused flag or an open listener must not hide that certificates need to be issued anew, which takes longer to mend.
+fn despite_refusals(program: Program, words: &[OsString]) -> Option<ServerConfig> {
+    let mut args = parse(words).ok()?;
+    args.set("insecure", Some("true".into()));
+    let settings = Settings::for_program(program, &args, &ProcessEnv).ok()?;
+    flags::resolve(&settings).ok().map(|it| it.config)
+}
+
+fn add_handshakes(facts: &mut StartLineFacts, config: &ServerConfig, client: Option<&Security>) {
+    if let Ok(config) = auto_tls::without_pending(config) {
+        facts.peers = Some(Vec::from_iter(server::rehearse_peers(&config).err()));
+        facts.clients = try_client(&config, client);
+    }
 }
 
 /// Why the client would not get through at each secure client URL. `None` if that needs a client and there is none.

@@ -130,7 +130,7 @@ pub(crate) struct Verifier {
     pub(crate) requires_alias: bool,
 }
 
-/// The methods by which every verifier checks that the other side has the key of its certificate.
+/// The methods by which [`Verifier`] checks that the other side has the key of its certificate.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -201,6 +201,9 @@ impl ClientCertVerifier for Verifier {
 }
 
 /// Accepts any server certificate, for clients whose user has disabled verification.
+///
+/// It does not check the signature of the handshake either. That would stop no attacker, who can show a certificate for
+/// its own key, and the library would refuse version 1, unknown critical extensions and short keys while it checks.
 #[derive(Debug)]
 pub(crate) struct Unverified;
 
@@ -216,5 +219,25 @@ impl ServerCertVerifier for Unverified {
         Ok(ServerCertVerified::assertion())
     }
 
-    verify_signatures!();
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        algorithms().supported_schemes()
+    }
 }

@@ -59,7 +59,7 @@ impl Home {
     fn options(&self, name: &str, role: Role) -> Options {
         let path = |end: &str| self.dir.join(format!("{name}.{end}"));
         let own = Some(KeyPair { certificate: path("crt"), key: path("key") });
-        let files = Files { own, authorities: Some(self.dir.join("ca.crt")), revoked: None };
+        let files = Files { own, authorities: Some(self.dir.join("ca.crt")), ..Files::default() };
         Options { files, rules: Rules::default(), role }
     }
 }
@@ -478,4 +478,35 @@ async fn an_expired_authority_is_not_trusted() {
     let refusal = meet(&security(&client), &server, LOCAL).await.1.unwrap_err().to_string();
     assert!(refusal.contains("expired"), "{refusal}");
     assert_eq!(server.authority_expires(), Some(server.authorities()[0].not_after));
+}
+
+/// A health check with `TLSSkipVerify` was critical for what `openssl x509 -req` makes.
+#[tokio::test]
+async fn a_client_without_verification_accepts_a_certificate_of_version_1() {
+    let home = Home::new("version-1");
+    let _ = home.node("old", LOCAL, YEAR);
+    let mut der = CertificateDer::from_pem_file(home.dir.join("old.crt")).unwrap().to_vec();
+    let version = der.windows(5).position(|it| it == [0xa0, 3, 2, 1, 2]).unwrap();
+    der[version + 4] = 0;
+    let key = PrivateKeyDer::from_pem_file(home.dir.join("old.key")).unwrap();
+    let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
+    let shown = Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![der.into()], key)));
+    for version in rustls::ALL_VERSIONS {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = rustls::ServerConfig::builder_with_provider(provider);
+        let config = config.with_protocol_versions(&[version]).unwrap();
+        let config = config.with_no_client_auth().with_cert_resolver(shown.clone());
+        let server = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+        let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        for verify in [true, false] {
+            let client = security(&home.options("old", Role::Client { verify }));
+            let far = async { server.accept(listener.accept().await.unwrap().0).await };
+            let refusal = tokio::join!(dial(Some(&client), &url), far).0.err();
+            assert_eq!(
+                refusal.map(|it| it.to_string().contains("version 1")),
+                verify.then_some(true)
+            );
+        }
+    }
 }

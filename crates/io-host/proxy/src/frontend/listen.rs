@@ -74,10 +74,23 @@ struct Frontend {
     agent: Option<Arc<HostAgent>>,
 }
 
+fn refuse_loop(config: &Config, own: SocketAddr) -> Result<(), ConfigError> {
+    match config.endpoints.iter().find(|url| is_at(url, own)) {
+        Some(url) => Err(ConfigError::Loop(url.clone())),
+        None => Ok(()),
+    }
+}
+
 impl Proxy {
     /// Checks the settings. No member needs to be reachable yet.
     pub fn new(config: &Config, listener: TcpListener) -> Result<Self, ConfigError> {
         Self::with(config, listener, Shared::new(config)?, None, Registry::default())
+    }
+
+    /// Fails as [`Self::new`] would with a listener at this address. It dials nobody.
+    pub fn check(config: &Config, address: SocketAddr) -> Result<(), ConfigError> {
+        Shared::new(config)?;
+        refuse_loop(config, address)
     }
 
     /// A listener of an agent. `/metrics` shows these metrics too.
@@ -101,10 +114,8 @@ impl Proxy {
         agent: Option<Arc<HostAgent>>,
         metrics: Registry,
     ) -> Result<Self, ConfigError> {
-        let own = listener.local_addr().ok();
-        if let Some(url) = config.endpoints.iter().find(|url| own.is_some_and(|it| is_at(url, it)))
-        {
-            return Err(ConfigError::Loop(url.clone()));
+        if let Ok(own) = listener.local_addr() {
+            refuse_loop(config, own)?;
         }
         let _ = SockRef::from(&listener).listen(BACKLOG);
 
@@ -339,6 +350,7 @@ impl Frontend {
     ) -> Option<()> {
         let _charge = client.account.try_charge(CALL_BYTES).ok()?;
         let (parts, body) = request.into_parts();
+        let is_head = parts.method == Method::HEAD;
         let page = async {
             if let Some(refused) = self.refusal(&parts) {
                 return refused;
@@ -352,7 +364,10 @@ impl Frontend {
             page = page => page.into_parts(),
             _ = poll_fn(|context| respond.poll_reset(context)) => return None,
         };
-        let mut stream = respond.send_response(Response::from_parts(head, ()), false).ok()?;
+        let mut stream = respond.send_response(Response::from_parts(head, ()), is_head).ok()?;
+        if is_head {
+            return Some(());
+        }
         loop {
             stream.reserve_capacity(1);
             if stream.capacity() == 0 {

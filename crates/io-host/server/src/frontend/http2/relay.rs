@@ -29,7 +29,7 @@ use http::request::Parts;
 use http::{Request, Response};
 use http_body::{Body as _, Frame};
 use ingress::budget::guarded;
-use ingress::gateway::ResponseBody;
+use ingress::gateway::{ResponseBody, whole};
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -88,6 +88,8 @@ enum Shape {
 pub(super) struct HttpRequest {
     shape: Shape,
     head_bytes: usize,
+    /// Whether its method is `HEAD`. A client resets the stream if the response has a body.
+    is_head: bool,
 }
 
 impl HttpRequest {
@@ -98,7 +100,7 @@ impl HttpRequest {
         } else {
             shape(path, "unary")
         };
-        Self { shape, head_bytes: head_bytes(parts) }
+        Self { shape, head_bytes: head_bytes(parts), is_head: parts.method == http::Method::HEAD }
     }
 }
 
@@ -125,6 +127,9 @@ impl Relay {
         may_wait: bool,
         mut response: BoxFuture<'static, Response<ResponseBody>>,
     ) {
+        if request.is_head {
+            response = Box::pin(async { response.await.map(|_| whole(Bytes::new())) });
+        }
         let outcome = async {
             let _charge = charge(&self.share, may_wait, request.head_bytes)?;
             self.respond(response.as_mut(), request.shape, None, pin!(pending())).await

@@ -1,7 +1,25 @@
-//! Says which addresses count as one caller in every limit.
+//! Says which addresses count as one caller in every limit, and which are those of this host.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+
+/// Whether a TCP connection from this address comes from this host.
+///
+/// The kernel reaches only its own addresses from themselves, and to connect a datagram socket sends nothing. A bind
+/// would be no proof: `ip_nonlocal_bind` allows every address.
+pub fn is_own_address(address: IpAddr) -> bool {
+    const DISCARD_PORT: u16 = 9;
+    let address = address.to_canonical();
+    let source = || {
+        let socket = match address {
+            IpAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
+            IpAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+        };
+        socket.connect((address, DISCARD_PORT))?;
+        socket.local_addr()
+    };
+    address.is_loopback() || source().is_ok_and(|it| it.ip() == address)
+}
 
 /// An IPv4 address, or a /64 of IPv6, because one machine can usually choose any address in it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -96,7 +96,7 @@ pub(super) async fn receive<E>(
     let mut head = client.head(path.clone(), headers)?;
     head.headers.insert(KEYSPACE, CONSUL_KEYSPACE);
     // A member would take such a caller for one on its own host. It is on the agent's, which the connection shows.
-    if client.is_local {
+    if client.from.is_loopback() {
         head.headers.remove(CALLER_ADDRESS);
     }
     Ok((head, HttpRequest { method, path, body: body.bytes.clone() }, body))

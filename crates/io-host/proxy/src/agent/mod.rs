@@ -49,6 +49,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
 pub enum Order {
     Reload(oneshot::Sender<Option<String>>),
     Leave(oneshot::Sender<Option<String>>),
+    Join { address: String, done: oneshot::Sender<Option<String>> },
 }
 
 /// An agent with its way to the servers.
@@ -134,7 +135,21 @@ impl HostAgent {
     /// # Errors
     /// Why the servers have not confirmed it.
     pub fn leave(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.runtime.leave(&*self.link).await.map_err(|why| why.text().into()) })
+        Box::pin(async {
+            // An agent that has never joined has nothing to leave.
+            if self.shared.cluster.members.lock().links().next().is_none() {
+                return Ok(());
+            }
+            self.runtime.leave(&*self.link).await.map_err(|why| why.text().into())
+        })
+    }
+
+    /// Adds the server at this URL to those that it calls.
+    ///
+    /// # Errors
+    /// No server of its cluster responds there.
+    pub fn join(&self, url: String) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.link.join(url, &self.node, &self.runtime))
     }
 
     /// Where DNS queries get their rows.
@@ -210,7 +225,7 @@ impl HostAgent {
             settings: Arc::clone(&self.settings),
             node: self.node.clone(),
             // The agent has added one hop itself.
-            is_remote: !client.is_local
+            is_remote: !ingress::network::is_own_address(client.from)
                 || head.headers.get_all(ingress::forwarded::VIA).iter().count() > 1,
             secret: Some(secret.clone()),
             random: unpredictable,
@@ -233,7 +248,10 @@ impl HostAgent {
                 self.runtime.change(change, caller).await
             }
             Local::Control(control) => {
-                if !permit.await?.writes(Resource::Agent, &self.node) {
+                // Hashes are compared, so that the time tells nothing about the token.
+                let recovery = Secret::of(&self.link.tokens.lock().recovery);
+                let is_recovery = !secret.is_empty() && Secret::of(&secret) == recovery;
+                if !is_recovery && !permit.await?.writes(Resource::Agent, &self.node) {
                     return Err(Refusal::Denied.into());
                 }
                 self.control(control).await.map_or_else(Reply::done, |why| Reply::error(500, why))
@@ -272,6 +290,7 @@ impl HostAgent {
         let (done, outcome) = oneshot::channel();
         let order = match control {
             Control::Reload => Order::Reload(done),
+            Control::Join(address) => Order::Join { address, done },
             Control::Leave => Order::Leave(done),
             Control::SetDefaultToken(secret) => {
                 let saved = self.runtime.learn(|it| it.default_token.clone_from(&secret)).await;

@@ -54,8 +54,8 @@ pub(crate) struct Client {
     pub(super) has_left_session: AtomicBool,
     /// Read-locked while a watch is being created. A write waits for that, so that a watch sees a put sent after it.
     pub(super) order: Arc<RwLock<()>>,
-    /// It has connected over loopback.
-    pub(crate) is_local: bool,
+    pub(crate) from: IpAddr,
+    /// `from`, as the value of a header.
     address: Option<HeaderValue>,
     /// The common name in its verified certificate.
     name: Option<HeaderValue>,
@@ -100,7 +100,7 @@ impl Client {
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),
-            is_local: address.is_loopback(),
+            from: address,
             address: address.to_string().parse().ok(),
             name: name.and_then(|name| BASE64_STANDARD.encode(name).parse().ok()),
         }

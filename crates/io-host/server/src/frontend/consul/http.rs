@@ -21,6 +21,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use ingress::budget::guarded;
 use ingress::forwarded::VIA;
 use ingress::gateway::{RequestBody, ResponseBody, whole};
+use ingress::network::is_own_address;
 use model::{BadRequest, Forbidden, Unavailable};
 use node::event::RequestError;
 use std::sync::Arc;
@@ -45,8 +46,10 @@ const BOOTSTRAP_PATH: &str = "/v1/acl/bootstrap";
 struct Incoming {
     parts: Parts,
     body: RequestBody,
-    /// Whether it comes from another host, or has been forwarded.
+    /// Whether it comes from another host, or has been forwarded. Only a request for the agent can count as local.
     is_remote: bool,
+    /// Whether its connection is over loopback.
+    is_over_loopback: bool,
 }
 
 fn busy() -> Reply {
@@ -95,9 +98,11 @@ impl ConsulService {
         // Also for a caller without rights: its long polls must not count as probes.
         let counted = Some(Arc::clone(&share));
         let addresses = [origin.from, origin.caller_address(&parts.headers)];
-        let is_remote = addresses.iter().any(|it| !it.to_canonical().is_loopback())
-            || parts.headers.contains_key(VIA);
-        let request = Incoming { is_remote, parts, body };
+        let is_remote = !consul_api::is_local(parts.uri.path())
+            || parts.headers.contains_key(VIA)
+            || !addresses.into_iter().all(is_own_address);
+        let is_over_loopback = addresses.iter().all(|it| it.to_canonical().is_loopback());
+        let request = Incoming { is_remote, is_over_loopback, parts, body };
         let service = Arc::clone(self);
         let origin = origin.clone();
         let late_shares = shares.late();
@@ -145,7 +150,7 @@ impl ConsulService {
         &self,
         caller: &ConsulCaller,
         share: &Share,
-        Incoming { parts, body, is_remote }: Incoming,
+        Incoming { parts, body, is_remote, is_over_loopback }: Incoming,
     ) -> Result<Ended, Reply> {
         let mut charge = share.calls.nothing();
         let bytes_max = consul_api::body_bytes_max(parts.uri.path(), &self.settings);
@@ -167,7 +172,7 @@ impl ConsulService {
         if consul_api::is_local(parts.uri.path()) {
             let local = self.decode(consul_api::route_local, &parts, body, context).await?;
             // The client port listens beyond the host also where the operator has kept Consul's API on loopback.
-            if is_remote && matches!(local, Local::Control(Control::Leave)) {
+            if (is_remote || !is_over_loopback) && matches!(local, Local::Control(Control::Leave)) {
                 return Err(Reply::error(
                     403,
                     "Permission denied: a server leaves only at a request over loopback",

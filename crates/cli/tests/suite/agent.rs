@@ -126,7 +126,7 @@ fn a_reload_takes_new_files_and_a_broken_one_is_named_with_its_line_and_changes_
         ("syntax.json", "{\n\"service\":\n{\"name\" \"b\"}}"),
         ("setting.hcl", "\n\nnode_nmae = \"b\""),
         ("field.hcl", "\n\nservice { name = \"b\" chek { ttl = \"1h\" } }"),
-        ("twice.hcl", "\n\nservice { name = \"new\" }"),
+        ("mesh.hcl", "\n\nservice { name = \"b\" kind = \"mesh-gateway\" }"),
     ] {
         let path = format!("conf/{file}");
         let place = format!("{file}:3");
@@ -339,7 +339,7 @@ fn a_damaged_file_in_the_data_directory_is_named_and_left_as_it_is() {
         let good = fs::read(&path).unwrap();
         let mut flipped = good.clone();
         flipped[good.len() / 2] ^= 0x80;
-        for damaged in [&flipped[..], &good[..good.len() - 1], &[]] {
+        for damaged in [&flipped[..], &good[..good.len() - 1]] {
             fs::write(&path, damaged).unwrap();
             let refusal = agent.refusal();
             assert!(refusal.contains(name) && refusal.contains("try: remove"), "{refusal}");
@@ -352,6 +352,22 @@ fn a_damaged_file_in_the_data_directory_is_named_and_left_as_it_is() {
     agent.start();
     agent.wait_until_heard();
     assert_eq!(agent.get("agent/checks")["service:web"]["Status"], "critical");
+}
+
+#[test]
+fn an_emptied_file_is_set_aside_unless_it_is_the_hosts_identity() {
+    let mut agent = Agent::new("agent-emptied", "127.0.0.1:1");
+    fs::create_dir(agent.path("data")).unwrap();
+    for content in ["", "\n", "\0\0\0\0"] {
+        agent.write("data/registry", content);
+        agent.write("data/learned", content);
+        agent.start();
+        agent.stop(Signal::TERM);
+        assert_eq!(agent.log().matches("was emptied").count(), 2);
+        assert_eq!(fs::read_to_string(agent.path("data/registry.emptied")).unwrap(), content);
+    }
+    agent.write("data/node-id", "");
+    assert!(agent.refusal().contains("node-id: expected a UUID"));
 }
 
 #[test]
@@ -408,18 +424,20 @@ fn a_check_reaches_loopback_unless_its_registration_was_forwarded() {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_check_from_another_machine_cannot_reach_the_agents_loopback() {
+fn a_check_reaches_loopback_from_the_hosts_own_address_and_not_from_another_machine() {
     let output = play(
         r#"
-start n1 'trimaran server --insecure --listen-client-urls http://10.0.0.1:2379 --listen-consul-urls http://127.0.0.1:8500'
+start n1 'trimaran server --insecure --listen-client-urls http://10.0.0.1:2379 --listen-consul-urls http://0.0.0.0:8500'
 start n2 'trimaran agent --insecure --name h1 --join 10.0.0.1 --data-dir agent --listen-consul-urls http://0.0.0.0:8500'
 register() {
     until on "$1" curl -sf -X PUT "$2:8500/v1/agent/check/register" \
-        -d '{"Name":"'$1'","TCP":"127.0.0.1:8600","Interval":"1s"}'; do sleep 0.1; done
+        -d '{"Name":"'$1'","TCP":"127.0.0.1:8500","Interval":"1s"}'; do sleep 0.1; done
 }
-register n2 127.0.0.1
+register n2 10.0.0.2
+register n1 10.0.0.1
 register n3 10.0.0.2
 shows() { until on n1 curl -sf 127.0.0.1:8500/v1/$1 | grep -o "$2"; do sleep 0.1; done; }
+shows health/state/passing '"CheckID":"n1"'
 shows health/state/passing '"CheckID":"n2"'
 shows health/state/critical 'may not reach 127.0.0.1'
 on n1 curl -sf 127.0.0.1:8500/v1/catalog/node/h1

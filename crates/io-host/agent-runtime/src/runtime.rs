@@ -6,11 +6,11 @@ use crate::metrics::Metrics;
 use crate::probe_thread::ProbeThread;
 use crate::store::{Learned, Store};
 use agent::{
-    Agent, AttemptId, Call, CallError, CallId, Caller, Change, Contact, Options, Outcome, Output,
-    Owner, Refused, Ticket,
+    Agent, AttemptId, Call, CallError, CallId, Caller, Change, Contact, Outcome, Output, Owner,
+    Ticket,
 };
 use agent_config::Config;
-use api::consul::{LocalView, Reply, Settings};
+use api::consul::{LocalView, Reply};
 use consul::{Node, Permit, Response};
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, BoxFuture, abortable};
@@ -111,10 +111,6 @@ enum Done {
     Attempt(AttemptId, Option<Outcome>),
 }
 
-fn text_of(why: Refused) -> String {
-    String::from_utf8_lossy(&Reply::from(why).body).into_owned()
-}
-
 fn stopped<T>(_: T) -> Reply {
     Reply::error(500, "The agent is stopping")
 }
@@ -130,6 +126,7 @@ impl Runtime {
         let files = files.unwrap_or_default();
         let config = files.load()?;
 
+        store.set_aside_emptied();
         let saved = store.load_registry().map_err(|why| why.to_string())?;
         let found = store.load_learned().map_err(|why| why.to_string())?;
         let learned = found.clone().persistent(&config);
@@ -138,20 +135,11 @@ impl Runtime {
         {
             warn!(%why, "cannot remove the saved tokens");
         }
-        let mut agent = Agent::new(Options {
-            node: Node { meta: config.node_meta.clone(), ..node },
-            started_ms: wall_ms(),
-            interval: Settings::default().heartbeat_interval,
-            probes_max: usize::try_from(files_max / 4).unwrap_or(usize::MAX).clamp(32, 8192),
-        });
-        let change = change_of(&config, files.allows_scripts(&config))?;
-        let registry = agent.plan_from(saved, &change, &Caller::default()).map_err(text_of)?;
         let clock = Clock::start();
-        agent.install(registry, clock.now());
+        let mut agent = files.agent(&config, node, saved, files_max, clock.now())?;
         let statuses = store.load_statuses();
         let last_save = LastSave { changes: 0, was_empty: statuses.is_empty(), has_failed: false };
         agent.restore_statuses(statuses, clock.now(), wall_ms());
-        config.ignored.iter().for_each(|it| info!("{it}"));
         Ok(Arc::new(Self {
             agent: Mutex::new(agent),
             clock,
@@ -494,6 +482,9 @@ impl Runtime {
         let result = self.load_again().await;
         match &result {
             Ok(config) => {
+                if config.notices != self.config.notices {
+                    config.notices.log();
+                }
                 let stale = self.config.needs_restart(config).join(", ");
                 if !stale.is_empty() {
                     warn!(settings = stale, "these settings change only with a restart");

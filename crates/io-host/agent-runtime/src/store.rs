@@ -25,6 +25,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{error, fmt};
+use tracing::warn;
 
 const MAGIC: &[u8] = b"TRIMAGNT\x01";
 const REGISTRY: &str = "registry";
@@ -36,6 +37,8 @@ const NODE_ID: &str = "node-id";
 /// It is no part of [`LEARNED`], because 0.1.0 refuses further fields there.
 const CLUSTER: &str = "cluster";
 const LOCK: &str = "lock";
+/// The extension of a file that was found without content.
+const EMPTIED: &str = "emptied";
 /// Outputs can take more than the definitions do.
 const FILE_BYTES_MAX: u64 = 4 * REGISTRY_BYTES_MAX as u64;
 
@@ -131,6 +134,11 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+/// Whether a file has lost its content: to a tool that frees space, or to a disk that has kept only its length.
+fn is_emptied(bytes: &[u8]) -> bool {
+    bytes.trim_ascii().iter().all(|it| *it == 0)
+}
+
 fn encode(content: &impl Codec) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     content.put(&mut bytes);
@@ -159,6 +167,15 @@ impl Store {
         Ok(store)
     }
 
+    /// Fails if an agent would not start with what was saved. It changes nothing.
+    ///
+    /// # Errors
+    /// A file is damaged.
+    pub fn check(&self) -> Result<(), StoreError> {
+        self.load_registry()?;
+        self.load_learned().map(drop)
+    }
+
     /// Deletes the files of a stopped agent, and its directory if nothing else is in it.
     ///
     /// # Errors
@@ -166,7 +183,7 @@ impl Store {
     pub fn delete(directory: &Path) -> io::Result<()> {
         for name in SECRET_FILES.into_iter().chain([NODE_ID, CLUSTER, LOCK]) {
             let path = directory.join(name);
-            let files = [path.with_extension("new"), path];
+            let files = [path.with_extension("new"), path.with_extension(EMPTIED), path];
             files.iter().filter(|it| it.is_file()).try_for_each(fs::remove_file)?;
         }
         _ = fs::remove_dir(directory);
@@ -189,6 +206,7 @@ impl Store {
             _ = fs::remove_file(path.with_extension("new"));
             let Some(bytes) = read(&path).map_err(|why| failure(&path, why))? else { continue };
             let plain = match unseal_file(Some(keys), name, &bytes) {
+                _ if is_emptied(&bytes) => continue,
                 _ if !is_sealed(&bytes) => bytes,
                 Ok(old) if old.key != keys.current => old.plain,
                 // It is current, or damaged.
@@ -200,7 +218,25 @@ impl Store {
         Ok(())
     }
 
-    /// The plaintext of a file. A damaged one gives bytes that do not decode.
+    /// Renames the emptied files, in which an operator could rescue nothing. [`NODE_ID`] is not among them: with a new id
+    /// the agent would be another host.
+    pub(crate) fn set_aside_emptied(&self) {
+        for (name, lost) in [
+            (REGISTRY, "the services and checks that were registered through the API"),
+            (STATUSES, "the last statuses of the checks"),
+            (LEARNED, "the known servers, and the tokens that were set through the API"),
+            (CLUSTER, "the identity of the cluster, which the servers tell again"),
+        ] {
+            let path = self.directory.join(name);
+            if matches!(read(&path), Ok(Some(bytes)) if is_emptied(&bytes)) {
+                warn!(file = %path.display(), lost, "a file of the agent was emptied; starting without it");
+                // If this fails, the file counts as missing all the same.
+                _ = fs::rename(&path, path.with_extension(EMPTIED));
+            }
+        }
+    }
+
+    /// The plaintext of a file that is not emptied. A damaged one gives bytes that do not decode.
     fn load(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         let keys = self.keys.lock();
         let path = self.directory.join(name);
@@ -210,7 +246,7 @@ impl Store {
                 Err(UnsealError::Damaged | UnsealError::Forged) => Ok(Some(Vec::new())),
                 Err(why) => Err(failure(&path, why)),
             },
-            other => Ok(other),
+            other => Ok(other.filter(|it| !is_emptied(it))),
         }
     }
 
@@ -309,18 +345,26 @@ impl Identity {
             fs::TryLockError::WouldBlock => failure(directory, "another agent uses this directory"),
             fs::TryLockError::Error(why) => failure(directory, why),
         })?;
-        let path = directory.join(NODE_ID);
-        let id =
-            match (given.and_then(Uuid::parse), read(&path).map_err(|why| failure(&path, why))?) {
-                (Some(id), _) => id,
-                (None, Some(text)) => Uuid::parse(String::from_utf8_lossy(&text).trim())
-                    .ok_or_else(|| failure(&path, "expected a UUID\n  try: remove the file"))?,
-                (None, None) => {
-                    let id = Uuid(unpredictable());
-                    store.replace(NODE_ID, id.to_string().as_bytes(), true).map(|()| id)?
-                }
-            };
+        if let Some(id) = Self::find(directory, given)? {
+            return Ok(Self { id, _lock: lock });
+        }
+        let id = Uuid(unpredictable());
+        store.replace(NODE_ID, id.to_string().as_bytes(), true)?;
         Ok(Self { id, _lock: lock })
+    }
+
+    /// The id that [`Self::open`] would take, unless it would make one. It changes nothing.
+    ///
+    /// # Errors
+    /// The file with the id is damaged.
+    pub fn find(directory: &Path, given: Option<&str>) -> Result<Option<Uuid>, StoreError> {
+        if let Some(id) = given.and_then(Uuid::parse) {
+            return Ok(Some(id));
+        }
+        let path = directory.join(NODE_ID);
+        let Some(text) = read(&path).map_err(|why| failure(&path, why))? else { return Ok(None) };
+        let id = Uuid::parse(String::from_utf8_lossy(&text).trim());
+        id.map(Some).ok_or_else(|| failure(&path, "expected a UUID\n  try: remove the file"))
     }
 
     /// The node with this id.

@@ -4,6 +4,7 @@
 //! a [`Source`].
 
 mod cache;
+mod datagram;
 mod metrics;
 mod resolver;
 pub mod tcp;

@@ -1,5 +1,6 @@
 //! Serves DNS over UDP, where a source address proves nothing: one task for each socket, with many queries in flight.
 
+use super::datagram::{DatagramSocket, Received};
 use super::resolver::Resolver;
 use api::dns::{DATAGRAM_BYTES_MAX, Transport, strip};
 use futures_util::future::BoxFuture;
@@ -29,16 +30,16 @@ const FORGED_PORTS: [u16; 6] = [0, 7, 13, 17, 19, 37];
 /// Answers the queries that arrive on a socket.
 pub fn serve(socket: UdpSocket, resolver: Arc<Resolver>) -> BoxFuture<'static, ()> {
     // Boxed, so that it is compiled and optimised with this crate, and not with the one that polls it.
-    Box::pin(answer_queries(socket, resolver))
+    Box::pin(answer_queries(DatagramSocket::new(socket), resolver))
 }
 
-async fn answer_queries(socket: UdpSocket, resolver: Arc<Resolver>) {
+async fn answer_queries(socket: DatagramSocket, resolver: Arc<Resolver>) {
     let resolver = &*resolver;
     let metrics = &resolver.metrics;
-    let respond = |mut packet: Vec<u8>, from: SocketAddr| async move {
-        let response =
-            resolver.respond(&mut packet, from.ip().to_canonical(), Transport::Udp).await;
-        response.map(|response| (response.len().saturating_sub(packet.len()), response, from))
+    let respond = |mut query: Received| async move {
+        let from = query.from.ip().to_canonical();
+        let response = resolver.respond(&mut query.bytes, from, Transport::Udp).await?;
+        Some((query, response))
     };
     let mut in_flight = FuturesUnordered::new();
     let mut limit = AmplificationLimit::new(Instant::now());
@@ -48,19 +49,20 @@ async fn answer_queries(socket: UdpSocket, resolver: Arc<Resolver>) {
         tokio::select! {
             biased;
             Some(done) = in_flight.next() => {
-                let Some((excess, mut response, to)): Option<(usize, Vec<u8>, SocketAddr)> = done else { continue };
-                if !limit.admit(Instant::now(), to.ip(), excess) {
+                let Some((query, mut response)): Option<(Received, Vec<u8>)> = done else { continue };
+                let excess = response.len().saturating_sub(query.bytes.len());
+                if !limit.admit(Instant::now(), query.from.ip(), excess) {
                     strip(&mut response);
                     metrics.truncated("rate");
                 }
-                if socket.send_to(&response, to).await.is_err() {
+                if socket.respond(&query, &response).await.is_err() {
                     metrics.dropped("unsent");
                 }
             }
             // An error concerns one packet.
-            received = socket.recv_from(&mut buffer), if in_flight.len() < QUERIES_MAX => match received {
-                Ok((_, from)) if is_forged(from) => metrics.dropped("source"),
-                Ok((length, from)) => in_flight.push(respond(buffer.get(..length).unwrap_or_default().into(), from)),
+            received = socket.receive(&mut buffer), if in_flight.len() < QUERIES_MAX => match received {
+                Ok(query) if is_forged(query.from) => metrics.dropped("source"),
+                Ok(query) => in_flight.push(respond(query)),
                 Err(_) => {}
             }
         }

@@ -27,6 +27,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
+pub use call::dns_settings::DnsSettings;
 pub use call::exchange::{Contact, Exchange, Served, Step, Wait, WaitEnd};
 pub use call::tokenless::TokenlessAgents;
 pub use call::tokens::{Holder, TokenCheck, TokenStep, Tokens};
@@ -133,6 +134,7 @@ const LOCAL_ENDPOINTS: &[(&str, &str, Endpoint<Local>)] = &[
     ("GET", "agent/self", cluster::own),
     ("PUT", "agent/reload", |_| Ok(Local::Control(Control::Reload))),
     ("PUT", "agent/leave", |_| Ok(Local::Control(Control::Leave))),
+    ("PUT", "agent/join/", agent::join),
     ("PUT", "agent/token/", agent::set_token),
 ];
 

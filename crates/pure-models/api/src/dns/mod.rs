@@ -78,6 +78,6 @@ impl<'a> Resolution<'a> {
         trail: &'r RefCell<Trail>,
         wall_ms: u64,
     ) -> Records<'r> {
-        Records { query: &self.query, settings: self.settings, findings, trail, wall_ms }
+        Records { query: &self.query, settings: self.settings, findings, trail, wall_ms, ttl: 0 }
     }
 }

@@ -1,4 +1,4 @@
-//! Makes the records that answer a question. All have a TTL of 0, because health can change at any moment.
+//! Makes the records that answer a question.
 
 use super::host::{Host, Wanted, own_address};
 use super::lookup::{AddressIndex, Findings, Found, LOOKUPS_MAX, Lookup, LookupError};
@@ -31,6 +31,8 @@ pub(super) struct Records<'a> {
     pub(super) trail: &'a RefCell<Trail>,
     /// The Unix time in milliseconds.
     pub(super) wall_ms: u64,
+    /// The TTL of the records that it makes, in seconds.
+    pub(super) ttl: u32,
 }
 
 /// The other names of the domain that an answer has led to.
@@ -60,10 +62,20 @@ type Section<'a> = Vec<ResourceRecord<'a>>;
 impl<'a> Records<'a> {
     /// The answer to the question, whose name stands for `subject`.
     pub(super) fn answer(self, subject: &Subject) -> Answer<'a> {
-        self.try_answer(subject).unwrap_or_else(|why| match why {
+        self.with_ttl_of(subject).try_answer(subject).unwrap_or_else(|why| match why {
             LookupError::Refused => RCODE::Refused.into(),
             LookupError::Unknown => RCODE::ServerFailure.into(),
         })
+    }
+
+    /// As in Consul, the addresses beside SRV records have the service's TTL, and reverse names have none.
+    fn with_ttl_of(self, subject: &Subject) -> Self {
+        let ttl = match subject {
+            Subject::Service { name, .. } => self.settings.dns.service_ttl(name),
+            Subject::Apex | Subject::Node(_) | Subject::Address(_) => self.settings.dns.node_ttl,
+            Subject::Reverse(_) | Subject::Missing | Subject::Unsupported | Subject::Foreign => 0,
+        };
+        Self { ttl, ..self }
     }
 
     fn try_answer(self, subject: &Subject) -> Result<Answer<'a>, LookupError> {
@@ -114,7 +126,7 @@ impl<'a> Records<'a> {
                 self.found(self.start_of_authority().into_iter().collect())
             }
             QTYPE::TYPE(TYPE::NS) => {
-                let members = healthy(members, None, self.findings.seed);
+                let members = self.healthy(members, None);
                 let targets = members.iter().filter_map(|it| self.node_target(it.0.node));
                 let servers = targets.map(|it| (RData::NS(NS(it.name.clone())), it));
                 self.with_addresses(servers.take(NAME_SERVERS_MAX))
@@ -125,7 +137,7 @@ impl<'a> Records<'a> {
 
     /// The SRV records of a service.
     fn locations(self, all: &'a Response, tag: Option<&str>) -> Answer<'a> {
-        let instances = healthy(all, tag, self.findings.seed);
+        let instances = self.healthy(all, tag);
         if instances.is_empty() {
             return self.missing();
         }
@@ -151,7 +163,7 @@ impl<'a> Records<'a> {
     ) -> Result<Option<Section<'a>>, LookupError> {
         match subject {
             Subject::Service { tag, .. } => {
-                let instances = healthy(self.rows(subject)?, tag.as_deref(), self.findings.seed);
+                let instances = self.healthy(self.rows(subject)?, tag.as_deref());
                 let hosts = instances.iter().map(|it| Host::of_instance(&it.0, name));
                 (!instances.is_empty()).then(|| self.hosts(name, hosts, wanted)).transpose()
             }
@@ -161,7 +173,7 @@ impl<'a> Records<'a> {
                 node.map(|_| self.hosts(name, hosts, wanted)).transpose()
             }
             Subject::Address(address) => {
-                let record = wanted.includes(*address).then(|| address_record(name, *address));
+                let record = wanted.includes(*address).then(|| self.address_record(name, *address));
                 Ok(Some(record.into_iter().collect()))
             }
             _ => Ok(None),
@@ -178,16 +190,17 @@ impl<'a> Records<'a> {
     ) -> Result<Section<'a>, LookupError> {
         let mut seen = BTreeSet::new();
         let count = if wanted == Wanted::One { 1 } else { self.query.records_max() };
+        let count = count.min(self.settings.dns.addresses_max);
         let addresses = hosts.clone().flat_map(|it| it.addresses(wanted));
         let addresses = addresses.filter(|it| seen.insert(*it)).take(count);
-        let mut records: Section = addresses.map(|it| address_record(name, it)).collect();
+        let mut records: Section = addresses.map(|it| self.address_record(name, it)).collect();
         let mut hosts = hosts.map(|it| it.address);
         if records.is_empty()
             && hosts.clone().all(|it| it.parse::<IpAddr>().is_err())
             && let Some((host, alias)) = hosts.find_map(|it| Some((it, name_of(&[it])?)))
         {
             let data = RData::CNAME(CNAME(alias.clone()));
-            records.push(ResourceRecord::new(name.clone(), CLASS::IN, 0, data));
+            records.push(ResourceRecord::new(name.clone(), CLASS::IN, self.ttl, data));
             records.extend(self.follow(host, &alias, wanted)?);
         }
         Ok(records)
@@ -212,7 +225,8 @@ impl<'a> Records<'a> {
         if !is_followed {
             return Ok(Vec::new());
         }
-        Ok(self.resolve(name, &Subject::of(name, self.settings), wanted)?.unwrap_or_default())
+        let subject = Subject::of(name, self.settings);
+        Ok(self.with_ttl_of(&subject).resolve(name, &subject, wanted)?.unwrap_or_default())
     }
 
     /// For the reverse name of an address. It is outside the domain, so the domain's SOA does not apply.
@@ -227,7 +241,7 @@ impl<'a> Records<'a> {
         Answer { records, ..RCODE::NoError.into() }
     }
 
-    /// An empty answer has the SOA record, which tells resolvers not to cache it (RFC 2308).
+    /// An empty answer has the SOA record, which tells resolvers for how long to cache it (RFC 2308).
     fn found(self, records: Vec<ResourceRecord<'a>>) -> Answer<'a> {
         let authority = records.is_empty().then(|| self.start_of_authority()).flatten();
         Answer { records, authority, ..RCODE::NoError.into() }
@@ -246,9 +260,9 @@ impl<'a> Records<'a> {
             match location {
                 Location::Node(node) => {
                     let addresses = Host::of_node(node).addresses(Wanted::Both);
-                    additional.extend(addresses.map(|it| address_record(&name, it)));
+                    additional.extend(addresses.map(|it| self.address_record(&name, it)));
                 }
-                Location::Address(address) => additional.push(address_record(&name, address)),
+                Location::Address(address) => additional.push(self.address_record(&name, address)),
                 // The answer is complete without these, so a failed lookup only leaves them out.
                 Location::HostName(host) => {
                     additional.extend(self.follow(host, &name, Wanted::Both).unwrap_or_default());
@@ -259,21 +273,35 @@ impl<'a> Records<'a> {
     }
 
     fn record(self, data: RData<'a>) -> ResourceRecord<'a> {
-        ResourceRecord::new(self.query.question.qname.clone(), CLASS::IN, 0, data)
+        ResourceRecord::new(self.query.question.qname.clone(), CLASS::IN, self.ttl, data)
+    }
+
+    fn address_record(self, name: &Name<'a>, address: IpAddr) -> ResourceRecord<'a> {
+        let data = match address {
+            IpAddr::V4(address) => RData::A(address.into()),
+            IpAddr::V6(address) => RData::AAAA(address.into()),
+        };
+        ResourceRecord::new(name.clone(), CLASS::IN, self.ttl, data)
     }
 
     fn start_of_authority(self) -> Option<ResourceRecord<'a>> {
         let domain = self.settings.domain.as_str();
+        let dns = &self.settings.dns;
         let data = SOA {
             mname: name_of(&["ns", domain])?,
             rname: name_of(&["hostmaster", domain])?,
             serial: (self.wall_ms / 1000) as u32,
-            refresh: 3600,
-            retry: 600,
-            expire: 86_400,
-            minimum: 0,
+            refresh: dns.soa_refresh,
+            retry: dns.soa_retry,
+            expire: dns.soa_expire,
+            minimum: dns.negative_ttl,
         };
-        Some(ResourceRecord::new(name_of(&[domain])?, CLASS::IN, 0, RData::SOA(data)))
+        Some(ResourceRecord::new(
+            name_of(&[domain])?,
+            CLASS::IN,
+            dns.negative_ttl,
+            RData::SOA(data),
+        ))
     }
 
     /// The name by which a record points to a node.
@@ -298,26 +326,26 @@ impl<'a> Records<'a> {
     fn name_below(self, name: &str, kind: &str) -> Option<Name<'a>> {
         name_of(&[name, kind, &self.settings.datacenter, &self.settings.domain])
     }
-}
 
-/// The instances with this tag that are not critical, with their weights. The order is random: the chance to come first
-/// is proportional to the weight (Efraimidis and Spirakis, 2006), and weight 0 comes last.
-fn healthy<'r>(all: &'r Response, tag: Option<&str>, seed: u64) -> Vec<(Instance<'r>, u16)> {
-    let mut prng = Prng::new(seed);
-    let tagged = all.instances().filter(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
-    let ranked = tagged.filter_map(|it| {
-        let weight = match it.status() {
-            Health::Passing => it.service.weight_passing,
-            Health::Warning => it.service.weight_warning,
-            Health::Critical => return None,
-        };
-        let weight = u16::try_from(weight).unwrap_or(u16::MAX);
-        let rank = (negative_log(prng.next() as u32) << 32).checked_div(weight.into());
-        Some((rank.unwrap_or(u64::MAX), (it, weight)))
-    });
-    let mut ranked: Vec<_> = ranked.collect();
-    ranked.sort_unstable_by_key(|it| it.0);
-    ranked.into_iter().map(|(_, instance)| instance).collect()
+    /// The healthy instances with this tag, with their weights. The order is random: the chance to come first
+    /// is proportional to the weight (Efraimidis and Spirakis, 2006), and weight 0 comes last.
+    fn healthy(self, all: &'a Response, tag: Option<&str>) -> Vec<(Instance<'a>, u16)> {
+        let mut prng = Prng::new(self.findings.seed);
+        let tagged = all.instances().filter(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
+        let ranked = tagged.filter_map(|it| {
+            let weight = match it.status() {
+                Health::Passing => it.service.weight_passing,
+                Health::Warning if !self.settings.dns.only_passing => it.service.weight_warning,
+                Health::Warning | Health::Critical => return None,
+            };
+            let weight = u16::try_from(weight).unwrap_or(u16::MAX);
+            let rank = (negative_log(prng.next() as u32) << 32).checked_div(weight.into());
+            Some((rank.unwrap_or(u64::MAX), (it, weight)))
+        });
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_unstable_by_key(|it| it.0);
+        ranked.into_iter().map(|(_, instance)| instance).collect()
+    }
 }
 
 /// `-log2((draw + 0.5) / 2^32)`, with 20 binary places. Squaring a number doubles its logarithm, which gives the next one.
@@ -334,14 +362,6 @@ fn negative_log(draw: u32) -> u64 {
         log = 2 * log + digit;
     }
     (33 << PLACES) - log
-}
-
-fn address_record<'a>(name: &Name<'a>, address: IpAddr) -> ResourceRecord<'a> {
-    let data = match address {
-        IpAddr::V4(address) => RData::A(address.into()),
-        IpAddr::V6(address) => RData::AAAA(address.into()),
-    };
-    ResourceRecord::new(name.clone(), CLASS::IN, 0, data)
 }
 
 /// Joins texts, each of one or more labels. `None` if DNS cannot express the result: clients register any text.

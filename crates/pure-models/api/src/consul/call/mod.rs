@@ -1,6 +1,7 @@
 //! What a request asks the node to do, and the rule by which a blocking query ends. `tokens` finds out who calls, and
 //! `exchange` leads from a call to its reply. `tokenless` remembers the agents that call without a token.
 
+pub(super) mod dns_settings;
 pub(super) mod exchange;
 pub(super) mod tokenless;
 pub(super) mod tokens;
@@ -17,6 +18,7 @@ use base::codec::Codec;
 use consul::{Action, Command, DefaultPolicy, Node, Query, Read, Response, Secret, Uuid};
 use core::net::IpAddr;
 use core::time::Duration;
+use dns_settings::DnsSettings;
 use model::Consistency;
 use tokenless::TokenlessAgents;
 
@@ -27,6 +29,8 @@ pub struct Settings {
     pub datacenter: String,
     /// The DNS domain, without dots at its ends.
     pub domain: String,
+    /// What shapes DNS answers.
+    pub dns: DnsSettings,
     /// The shortest TTL that a session may have.
     pub session_ttl_min: Duration,
     /// The limit on the body of a request, and so on a value.
@@ -211,6 +215,7 @@ impl Default for Settings {
             session_ttl_min: Duration::from_secs(10),
             value_bytes_max: 512 << 10,
             heartbeat_interval: Duration::from_secs(1),
+            dns: DnsSettings::default(),
             acl_default_policy: None,
         }
     }

@@ -3,6 +3,7 @@
 mod consul;
 mod error;
 mod listen;
+mod log;
 pub mod memory;
 mod server_file;
 mod zookeeper;
@@ -13,6 +14,7 @@ pub use self::consul::{
 pub use self::zookeeper::{
     ZOOKEEPER_KEYSPACE, ZOOKEEPER_WORDS, ZooKeeperConfig, ZooKeeperSettings,
 };
+pub use api::consul::DnsSettings;
 pub use api::etcd::VERSION as API_VERSION;
 pub use api::etcd::kv::RequestLimits;
 pub use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
@@ -23,6 +25,7 @@ pub use encryption::{KeySource, MasterKeys};
 pub use error::SecretError;
 pub use ingress::guard::Guard;
 pub use listen::{Address, Listen};
+pub use log::{LogOutput, Rotation};
 pub use metadata::bootstrap::MemberSpec;
 pub use metadata::bootstrap::QuorumSpec;
 use metadata::keyspace::ServiceKind;
@@ -39,6 +42,7 @@ use startup::StartPolicy;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use treatment::Notices;
 
 /// The configuration of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -153,6 +157,8 @@ pub struct ServerConfig {
     pub key_source: Option<KeySource>,
     /// What that source has just given, if it was read before the start.
     pub loaded_keys: Option<MasterKeys>,
+    /// The settings that are not obeyed. The start logs them, and the node reports the warnings to `doctor`.
+    pub notices: Notices,
 }
 
 /// The kind of token issued at login.
@@ -296,7 +302,17 @@ impl ServerConfig {
         access
     }
 
-    /// Whether its secure listeners require a client certificate.
+    /// The TLS settings of the secure listeners for Consul's clients.
+    pub fn consul_tls(&self) -> Option<&tls::Options> {
+        self.consul.tls.as_ref().or(self.client_tls.as_ref())
+    }
+
+    /// Whether those listeners require a client certificate.
+    pub fn verifies_consul_clients(&self) -> bool {
+        self.consul_tls().is_some_and(|it| it.files.authorities.is_some())
+    }
+
+    /// Whether its other secure listeners require a client certificate.
     pub fn verifies_clients(&self) -> bool {
         self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some())
     }
@@ -433,6 +449,7 @@ impl ServerConfig {
             root_password: None,
             key_source: None,
             loaded_keys: None,
+            notices: Notices::default(),
         }
     }
 }

@@ -3,20 +3,24 @@
 mod file;
 mod limit;
 mod sink;
+mod syslog;
 
 use crate::failure::Failure;
+use agent_config::Sources;
+use config::LogOutput;
 use file::LogFile;
 use flags::Program;
+use flags::agent::{log_format, log_outputs};
 use limit::Limit;
 use serde_json::Value;
 use sink::Sink;
 use std::fmt;
 use std::io::{self, IsTerminal};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::Path;
 use std::time::Instant;
+use syslog::Syslog;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level, Metadata, Subscriber};
+use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
@@ -29,62 +33,121 @@ use tracing_subscriber::{Registry, reload};
 /// The name of the event that ends the process. Its level in JSON is etcd's `fatal`, which the library lacks.
 pub(super) const FATAL: &str = "fatal";
 
-/// Starts logging at `level` to etcd's `outputs`; by default to stderr.
-pub(super) fn start(level: &str, outputs: &[String], format: Option<&str>) -> Result<Log, Failure> {
-    let (targets, filter) = reload::Layer::new(targets(level).map_err(Failure::arguments)?);
-    let is_stderr = |it: &&str| ["default", "stderr", "systemd/journal"].contains(it);
-    let mut outputs: Vec<&str> =
-        outputs.iter().map(|it| if is_stderr(&it.as_str()) { "stderr" } else { it }).collect();
-    outputs.extend(outputs.is_empty().then_some("stderr"));
-    outputs.sort_unstable();
-    outputs.dedup();
-    let is_terminal = outputs == ["stderr"] && io::stderr().is_terminal();
-    let is_text = match format {
-        // A container may have a terminal, and its log is still parsed.
-        None => is_terminal && Program::current() != Program::Etcd,
-        Some(format @ ("json" | "console")) => format == "console",
-        Some(other) => {
-            return Err(Failure::arguments(format!(
-                "--log-format is {other:?}; expected json or console"
-            )));
-        }
-    };
-    let mut log = Log { sinks: Vec::new(), stale: Vec::new(), filter };
-    for output in outputs {
-        let sink = match output {
-            "stderr" => Sink::start(io::stderr()),
-            "stdout" => Sink::start(io::stdout()),
-            path => {
-                let is_stale = Arc::default();
-                log.stale.push(Arc::clone(&is_stale));
-                LogFile::open(path, is_stale).and_then(Sink::start)
-            }
-        };
-        log.sinks.push(sink.map_err(|why| Failure::io(&format!("log to {output}"), &why))?);
+/// Finds what [`start`] would refuse. It has no effect.
+pub(super) fn check(
+    level: &str,
+    outputs: &[LogOutput],
+    format: Option<&str>,
+) -> Result<(), Failure> {
+    targets(level).map_err(Failure::arguments)?;
+    if let Some(other) = format.filter(|it| !["json", "console"].contains(it)) {
+        return Err(Failure::arguments(format!(
+            "--log-format is {other:?}; expected json or console"
+        )));
     }
-    let writer = LineWriterFactory { sinks: log.sinks.clone(), limit: Limit::default() };
-    let registry = tracing_subscriber::registry().with(targets);
-    let lines = tracing_subscriber::fmt::layer().with_writer(writer);
-    match is_text {
-        true => registry.with(lines.with_ansi(is_terminal).compact()).init(),
-        false => registry.with(lines.event_format(JsonLines)).init(),
+    for output in outputs {
+        if let LogOutput::File { path, rotation } = output {
+            LogFile::check(path, *rotation).map_err(|why| unwritable(path, &why))?;
+        }
+    }
+    Ok(())
+}
+
+/// Starts logging at `level` to `outputs`; by default to stderr.
+pub(super) fn start(
+    level: &str,
+    outputs: &[LogOutput],
+    format: Option<&str>,
+) -> Result<Log, Failure> {
+    check(level, outputs, format)?;
+    let outputs = if outputs.is_empty() { &[LogOutput::Stderr] } else { outputs };
+    let log = Log::open(level, outputs, format)?;
+    log.dispatch.clone().init();
+    let has_syslog = outputs.iter().any(|it| matches!(it, LogOutput::Syslog { .. }));
+    if has_syslog && !Path::new(syslog::SOCKET).exists() {
+        tracing::warn!(
+            socket = syslog::SOCKET,
+            "no syslog daemon runs; it gets no lines until it does"
+        );
     }
     Ok(log)
 }
 
+/// Writes the failure that ends an agent or a server to the outputs of Consul's settings, because units often discard
+/// standard error. It needs no running log, and no valid configuration.
+pub(super) fn report_failure(sources: &Sources, failure: &Failure) {
+    let config = sources.salvage();
+    let format = log_format(&config, Program::current() == Program::Consul);
+    // One of the outputs may be what has failed, so each is opened alone.
+    for output in log_outputs(&config).into_iter().filter(|it| *it != LogOutput::Stderr) {
+        if let Ok(log) = Log::open("error", &[output], format) {
+            let _scope = tracing::dispatcher::set_default(&log.dispatch);
+            tracing::error!(error = failure.text(), "the agent has failed");
+        }
+    }
+}
+
+fn unwritable(path: &Path, why: &io::Error) -> Failure {
+    let failure = Failure::file("log to", path, why);
+    let remedy = "a file in a directory that this user may write";
+    Failure::ended(failure.code, format!("{}\n  try: {remedy}", failure.text()))
+}
+
+/// An output with a thread of its own, so that a blocked one does not hold up the others.
+#[derive(Clone)]
+struct OpenOutput {
+    sink: Sink,
+    syslog_facility: Option<u8>,
+}
+
+impl OpenOutput {
+    fn start(output: &LogOutput) -> Result<Self, Failure> {
+        let mut syslog_facility = None;
+        let sink = match output {
+            LogOutput::Stderr => Sink::start(io::stderr()),
+            LogOutput::Stdout => Sink::start(io::stdout()),
+            LogOutput::File { path, rotation } => {
+                Sink::start(LogFile::open(path, *rotation).map_err(|why| unwritable(path, &why))?)
+            }
+            LogOutput::Syslog { facility } => {
+                syslog_facility = Some(*facility);
+                Sink::start(Syslog::new(syslog::SOCKET))
+            }
+        };
+        Ok(Self { sink: sink.map_err(|why| Failure::io("start the log", &why))?, syslog_facility })
+    }
+
+    fn push(&self, level: Level, line: &[u8]) {
+        let header = self.syslog_facility.map(|it| syslog::header(it, level)).unwrap_or_default();
+        self.sink.push([header.as_bytes(), line].concat());
+    }
+}
+
 /// Controls the log, and waits for its last lines when it is dropped.
 pub(super) struct Log {
-    /// One for each output, so that a blocked one does not hold up the others.
-    sinks: Vec<Sink>,
-    /// For each file, whether it must be reopened.
-    stale: Vec<Arc<AtomicBool>>,
+    outputs: Vec<OpenOutput>,
+    dispatch: Dispatch,
     filter: reload::Handle<Targets, Registry>,
 }
 
 impl Log {
-    /// Later lines go to the files that have the configured names now.
-    pub(super) fn reopen(&self) {
-        self.stale.iter().for_each(|it| it.store(true, Ordering::Relaxed));
+    fn open(level: &str, outputs: &[LogOutput], format: Option<&str>) -> Result<Self, Failure> {
+        let (targets, filter) = reload::Layer::new(targets(level).map_err(Failure::arguments)?);
+        let is_terminal = outputs == [LogOutput::Stderr] && io::stderr().is_terminal();
+        let is_text = match format {
+            // A container may have a terminal, and its log is still parsed.
+            None => is_terminal && Program::current() != Program::Etcd,
+            Some(format) => format == "console",
+        };
+        let outputs = outputs.iter().map(OpenOutput::start).collect::<Result<Vec<_>, _>>()?;
+        let writer = LineWriterFactory { outputs: outputs.clone(), limit: Limit::default() };
+        let registry = tracing_subscriber::registry().with(targets);
+        let lines = tracing_subscriber::fmt::layer().with_writer(writer);
+        let dispatch = match is_text {
+            true => registry.with(lines.with_ansi(is_terminal).compact()).into(),
+            false => registry.with(lines.event_format(JsonLines)).into(),
+        };
+        Ok(Self { outputs, dispatch, filter })
     }
 
     pub(super) fn set_level(&self, level: &str) -> Result<(), String> {
@@ -94,7 +157,7 @@ impl Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        self.sinks.iter().for_each(Sink::flush);
+        self.outputs.iter().for_each(|it| it.sink.flush());
     }
 }
 
@@ -109,13 +172,14 @@ fn targets(level: &str) -> Result<Targets, String> {
 
 /// Makes a writer for each event.
 struct LineWriterFactory {
-    sinks: Vec<Sink>,
+    outputs: Vec<OpenOutput>,
     limit: Limit,
 }
 
 /// Receives the line of one event, which the library writes in one call.
 struct LineWriter<'a> {
-    sinks: &'a [Sink],
+    outputs: &'a [OpenOutput],
+    level: Level,
     /// The number of lines suppressed before this one; `None` if this one is suppressed.
     admitted: Option<u64>,
 }
@@ -124,14 +188,18 @@ impl<'a> MakeWriter<'a> for LineWriterFactory {
     type Writer = LineWriter<'a>;
 
     fn make_writer(&'a self) -> LineWriter<'a> {
-        LineWriter { sinks: &self.sinks, admitted: Some(0) }
+        LineWriter { outputs: &self.outputs, level: Level::INFO, admitted: Some(0) }
     }
 
-    /// Debug and trace events are not rate-limited.
+    /// Debug and trace events are not rate-limited, nor are the notices about settings.
     fn make_writer_for(&'a self, about: &Metadata<'_>) -> LineWriter<'a> {
-        let limited = *about.level() <= Level::INFO;
+        let limited = *about.level() <= Level::INFO && about.name() != treatment::EVENT;
         let admit = || self.limit.admit(about.callsite(), Instant::now());
-        LineWriter { sinks: &self.sinks, admitted: if limited { admit() } else { Some(0) } }
+        LineWriter {
+            outputs: &self.outputs,
+            level: *about.level(),
+            admitted: if limited { admit() } else { Some(0) },
+        }
     }
 }
 
@@ -140,7 +208,7 @@ impl io::Write for LineWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(suppressed) = self.admitted {
             let line = sink::with_count(line.into(), "suppressed", suppressed);
-            self.sinks.iter().for_each(|sink| sink.push(line.clone()));
+            self.outputs.iter().for_each(|it| it.push(self.level, &line));
         }
         Ok(line.len())
     }

@@ -81,7 +81,7 @@ pub(crate) struct ClientContext {
     pub(crate) session_file: Option<PathBuf>,
     pub(crate) limits: SizeLimits,
     credentials: Option<Credentials>,
-    transport: Transport,
+    pub(crate) transport: Transport,
     pub(crate) socket_search: SocketSearch,
     pub(crate) format: Format,
     pub(crate) hex: bool,

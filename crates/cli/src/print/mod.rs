@@ -6,6 +6,7 @@ mod events;
 mod format;
 mod keyspace;
 mod object;
+pub(crate) mod revert;
 pub(crate) mod served;
 pub(crate) mod services;
 pub(crate) mod status;
@@ -26,6 +27,7 @@ pub(crate) use format::{Format, Lines, Printer};
 pub(crate) use keyspace::{busiest, deletions, keyspaces, nodes, partition, shards, survivors};
 use prost::Message;
 pub(crate) use status::{cluster_health, headline};
+pub(crate) use table::as_consul;
 
 impl Printer {
     pub(crate) fn put(self, response: &PutResponse) -> Vec<u8> {

@@ -33,7 +33,7 @@ impl Table {
     pub(super) fn print(&self, format: Format) -> Vec<u8> {
         match format {
             Format::Table => self.boxed().into_bytes(),
-            Format::Lines(Lines::Simple) => self.columns().into_bytes(),
+            Format::Lines(Lines::Simple) => self.columns(&self.head()).into_bytes(),
             Format::Lines(Lines::Json) => self.json().line(),
             Format::Lines(Lines::Fields | Lines::Protobuf) => {
                 let mut out = String::new();
@@ -79,10 +79,10 @@ impl Table {
     }
 
     /// Aligns titles and cells in columns.
-    fn columns(&self) -> String {
+    fn columns(&self, head: &[String]) -> String {
         let widths = self.widths();
         let mut out = String::new();
-        for row in std::iter::once(&self.head()).chain(&self.rows) {
+        for row in std::iter::once(head).chain(self.rows.iter().map(Vec::as_slice)) {
             let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
             let _ = writeln!(out, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
         }
@@ -102,6 +102,12 @@ impl Table {
         }
         out + &rule(&widths, ["└", "┴", "┘"])
     }
+}
+
+/// Aligns rows as Consul's commands do, whose titles keep their case.
+pub(crate) fn as_consul(titles: Vec<&'static str>, rows: Vec<Vec<String>>) -> String {
+    let head = Vec::from_iter(titles.iter().map(ToString::to_string));
+    Table { titles, rows }.columns(&head)
 }
 
 fn width(text: &str) -> usize {

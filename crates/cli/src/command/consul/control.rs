@@ -1,63 +1,107 @@
-//! `consul reload` and `consul leave`, with Consul's flags and variables.
+//! The commands of the link `consul` that call an agent, with Consul's flags and variables.
 
-use super::api::Api;
-use crate::args::{ClientArgs, TokenArgs};
+use super::api::{Api, escaped};
+use super::members::{self, MembersArgs};
+use crate::args::{ClientArgs, TokenArgs, transport};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::{os, output};
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use flags::env::{Environment, FixedEnv, ProcessEnv};
 use flags::value;
 use std::ffi::OsString;
+use tls::{KeyPair, Role};
 
 /// A leave waits for the servers.
 const TIMEOUT: &str = "30s";
 
 /// What an agent is asked to do.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Order {
+#[derive(Subcommand, Debug)]
+enum Order {
     Reload,
     Leave,
+    Join {
+        #[arg(required = true)]
+        addresses: Vec<String>,
+    },
+    Members(MembersArgs),
 }
 
 #[derive(Parser, Debug)]
 #[command(name = "consul", no_binary_name = true, args_override_self = true)]
 struct ControlArgs {
-    #[arg(long)]
+    #[command(subcommand)]
+    order: Order,
+    #[arg(long, global = true)]
     http_addr: Option<String>,
-    #[arg(long)]
+    #[arg(long, global = true)]
     token: Option<String>,
-    #[arg(long)]
+    #[arg(long, global = true)]
     token_file: Option<String>,
-    #[arg(long)]
+    #[arg(long, global = true)]
     ca_file: Option<String>,
-    #[arg(long)]
+    #[arg(long, global = true)]
+    ca_path: Option<String>,
+    #[arg(long, global = true)]
     client_cert: Option<String>,
-    #[arg(long)]
+    #[arg(long, global = true)]
     client_key: Option<String>,
+    #[arg(long, global = true)]
+    tls_server_name: Option<String>,
 }
 
-pub(crate) fn run(order: Order, words: &[OsString]) -> Result<(), Failure> {
+/// `words` begin with the command. As in Consul, every error has the exit code 1, and 2 says that no member matches.
+pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let with_two_dashes = |word: &OsString| match word.to_str() {
         Some(flag) if flag.starts_with('-') && !flag.starts_with("--") => format!("-{flag}").into(),
         _ => word.clone(),
     };
     let args = ControlArgs::try_parse_from(words.iter().map(with_two_dashes))?;
-    let token = TokenArgs { token: args.token()? };
-    let context = ClientContext::resolve(&args.client(), &FixedEnv(&[]))?;
-    let (path, done) = match order {
-        Order::Reload => ("/v1/agent/reload", "Configuration reload triggered\n"),
-        Order::Leave => ("/v1/agent/leave", "Graceful leave complete\n"),
-    };
-    os::block_on(async { Api::new(&context, &token)?.put(path, "").await })?;
-    output::write(done)
+    let text = os::block_on(args.call()).map_err(as_consul_failure)?;
+    if text.is_empty() {
+        return Err(Failure { code: 2, ..Failure::reported() });
+    }
+    output::write(text)
+}
+
+/// The usual remedies for a failed connection name flags that these commands do not have.
+fn as_consul_failure(failure: Failure) -> Failure {
+    if failure.code != Failure::connection("").code {
+        return Failure { code: 1, ..failure };
+    }
+    Failure::error(format!(
+        "{}\n  try: -http-addr with an agent that runs; `consul -h` lists the flags for TLS",
+        failure.text().lines().next().unwrap_or_default()
+    ))
 }
 
 fn or_variable(flag: &Option<String>, name: &str) -> Option<String> {
-    flag.clone().or_else(|| ProcessEnv.get(name))
+    flag.clone().or_else(|| ProcessEnv.get(name)).filter(|it| !it.is_empty())
+}
+
+fn switch_in(variable: &str) -> Option<bool> {
+    value::switch(&ProcessEnv.get(variable)?).ok()
 }
 
 impl ControlArgs {
+    /// Returns what to print.
+    async fn call(&self) -> Result<String, Failure> {
+        let context = self.context()?;
+        let mut api = Api::new(&context, &TokenArgs { token: self.token()? })?;
+        match &self.order {
+            Order::Reload => {
+                api.put("/v1/agent/reload", "").await?;
+                Ok("Configuration reload triggered\n".into())
+            }
+            Order::Leave => {
+                api.put("/v1/agent/leave", "").await?;
+                Ok("Graceful leave complete\n".into())
+            }
+            Order::Join { addresses } => join(&mut api, addresses).await,
+            Order::Members(args) => members::table(&mut api, args).await,
+        }
+    }
+
     /// `Api` falls back to `CONSUL_HTTP_TOKEN`.
     fn token(&self) -> Result<Option<String>, Failure> {
         match (&self.token, or_variable(&self.token_file, "CONSUL_HTTP_TOKEN_FILE")) {
@@ -68,21 +112,61 @@ impl ControlArgs {
         }
     }
 
-    fn client(&self) -> ClientArgs {
+    fn context(&self) -> Result<ClientContext, Failure> {
         let address = or_variable(&self.http_addr, "CONSUL_HTTP_ADDR");
         let address = address.unwrap_or_else(|| "127.0.0.1:8500".into());
-        let is_secure =
-            ProcessEnv.get("CONSUL_HTTP_SSL").is_some_and(|it| value::switch(&it) == Ok(true));
-        let scheme = if is_secure { "https" } else { "http" };
+        let scheme = if switch_in("CONSUL_HTTP_SSL") == Some(true) { "https" } else { "http" };
         let url = if address.contains("://") { address } else { format!("{scheme}://{address}") };
-        let mut client =
-            ClientArgs { command_timeout: Some(TIMEOUT.into()), ..ClientArgs::default() };
+        let client = ClientArgs {
+            endpoints: vec![url.clone()],
+            command_timeout: Some(TIMEOUT.into()),
+            ..ClientArgs::default()
+        };
+        let mut context = ClientContext::resolve(&client, &FixedEnv(&[]))?;
         if url.starts_with("https://") {
-            client.tls.cacert = or_variable(&self.ca_file, "CONSUL_CACERT");
-            client.tls.cert = or_variable(&self.client_cert, "CONSUL_CLIENT_CERT");
-            client.tls.key = or_variable(&self.client_key, "CONSUL_CLIENT_KEY");
+            context.transport = transport::from_options(self.tls()?)?;
         }
-        client.endpoints = vec![url];
-        client
+        Ok(context)
     }
+
+    fn tls(&self) -> Result<tls::Options, Failure> {
+        let verify = switch_in("CONSUL_HTTP_SSL_VERIFY") != Some(false);
+        let mut options = tls::Options { role: Role::Client { verify }, ..tls::Options::default() };
+        options.files.authorities = or_variable(&self.ca_file, "CONSUL_CACERT").map(Into::into);
+        if verify
+            && options.files.authorities.is_none()
+            && or_variable(&self.ca_path, "CONSUL_CAPATH").is_some()
+        {
+            return Err(Failure::error(
+                "a directory of CAs is not supported\n  try: -ca-file or CONSUL_CACERT, with its certificates in one file",
+            ));
+        }
+        let certificate = or_variable(&self.client_cert, "CONSUL_CLIENT_CERT");
+        options.files.own = match (certificate, or_variable(&self.client_key, "CONSUL_CLIENT_KEY"))
+        {
+            (Some(certificate), Some(key)) => {
+                Some(KeyPair { certificate: certificate.into(), key: key.into() })
+            }
+            (None, None) => None,
+            _ => return Err(Failure::error("-client-cert and -client-key need each other")),
+        };
+        options.rules.server_alias = or_variable(&self.tls_server_name, "CONSUL_TLS_SERVER_NAME");
+        options.rules.requires_alias = options.rules.server_alias.is_some();
+        Ok(options)
+    }
+}
+
+/// As in Consul, one address that works is a success.
+async fn join(api: &mut Api<'_>, addresses: &[String]) -> Result<String, Failure> {
+    let mut joined = 0;
+    for address in addresses {
+        match api.put(&format!("/v1/agent/join/{}", escaped(address)), "").await {
+            Ok(_) => joined += 1,
+            Err(why) => output::note!("cannot join {address}: {}", as_consul_failure(why).text()),
+        }
+    }
+    if joined == 0 {
+        return Err(Failure::reported());
+    }
+    Ok(format!("Successfully joined cluster by contacting {joined} nodes.\n"))
 }

@@ -1,0 +1,223 @@
+//! What the setups of Consul rely on once they run: DNS settings, logs and health checks, at servers and at agents.
+
+use crate::as_etcd::{called, words};
+use crate::consul_link::{Host, write};
+use crate::harness::{Output, PATIENCE, directory, output, ports, wait_until};
+use crate::tls::certs;
+use rustix::process::Signal;
+use simple_dns::rdata::RData;
+use simple_dns::{CLASS, Name, Packet, Question, ResourceRecord, TYPE};
+use std::fs;
+use std::net::UdpSocket;
+use std::path::Path;
+
+fn consul(dir: &Path, line: &str) -> Output {
+    output(called("consul", dir), &words(line))
+}
+
+/// A server and an agent in the network `127.57.NUMBER`, once they know each other.
+fn server_and_agent(dir: &Path, number: u8, [of_server, of_agent]: [&str; 2]) -> [Host; 2] {
+    let server = Host::start(dir, &format!("127.57.{number}.2"), &format!("-dev {of_server}"));
+    server.wait_for_status("PUT /v1/kv/k", 200);
+    let agent =
+        Host::start(dir, &format!("127.57.{number}.1"), &format!("-join {} {of_agent}", server.ip));
+    agent.wait_for_count("/v1/agent/members", 2);
+    [server, agent]
+}
+
+/// The records of all sections. The response must come from `at`.
+fn resolve(at: &str, name: &str, kind: TYPE) -> Vec<ResourceRecord<'static>> {
+    let mut query = Packet::new_query(1);
+    query.questions.push(Question::new(
+        Name::new_unchecked(name),
+        kind.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.send_to(&query.build_bytes_vec().unwrap(), at).unwrap();
+    let mut bytes = [0; 512];
+    let (length, from) = socket.recv_from(&mut bytes).unwrap();
+    assert_eq!(from.to_string(), at);
+    let response = Packet::parse(&bytes[..length]).unwrap();
+    let records = [response.answers, response.name_servers, response.additional_records].concat();
+    records.into_iter().map(ResourceRecord::into_owned).collect()
+}
+
+#[test]
+fn dns_obeys_its_settings() {
+    let dir = directory("consul-dns-settings");
+    let settings = r#"dns_config {
+        only_passing = true
+        a_record_limit = 2
+        node_ttl = "1m"
+        service_ttl { "*" = "5s" "db*" = "7s" "db-r*" = "8s" "DB-main" = "0s" }
+        soa { min_ttl = 3 retry = 11 }
+    }"#;
+    write(&dir, "a.hcl", settings);
+    let hosts = server_and_agent(&dir, 1, ["-config-file a.hcl"; 2]);
+    for (id, name) in words("web web web db db-read db-main ill alias").into_iter().enumerate() {
+        let address = if name == "alias" { "n.node.consul".into() } else { format!("10.0.1.{id}") };
+        let status = if name == "ill" { "warning" } else { "passing" };
+        let id = id.to_string();
+        let body = serde_json::json!({
+            "Node": "n", "Address": "10.0.0.1",
+            "Service": { "ID": id, "Service": name, "Address": address },
+            "Check": { "Name": id, "ServiceID": id, "Status": status },
+        });
+        assert_eq!(
+            hosts[0].call("PUT /v1/catalog/register", &body.to_string()).unwrap().status,
+            200
+        );
+    }
+    for host in &hosts {
+        let at = format!("{}:8600", host.ip);
+        for (name, kind, ttls) in [
+            ("web.service.consul", TYPE::A, &[5, 5][..]),
+            ("web.service.consul", TYPE::SRV, &[5; 6]),
+            ("_db._tcp.consul", TYPE::SRV, &[7, 7]),
+            ("db-read.service.consul", TYPE::A, &[8]),
+            ("db-Main.service.consul", TYPE::A, &[0]),
+            ("alias.service.consul", TYPE::A, &[5, 60]),
+            ("n.node.consul", TYPE::A, &[60]),
+            ("ill.service.consul", TYPE::A, &[3]),
+            ("ill.service.consul", TYPE::SRV, &[3]),
+        ] {
+            assert_eq!(
+                Vec::from_iter(resolve(&at, name, kind).iter().map(|it| it.ttl)),
+                ttls,
+                "{name}"
+            );
+        }
+        let RData::SOA(soa) = resolve(&at, "consul", TYPE::SOA).remove(0).rdata else { panic!() };
+        assert_eq!((soa.minimum, soa.retry, soa.refresh), (3, 11, 3600));
+    }
+}
+
+/// The kernel chose the source, and the clients in containers dropped the response.
+#[test]
+fn dns_on_all_addresses_answers_from_the_one_that_was_asked() {
+    let dir = directory("consul-dns-source");
+    write(&dir, "a.hcl", r#"addresses { dns = "0.0.0.0" }"#);
+    let ports: [u16; 2] = ports();
+    let flags = ports.map(|it| format!("-config-file a.hcl -dns-port {it}"));
+    let _hosts = server_and_agent(&dir, 2, [&flags[0], &flags[1]]);
+    for port in ports {
+        assert_eq!(resolve(&format!("127.57.2.9:{port}"), "consul", TYPE::SOA).len(), 1);
+    }
+}
+
+#[test]
+fn the_log_goes_to_its_file_and_is_rotated() {
+    let dir = directory("consul-log-file");
+    write(&dir, "a.hcl", r#"log_file = "s/" log_rotate_bytes = 1 log_rotate_max_files = 2"#);
+    let [server, agent] = server_and_agent(&dir, 3, ["-config-file a.hcl", "-log-file a.log"]);
+    fs::remove_file(dir.join("a.log")).unwrap();
+    agent.stop(Signal::TERM);
+    server.stop(Signal::TERM);
+    assert!(fs::read_to_string(dir.join("a.log")).unwrap().contains("stopping"));
+    assert_eq!(fs::read_to_string(dir.join("s/consul.log")).unwrap().lines().count(), 1);
+    assert_eq!(dir.join("s").read_dir().unwrap().count(), 3);
+}
+
+#[test]
+fn a_log_that_takes_no_lines_stops_nothing() {
+    let dir = directory("consul-log-full");
+    fs::create_dir_all(&dir).unwrap();
+    std::os::unix::fs::symlink("/dev/full", dir.join("full")).unwrap();
+    let [server, agent] = server_and_agent(&dir, 4, ["-log-file full -log-rotate-bytes 1"; 2]);
+    agent.stop(Signal::TERM);
+    server.stop(Signal::TERM);
+    assert!(dir.join("full").is_symlink());
+}
+
+#[test]
+fn the_reason_of_a_failed_start_is_in_the_log_file() {
+    let dir = directory("consul-log-failure");
+    write(&dir, "a.hcl", r#"log_file = "a.log""#);
+    write(&dir, "broken.json", "{");
+    for (flags, reason) in [
+        ("-srever", "unknown flag"),
+        ("-hcl srever=true", "unknown key"),
+        ("-config-file broken.json", "broken.json"),
+        ("-config-dir absent", "absent"),
+        ("-dev -bind 127.57.5.1 -client 192.0.2.77", "192.0.2.77"),
+        ("-data-dir d -join 127.57.5.1 -client 192.0.2.77", "192.0.2.77"),
+    ] {
+        let failure = consul(&dir, &format!("agent {flags} -config-file a.hcl"));
+        let log = fs::read_to_string(dir.join("a.log")).unwrap();
+        let last = log.lines().last().unwrap();
+        assert!(last.contains("has failed") && last.contains(reason), "{log} {failure:?}");
+        fs::remove_file(dir.join("a.log")).unwrap();
+    }
+    let refusal = consul(&dir, "agent -dev -bind 127.57.5.1 -log-file a.hcl/log");
+    assert!(refusal.err.contains("cannot log to a.hcl/log"), "{refusal:?}");
+}
+
+#[test]
+fn members_has_consuls_columns_and_exit_codes_and_needs_no_server() {
+    let dir = directory("consul-members");
+    let [server, agent] = server_and_agent(&dir, 6, [""; 2]);
+    let members =
+        |flags: &str| consul(&dir, &format!("members -http-addr=127.57.6.1:8500 {flags}"));
+    let table = members("-status=^al|left -detailed=false").ok();
+    let rows = Vec::from_iter(table.lines().map(words));
+    assert_eq!(rows[0], words("Node Address Status Type Build Protocol DC Partition Segment"));
+    assert_eq!(rows[1][2..], words("alive server 1.16.0 2 dc1 default <all>"));
+    assert_eq!([rows[2][0], rows[2][3]], ["127.57.6.1", "client"]);
+    let servers = members("-wan -detailed").ok();
+    assert!(servers.contains(",role=consul,") && !servers.contains("role=node"), "{servers}");
+    assert_eq!(members("-status failed").code, Some(2));
+    server.stop(Signal::TERM);
+    wait_until("the agent lists only itself", || members("").out.lines().count() == 2);
+    drop(agent);
+    assert_eq!(members("").code, Some(1));
+}
+
+#[test]
+fn members_reads_consuls_variables_for_tls() {
+    let dir = directory("consul-members-tls");
+    write(&dir, "a.hcl", r#"cert_file = "s.crt" key_file = "s.key" ports { https = 8501 }"#);
+    for line in ["init", "node s client.dc1.consul"] {
+        certs(&dir, &words(line)).ok();
+    }
+    let _hosts = server_and_agent(&dir, 7, ["", "-config-file a.hcl"]);
+    for (name, value, code) in [
+        ("CONSUL_TLS_SERVER_NAME", "client.dc1.consul", 0),
+        ("CONSUL_TLS_SERVER_NAME", "other", 1),
+        ("CONSUL_HTTP_SSL_VERIFY", "false", 0),
+        ("CONSUL_HTTP_SSL_VERIFY", "true", 1),
+    ] {
+        let mut command = called("consul", &dir);
+        command.env("CONSUL_HTTP_ADDR", "127.57.7.1:8501").env("CONSUL_HTTP_SSL", "true");
+        command.env("CONSUL_CACERT", "ca.crt").env(name, value);
+        let outcome = output(command, &["members"]);
+        assert_eq!(outcome.code, Some(code), "{name}={value}: {outcome:?}");
+    }
+}
+
+#[test]
+fn the_refusal_of_a_snapshot_names_our_command() {
+    let refusal = consul(&directory("consul-snapshot"), "snapshot save a.snap");
+    assert!(refusal.code == Some(4) && refusal.err.contains("snapshot save FILE"), "{refusal:?}");
+}
+
+/// Over HTTP/2 the response had a body, so an agent reset the stream, retried, and answered with 500.
+#[tokio::test]
+async fn head_gets_consuls_status_and_no_body() {
+    let dir = directory("consul-head");
+    for host in &server_and_agent(&dir, 8, [""; 2]) {
+        let socket = tokio::net::TcpStream::connect((host.ip.as_str(), 8500)).await.unwrap();
+        let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
+        tokio::spawn(connection);
+        for (path, status) in
+            [("v1/kv/k", 405), ("v1/agent/self", 405), ("v1/none", 404), ("metrics", 200)]
+        {
+            let request = http::Request::head(format!("http://{}/{path}", host.ip)).body(());
+            let response = sender.send_request(request.unwrap(), true).unwrap().0.await.unwrap();
+            assert_eq!(response.status(), status, "{path}");
+            assert!(response.into_body().data().await.is_none(), "{path}");
+        }
+    }
+}

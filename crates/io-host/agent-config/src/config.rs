@@ -6,10 +6,11 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::definition::Definition;
-use crate::error::Origin;
+use treatment::Notices;
 
-/// The honoured settings, and the list of those that were ignored.
+use crate::definition::Definition;
+
+/// The obeyed settings, and notices about the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
     /// The node's name in the catalog.
@@ -28,6 +29,10 @@ pub struct Config {
     pub is_server: Option<bool>,
     /// `-dev`. It changes no other field.
     pub is_dev: bool,
+    /// Whether `trimaran server` reads the files.
+    pub is_embedded: bool,
+    /// Whether `encrypt` is given, which in Consul keeps strangers from joining.
+    pub has_gossip_key: bool,
     /// Whether this server starts a cluster alone, which others may join.
     pub bootstrap: Option<bool>,
     /// How many servers start the cluster together. Never zero.
@@ -64,6 +69,10 @@ pub struct Config {
     pub kv_max_value_size: Option<u64>,
     /// `dns_config.max_stale`.
     pub dns_max_stale: Option<Duration>,
+    /// The settings in `dns_config` that shape answers.
+    pub dns: DnsConfig,
+    /// Where the log goes beside standard error.
+    pub log: LogOutputs,
     /// The least severe level that is logged.
     pub log_level: Option<LogLevel>,
     /// Whether the log is written as JSON.
@@ -74,8 +83,40 @@ pub struct Config {
     pub services: Vec<Definition>,
     /// `check` and `checks` outside of services, in the order of the sources.
     pub checks: Vec<Definition>,
-    /// What had no effect, for the log.
-    pub ignored: Vec<Ignored>,
+    /// What is not obeyed. Its refusals are those of fields in services and checks.
+    pub notices: Notices,
+}
+
+/// The settings in `dns_config` that shape answers. All times are in seconds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names are Consul's")]
+pub struct DnsConfig {
+    pub only_passing: Option<bool>,
+    pub a_record_limit: Option<usize>,
+    pub node_ttl: Option<u32>,
+    /// The keys are in lower case.
+    pub service_ttl: BTreeMap<String, u32>,
+    pub soa_refresh: Option<i32>,
+    pub soa_retry: Option<i32>,
+    pub soa_expire: Option<i32>,
+    pub soa_min_ttl: Option<u32>,
+}
+
+/// `log_file`, `log_rotate_…` and syslog. No count is zero.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogOutputs {
+    /// A file, or a directory for `consul.log`.
+    pub file: Option<PathBuf>,
+    /// The size at which the file is rotated. A negative one is no limit.
+    pub rotate_bytes: Option<i64>,
+    /// The age at which it is rotated.
+    pub rotate_duration: Option<Duration>,
+    /// How many old files are kept. A negative number keeps none.
+    pub rotate_max_files: Option<i64>,
+    /// Whether the log goes to syslog.
+    pub enable_syslog: Option<bool>,
+    /// The code of the facility.
+    pub syslog_facility: Option<u8>,
 }
 
 /// The addresses of the listeners for clients. No list is empty.
@@ -120,8 +161,6 @@ pub struct Tls {
     pub verify_outgoing: Option<bool>,
     /// Whether a server's certificate must have the name `server.DATACENTER.DOMAIN`.
     pub verify_server_hostname: Option<bool>,
-    /// The name in this node's certificate, if it is not the node's name.
-    pub server_name: Option<String>,
 }
 
 /// The TLS settings of one kind of connection.
@@ -129,8 +168,8 @@ pub struct Tls {
 pub struct TlsEndpoint {
     /// A file of trusted certificates.
     pub ca_file: Option<PathBuf>,
-    /// A directory of trusted certificates.
-    pub ca_path: Option<PathBuf>,
+    /// Whether `tls_min_version` excludes TLS 1.2.
+    pub requires_tls_13: Option<bool>,
     /// This node's certificate.
     pub cert_file: Option<PathBuf>,
     /// This node's private key.
@@ -183,6 +222,8 @@ pub struct Tokens {
     pub default: Option<Token>,
     /// For the agent's own node.
     pub agent: Option<Token>,
+    /// Lets its holder control the agent of a host, also while no server answers.
+    pub agent_recovery: Option<Token>,
     /// For DNS queries.
     pub dns: Option<Token>,
     /// For the services and checks in files that have no token of their own.
@@ -224,23 +265,6 @@ pub enum LogLevel {
     Error,
 }
 
-/// A setting or a file that has no effect, or less than in Consul.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ignored {
-    /// The setting, such as `ports.serf_wan`, or `file` for a file that was skipped.
-    pub name: &'static str,
-    /// Where it was written.
-    pub origin: Origin,
-    /// Why it has no effect.
-    pub reason: &'static str,
-}
-
-impl fmt::Display for Ignored {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} is ignored: {}", self.origin, self.name, self.reason)
-    }
-}
-
 impl Config {
     /// Names the settings that differ in `new` and that a reload does not apply: all but the services, the checks,
     /// `node_meta` and the tokens.
@@ -249,7 +273,7 @@ impl Config {
         // The pattern is exhaustive, so a new field does not compile until it is listed here.
         macro_rules! compare {
             ($($field:ident: $name:literal,)*) => {{
-                let Self { $($field,)* acl, node_meta: _, services: _, checks: _, ignored: _ } = self;
+                let Self { $($field,)* acl, node_meta: _, services: _, checks: _, notices: _, is_embedded: _ } = self;
                 let Acl { enabled, default_policy, down_policy, enable_token_persistence, tokens: _ } = acl;
                 [
                     $(($name, *$field != new.$field),)*
@@ -268,6 +292,7 @@ impl Config {
             data_dir: "data_dir",
             is_server: "server",
             is_dev: "-dev",
+            has_gossip_key: "encrypt",
             bootstrap: "bootstrap",
             bootstrap_expect: "bootstrap_expect",
             join: "retry_join",
@@ -285,6 +310,8 @@ impl Config {
             session_ttl_min: "session_ttl_min",
             kv_max_value_size: "limits.kv_max_value_size",
             dns_max_stale: "dns_config.max_stale",
+            dns: "dns_config",
+            log: "log_file, log_rotate_… or syslog",
             log_level: "log_level",
             log_json: "log_json",
             pid_file: "pid_file",

@@ -22,14 +22,22 @@ pub struct Definition {
     pub json: Json,
 }
 
+impl Definition {
+    /// Its file and line, for messages.
+    #[must_use]
+    pub fn place(&self) -> String {
+        format!("{}:{}", self.file.display(), self.line)
+    }
+}
+
 impl fmt::Debug for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Definition({}:{})", self.file.display(), self.line)
+        write!(f, "Definition({})", self.place())
     }
 }
 
 /// The fields of services and checks. They are matched without regard to case and underscores.
-const FIELDS: &str = "address alias_node alias_service args body check checks connect \
+pub(crate) const FIELDS: &str = "address alias_node alias_service args body check checks connect \
     deregister_critical_service_after disable_redirects docker_container_id enable_tag_override \
     failures_before_critical failures_before_warning grpc grpc_use_tls h2ping h2ping_use_tls header http id \
     interval kind locality meta method name native notes os_service output_max_size passing port proxy \

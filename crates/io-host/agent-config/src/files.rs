@@ -4,10 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::config::Ignored;
+use treatment::{Notices, Treatment};
+
 use crate::error::{Origin, Problem};
 use crate::limits::{FILE_BYTES_MAX, FILES_MAX, TOTAL_BYTES_MAX};
 use crate::syntax::{Node, parse_hcl, parse_json};
+
+const SKIPPED: &str = "as in Consul, a file is read only if its name ends in .json or .hcl";
 
 #[derive(Clone, Copy)]
 pub(crate) enum Format {
@@ -43,6 +46,8 @@ impl Document {
         let text = self.text.trim_start_matches('\u{feff}');
         let parsed = match self.format {
             Format::Json if !text.trim().is_empty() => parse_json(text),
+            // JSON is valid HCL 1.
+            Format::Hcl if text.trim_start().starts_with('{') => parse_json(text),
             Format::Json | Format::Hcl => parse_hcl(text),
         };
         parsed.map_err(|error| self.origin.at(error.line).problem(error.message))
@@ -53,7 +58,7 @@ impl Document {
 #[derive(Default)]
 pub(crate) struct Files {
     pub(crate) documents: Vec<Document>,
-    pub(crate) skipped: Vec<Ignored>,
+    pub(crate) skipped: Notices,
     bytes: usize,
 }
 
@@ -62,18 +67,20 @@ impl Files {
     /// whatever their names are.
     pub(crate) fn add(&mut self, path: &Path, format: Option<Format>) -> Result<(), Problem> {
         if !fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir() {
-            let message = "the name must end in .json or .hcl, unless -config-format is given";
-            let format = format.or(Format::of(path)).ok_or_else(|| problem(path, message))?;
-            return self.add_file(path, format);
+            match format.or(Format::of(path)) {
+                Some(format) => self.add_file(path, format)?,
+                None => self.skipped.warn(
+                    path.to_string_lossy(),
+                    SKIPPED,
+                    "rename it, or add -config-format",
+                ),
+            }
+            return Ok(());
         }
         for entry in list(path)?.iter().filter(|entry| !entry.is_dir()) {
             match format.or(Format::of(entry)) {
                 Some(format) => self.add_file(entry, format)?,
-                None => self.skipped.push(Ignored {
-                    name: "file",
-                    origin: Origin::Path(entry.as_path().into()),
-                    reason: "its name does not end in .json or .hcl",
-                }),
+                None => self.skipped.add(entry.to_string_lossy(), Treatment::Ignored(SKIPPED)),
             }
         }
         Ok(())

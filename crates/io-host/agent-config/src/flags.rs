@@ -92,6 +92,11 @@ const FLAGS: &[(&str, Kind, &str)] = &[
     ("ui-dir", Text, "ui_dir"),
 ];
 
+/// The flags that stand for a key, with their dashes.
+pub(crate) fn flags_of(key: &str) -> impl Iterator<Item = String> {
+    FLAGS.iter().filter(move |(_, _, own)| *own == key).map(|(name, ..)| format!("-{name}"))
+}
+
 /// A flag that was given.
 #[derive(Clone)]
 pub(crate) struct Flag {

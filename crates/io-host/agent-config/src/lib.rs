@@ -1,7 +1,7 @@
 //! Turns the command line and the configuration files of a Consul agent into typed settings.
 //!
 //! [`Sources`] holds the flags and the paths. Each [`Sources::load`] reads the files anew and returns a [`Config`], so
-//! a reload is one more call. `settings/table.rs` says of every setting whether it is honoured, ignored or refused.
+//! a reload is one more call. `settings` says of every setting whether it is obeyed, ignored, warned of or refused.
 //!
 //! No error, notice or `Debug` output contains a token or the value of a refused setting.
 
@@ -18,9 +18,10 @@ mod syntax;
 
 pub use address::{Interface, advertise_address, default_advertise_address, resolve_template};
 pub use config::{
-    Acl, Addresses, Config, DefaultPolicy, DownPolicy, Ignored, LogLevel, Port, Ports, Tls,
-    TlsEndpoint, Token, Tokens,
+    Acl, Addresses, Config, DefaultPolicy, DnsConfig, DownPolicy, LogLevel, LogOutputs, Port,
+    Ports, Tls, TlsEndpoint, Token, Tokens,
 };
 pub use definition::Definition;
 pub use error::{Error, Origin, Problem};
+pub use settings::rows;
 pub use sources::Sources;

@@ -17,6 +17,7 @@ pub struct Sources {
     paths: Vec<PathBuf>,
     format: Option<Format>,
     is_dev: bool,
+    is_embedded: bool,
     flags: Vec<Flag>,
     /// The texts of `-hcl`.
     fragments: Vec<Document>,
@@ -26,6 +27,11 @@ impl Sources {
     /// Files and directories without any flags, in the order in which they are merged.
     pub fn from_paths(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
         Self { paths: paths.into_iter().map(Into::into).collect(), ..Self::default() }
+    }
+
+    /// The same for `trimaran server`, whose process only flags configure.
+    pub fn embedded(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Self {
+        Self { is_embedded: true, ..Self::from_paths(paths) }
     }
 
     /// Reads the arguments after `consul agent`. It opens no file. The caller handles `-h` and `-help`.
@@ -61,6 +67,19 @@ impl Sources {
         Ok(sources)
     }
 
+    /// The same without the arguments that are wrong, for [`Self::salvage`].
+    #[must_use]
+    pub fn from_valid_args(mut arguments: &[OsString]) -> Self {
+        let mut valid = Vec::new();
+        while !arguments.is_empty() {
+            let mut candidates = [1, 2].into_iter().filter_map(|words| arguments.get(..words));
+            let flag = candidates.find(|it| Self::from_args(*it).is_ok()).unwrap_or_default();
+            valid.extend(flag);
+            arguments = arguments.get(flag.len().max(1)..).unwrap_or_default();
+        }
+        Self::from_args(valid).unwrap_or_default()
+    }
+
     /// Reads the files, then applies the flags, then `-hcl`. A later value replaces an earlier one, lists append, and
     /// maps merge. It blocks while it reads.
     ///
@@ -71,6 +90,25 @@ impl Sources {
         for path in &self.paths {
             files.add(path, self.format)?;
         }
+        self.merge(&files).finish(Config {
+            is_dev: self.is_dev,
+            is_embedded: self.is_embedded,
+            notices: files.skipped,
+            ..Config::default()
+        })
+    }
+
+    /// What can still be read of a configuration that may not load. It is only good for finding the log of a failed start.
+    #[must_use]
+    pub fn salvage(&self) -> Config {
+        let mut files = Files::default();
+        for path in &self.paths {
+            _ = files.add(path, self.format);
+        }
+        self.merge(&files).salvage()
+    }
+
+    fn merge(&self, files: &Files) -> Merger {
         let mut merger = Merger::default();
         for document in &files.documents {
             merger.add_document(document);
@@ -81,7 +119,7 @@ impl Sources {
         for document in &self.fragments {
             merger.add_document(document);
         }
-        merger.finish(Config { is_dev: self.is_dev, ignored: files.skipped, ..Config::default() })
+        merger
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
-use crate::config::{Config, Ignored, TlsEndpoint};
+use crate::config::{Config, Port, TlsEndpoint};
 use crate::error::{Origin, Problem};
 
 /// Consul's limit on the pairs of `node_meta`.
@@ -13,7 +13,7 @@ const NODE_META_PAIRS_MAX: usize = 64;
 #[derive(Default)]
 pub(super) struct Draft {
     config: Config,
-    /// Where each honoured setting was written last.
+    /// Where each setting was written last.
     pub(super) origins: BTreeMap<&'static str, Origin>,
     pub(super) primary_datacenter: Option<String>,
     pub(super) acl_datacenter: Option<String>,
@@ -42,7 +42,35 @@ impl Draft {
         Self { config, ..Self::default() }
     }
 
-    pub(super) fn finish(mut self) -> Result<Config, Problem> {
+    pub(super) fn runs_server(&self) -> bool {
+        self.is_embedded || self.is_server.unwrap_or(self.is_dev)
+    }
+
+    pub(super) fn has_acls(&self) -> bool {
+        self.acl.enabled == Some(true)
+    }
+
+    /// Without ACLs, only the service mesh needs the primary datacenter.
+    pub(super) fn has_remote_acls(&self) -> bool {
+        let primary = self.primary_datacenter.as_ref().or(self.acl_datacenter.as_ref());
+        self.has_acls()
+            && primary.is_some_and(|it| it != self.datacenter.as_deref().unwrap_or("dc1"))
+    }
+
+    /// Whether certificates are verified for which no file has the authorities.
+    pub(super) fn lacks_ca_file(&self) -> bool {
+        let tls = &self.tls;
+        let verifies_rpc =
+            [tls.verify_outgoing, tls.internal_rpc.verify_incoming].contains(&Some(true));
+        let verifies_https = tls.https.verify_incoming == Some(true)
+            && matches!(self.ports.https, Some(Port::Number(_)));
+        let is_missing = verifies_rpc && tls.internal_rpc.ca_file.is_none()
+            || verifies_https && tls.https.ca_file.is_none();
+        is_missing && !self.is_embedded
+    }
+
+    /// Derives the settings that follow from others.
+    pub(super) fn resolve(&mut self) {
         self.resolve_tls();
         let mut seen = BTreeSet::new();
         self.join.retain(|host| seen.insert(host.clone()));
@@ -51,22 +79,22 @@ impl Draft {
         }
         if self.enable_script_checks == Some(true) {
             self.enable_local_script_checks = Some(true);
-            self.config.ignored.push(Ignored {
-                name: "enable_script_checks for the HTTP API",
-                origin: self.origin("enable_script_checks"),
-                reason: "only checks in files run scripts, as with enable_local_script_checks",
-            });
         }
+    }
+
+    pub(super) fn finish(self) -> Result<Config, Problem> {
         self.validate()?;
         Ok(self.config)
     }
 
     fn resolve_tls(&mut self) {
         let tls = &mut self.config.tls;
+        let verifies_only_rpc = tls.internal_rpc.verify_incoming == Some(true)
+            && self.tls_defaults.verify_incoming != Some(true);
         for endpoint in [&mut tls.https, &mut tls.internal_rpc] {
             let defaults = self.tls_defaults.clone();
             endpoint.ca_file = endpoint.ca_file.take().or(defaults.ca_file);
-            endpoint.ca_path = endpoint.ca_path.take().or(defaults.ca_path);
+            endpoint.requires_tls_13 = endpoint.requires_tls_13.or(defaults.requires_tls_13);
             endpoint.cert_file = endpoint.cert_file.take().or(defaults.cert_file);
             endpoint.key_file = endpoint.key_file.take().or(defaults.key_file);
             endpoint.verify_incoming = endpoint.verify_incoming.or(defaults.verify_incoming);
@@ -74,24 +102,25 @@ impl Draft {
         tls.verify_outgoing = tls.verify_outgoing.or(self.default_verify_outgoing);
         tls.verify_server_hostname =
             tls.verify_server_hostname.or(self.default_verify_server_hostname);
-        if tls.verify_server_hostname == Some(true) {
+        // Servers with the same files require TLS. Consul's clients learn that by gossip, and need no `verify_outgoing`.
+        let expects_tls = verifies_only_rpc && tls.internal_rpc.ca_file.is_some();
+        if expects_tls || tls.verify_server_hostname == Some(true) {
             tls.verify_outgoing = Some(true);
         }
     }
 
     fn validate(&self) -> Result<(), Problem> {
-        let datacenter = self.datacenter.as_deref().unwrap_or("dc1");
-        let is_remote = |name: &Option<String>| name.as_ref().is_some_and(|it| it != datacenter);
-        let federation = "is refused: there is no federation, so it must equal `datacenter`";
-        let is_server = self.is_server.unwrap_or(self.is_dev);
+        let is_server = self.runs_server();
         let bootstraps = self.bootstrap == Some(true);
         let expects = self.bootstrap_expect.is_some();
         let rules = [
-            ("primary_datacenter", is_remote(&self.primary_datacenter), federation),
-            ("acl_datacenter", is_remote(&self.acl_datacenter), federation),
             ("bootstrap", bootstraps && !is_server, "needs `server = true`"),
             ("bootstrap_expect", expects && !is_server, "needs `server = true`"),
-            ("bootstrap_expect", expects && bootstraps, "cannot be combined with `bootstrap`"),
+            (
+                "bootstrap_expect",
+                self.bootstrap_expect > Some(1) && bootstraps,
+                "cannot be combined with `bootstrap`",
+            ),
             ("node_meta", self.node_meta.len() > NODE_META_PAIRS_MAX, "has more than 64 pairs"),
         ];
         match rules.into_iter().find(|(_, is_broken, _)| *is_broken) {

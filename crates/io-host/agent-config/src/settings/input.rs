@@ -1,6 +1,6 @@
 //! Converts the value of one setting to its type. As in Consul, an empty string means that the setting is not set.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,6 +13,9 @@ use crate::definition::{Definition, definitions};
 use crate::error::{Origin, Problem};
 use crate::limits::JOIN_ADDRESSES_MAX;
 use crate::syntax::{Node, Value};
+
+/// Resolvers take a longer time for zero (RFC 2181, section 8).
+const DNS_SECONDS_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// The value of a setting, or `None` if it is not set.
 type Parsed<T> = Result<Option<T>, Problem>;
@@ -80,6 +83,28 @@ impl Input {
 
     pub(super) fn duration(&self) -> Parsed<Duration> {
         self.parse("a duration such as \"10s\"", parse_duration)
+    }
+
+    /// A duration, in the whole seconds of DNS.
+    pub(super) fn ttl(&self) -> Parsed<u32> {
+        Ok(self.duration()?.map(|it| it.as_secs().min(DNS_SECONDS_MAX.into()) as u32))
+    }
+
+    /// An object of such durations. Names in DNS have no case.
+    pub(super) fn ttls_by_name(&self) -> Result<BTreeMap<String, u32>, Problem> {
+        let mut ttls = BTreeMap::new();
+        for entry in self.node.entries().ok_or_else(|| self.problem("must be an object"))? {
+            let value =
+                Self { name: self.name, node: entry.node.clone(), origin: self.origin.clone() };
+            ttls.insert(entry.key.to_ascii_lowercase(), value.ttl()?.unwrap_or(0));
+        }
+        Ok(ttls)
+    }
+
+    /// A time of DNS that is written as a number.
+    pub(super) fn seconds<T: TryFrom<u32>>(&self) -> Parsed<T> {
+        let seconds: u32 = self.count()?.unwrap_or(0);
+        Ok(T::try_from(seconds.min(DNS_SECONDS_MAX)).ok())
     }
 
     pub(super) fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Parsed<T> {

@@ -1,11 +1,16 @@
-//! Collects the settings of all sources in order, and applies the table's rule to each one that is still in force.
+//! Collects the settings of all sources in order, and applies the tables to each one that is still in force.
 
 use std::collections::BTreeSet;
 
+use treatment::Treatment;
+
 use super::draft::Draft;
+use super::exceptions::{OUT_OF_SCOPE, rules};
+use super::fields;
 use super::input::Input;
-use super::table::{ALIASES, Rule, TABLE};
-use crate::config::{Config, Ignored};
+use super::rule::Rule;
+use super::table::{ALIASES, Setter, TABLE};
+use crate::config::Config;
 use crate::error::{Error, Origin, Problem, unknown};
 use crate::files::Document;
 use crate::flags::Flag;
@@ -15,7 +20,6 @@ use crate::syntax::{Node, Value};
 struct Assignment {
     /// The current name of the setting. `input` has the name that was written.
     key: &'static str,
-    rule: &'static Rule,
     input: Input,
 }
 
@@ -66,16 +70,16 @@ impl Merger {
         let is_null = matches!(node.value, Value::Null);
         let alias = ALIASES.iter().find(|(old, _)| *old == path);
         let current = alias.map_or(path, |(_, current)| current);
-        if let Some((key, rule)) = rules().find(|(key, _)| *key == current) {
+        if let Some(key) = keys().find(|key| *key == current) {
             if !is_null {
                 let name = alias.map_or(key, |(old, _)| old);
                 let input = Input { name, node: node.clone(), origin };
-                self.assignments.push(Assignment { key, rule, input });
+                self.assignments.push(Assignment { key, input });
             }
             return;
         }
         let prefix = format!("{path}.");
-        if !rules().any(|(key, _)| key.starts_with(&prefix)) {
+        if !keys().any(|key| key.starts_with(&prefix)) {
             self.report(origin.problem(unknown("key", path, known_names())));
         } else if !is_null {
             self.add_section(&prefix, node, &origin);
@@ -88,38 +92,61 @@ impl Merger {
         }
     }
 
+    /// Applies the valid settings, and skips all others.
+    pub(crate) fn salvage(self) -> Config {
+        let mut draft = Draft::default();
+        for Assignment { key, input } in in_force(self.assignments) {
+            if let Some(apply) = setter(key) {
+                _ = apply(&mut draft, &input);
+            }
+        }
+        Config::clone(&draft)
+    }
+
     /// Applies the settings on top of `base`.
     pub(crate) fn finish(mut self, base: Config) -> Result<Config, Error> {
         let mut draft = Draft::new(base);
-        for Assignment { key, rule, input } in in_force(std::mem::take(&mut self.assignments)) {
-            if self.problems.len() == PROBLEMS_MAX {
-                break;
+        let assignments = in_force(std::mem::take(&mut self.assignments));
+        for Assignment { key, input } in &assignments {
+            if self.problems.len() < PROBLEMS_MAX
+                && let Some(apply) = setter(key)
+                && let Err(problem) = apply(&mut draft, input)
+            {
+                self.report(problem);
             }
-            match rule {
-                Rule::Honour(apply) => {
-                    if let Err(problem) = apply(&mut draft, &input) {
-                        self.report(problem);
-                    }
-                    draft.origins.insert(key, input.origin);
+            draft.origins.insert(key, input.origin.clone());
+        }
+        // The scopes of the rules depend on all that is obeyed.
+        draft.resolve();
+        let mut noted = BTreeSet::new();
+        for Assignment { key, input } in &assignments {
+            match exception(key, input, &draft) {
+                Some(Treatment::Refused { why, remedy }) => {
+                    self.report(input.problem(&format!("is refused: {why}; try: {remedy}")));
                 }
-                Rule::Ignore(reason) => {
-                    if !draft.ignored.iter().any(|it| it.name == input.name) {
-                        let Input { name, origin, .. } = input;
-                        draft.ignored.push(Ignored { name, origin, reason });
-                    }
-                }
-                Rule::Refuse(_) if input.is_off() => {}
-                Rule::RefuseUnless(accepted, _) if input.is_one_of(accepted) => {}
-                Rule::Refuse(reason) | Rule::RefuseUnless(_, reason) => {
-                    self.report(input.problem(&format!("is refused: {reason}")));
-                }
+                Some(treatment) if noted.insert(key) => draft.notices.add(input.name, treatment),
+                _ => {}
             }
         }
         if self.problems.is_empty() {
-            return Ok(draft.finish()?);
+            let mut config = draft.finish()?;
+            fields::review(&mut config);
+            return Ok(config);
         }
         Err(Error { problems: self.problems })
     }
+}
+
+/// `None` if the setting is obeyed, or its value asks for nothing.
+fn exception(key: &str, input: &Input, draft: &Draft) -> Option<Treatment> {
+    let mut otherwise = None;
+    for rule in rules().filter(|it| it.concerns(key, input)) {
+        if (rule.scope.holds)(draft) {
+            return Some(rule.treatment);
+        }
+        otherwise = setter(key).is_none().then_some(OUT_OF_SCOPE);
+    }
+    otherwise
 }
 
 /// Drops the single values that a later one replaces. Such a value is neither refused nor resolved.
@@ -133,12 +160,17 @@ fn in_force(mut assignments: Vec<Assignment>) -> Vec<Assignment> {
     assignments
 }
 
-fn rules() -> impl Iterator<Item = (&'static str, &'static Rule)> {
-    TABLE.iter().flat_map(|(keys, rule)| keys.iter().map(move |key| (*key, rule)))
+fn setter(key: &str) -> Option<Setter> {
+    TABLE.iter().find(|(keys, _)| keys.contains(&key)).map(|(_, setter)| *setter)
+}
+
+fn keys() -> impl Iterator<Item = &'static str> {
+    let obeyed = TABLE.iter().flat_map(|(keys, _)| keys.iter().copied());
+    obeyed.chain(rules().flat_map(Rule::keys).filter(|key| !key.ends_with('*')))
 }
 
 /// The names of all settings and sections.
 fn known_names() -> impl Iterator<Item = &'static str> {
-    let keys = rules().map(|(key, _)| key).chain(ALIASES.iter().map(|(old, _)| *old));
+    let keys = keys().chain(ALIASES.iter().map(|(old, _)| *old));
     keys.flat_map(|key| [key, key.rsplit_once('.').map_or(key, |(section, _)| section)])
 }

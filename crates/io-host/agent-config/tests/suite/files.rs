@@ -6,7 +6,7 @@ use std::os::unix::net::UnixListener;
 use agent_config::limits::{FILE_BYTES_MAX, FILES_MAX, TOTAL_BYTES_MAX};
 use agent_config::{Port, Sources};
 
-use crate::harness::{Directory, assert_error};
+use crate::harness::{Directory, assert_error, hcl};
 
 #[test]
 fn files_merge_in_lexical_order() {
@@ -28,15 +28,16 @@ fn files_merge_in_lexical_order() {
     assert_eq!(config.ports.http, Some(Port::Number(1)));
     assert_eq!(config.ports.dns, Some(Port::Number(2)));
     assert_eq!(config.services.iter().map(|it| &it.json["name"]).collect::<Vec<_>>(), ["a", "b"]);
-    assert_eq!(config.ignored.len(), 1);
-    assert!(config.ignored[0].to_string().contains("consul.env: file is ignored"));
+    let ignored = Vec::from_iter(config.notices.ignored.into_values().flatten());
+    assert!(matches!(ignored.as_slice(), [only] if only.ends_with("consul.env")));
 }
 
 #[test]
 fn a_file_without_an_extension_needs_a_format() {
     let directory = Directory::with(&[("config", "server = true")]);
-    let error = Sources::from_paths([directory.0.join("config")]).load().unwrap_err();
-    assert!(error.to_string().contains("must end in .json or .hcl"));
+    let config = Sources::from_paths([directory.0.join("config")]).load().unwrap();
+    assert_eq!((config.is_server, config.notices.warnings.len()), (None, 1));
+    assert_eq!(hcl(r#" {"server": true}"#).unwrap().is_server, Some(true));
     assert_eq!(directory.load(&["-config-format=hcl"]).unwrap().is_server, Some(true));
 }
 

@@ -1,9 +1,10 @@
-//! What is honoured, ignored and refused.
+//! What is obeyed, ignored, warned of and refused.
 
 use std::time::Duration;
 
 use agent_config::limits::{JOIN_ADDRESSES_MAX, PROBLEMS_MAX};
 use agent_config::{Config, DefaultPolicy, LogLevel, Sources, Token};
+use treatment::Notices;
 
 use crate::harness::{Directory, assert_error, from_flags, hcl, json};
 
@@ -25,7 +26,7 @@ fn settings_get_their_types() {
         node_id: Some("adf4238a-882b-9ddc-4a9d-5b6758e4159e".into()),
         ..Config::default()
     };
-    assert_eq!(config, Ok(expected));
+    assert_eq!(Config { notices: Notices::default(), ..config.unwrap() }, expected);
 }
 
 #[test]
@@ -43,7 +44,7 @@ fn a_wrong_setting_is_named_with_its_line() {
         ("node_meta { a = 1 }", "`node_meta` must have strings"),
         ("services = [1]", "`services` must hold an object"),
         ("bootstrap_expect = 3", "`bootstrap_expect` needs `server = true`"),
-        ("primary_datacenter = \"other\"", "`primary_datacenter` is refused"),
+        ("acl_datacenter = \"other\"", "`acl_datacenter` is refused"),
     ] {
         assert_error(hcl(&format!("ui = true\n{text}")), &format!("a.hcl:2: {error}"));
     }
@@ -67,11 +68,41 @@ fn the_servers_to_join_are_bounded() {
 }
 
 #[test]
-fn harmless_settings_are_listed_once() {
-    let text =
-        r#"encrypt = "k" ports { grpc = 8502 } connect { enabled = true } connect { a = 1 }"#;
-    let names: Vec<_> = hcl(text).unwrap().ignored.iter().map(|it| it.name).collect();
-    assert_eq!(names, ["encrypt", "ports.grpc", "connect"]);
+fn a_setting_that_its_owner_may_rely_on_is_warned_of_once() {
+    for (text, setting) in [
+        (r#"encrypt = "k" ports { grpc = 8502 }"#, "encrypt"),
+        ("connect { enabled = true } connect { a = 1 }", "connect"),
+        (r#"telemetry { statsd_address = "a:1" }"#, "telemetry"),
+        ("disable_remote_exec = false", "disable_remote_exec"),
+        ("ports { https = 8501 }", "ports.https"),
+        (r#"server = true serf_lan = "10.0.0.1""#, "serf_lan"),
+        ("verify_incoming = true verify_incoming_https = false", "verify_incoming_https"),
+        (r#"service { name = "a" } service { id = "a" }"#, "a.hcl:1: `id`"),
+        (r#"service { check { tcp = "a:1" http = "http://a" } }"#, "a.hcl:1: `tcp`"),
+    ] {
+        let warnings = hcl(text).unwrap().notices.warnings;
+        assert_eq!(warnings.len(), 1, "{text}");
+        assert_eq!(warnings[0].setting.rsplit('/').next(), Some(setting));
+    }
+}
+
+#[test]
+fn a_setting_is_refused_only_where_it_has_an_effect_in_consul() {
+    for (setting, effective) in [
+        (r#"retry_join_wan = ["a"] translate_wan_addrs = true"#, "server = true"),
+        (r#"limits { request_limits { mode = "enforcing" } }"#, "server = true"),
+        (r#"recursors = ["a"] ports { dns = -1 }"#, "ports { dns = 53 }"),
+        (r#"primary_datacenter = "other""#, "acl { enabled = true }"),
+        ("acl { enabled = true enable_key_list_policy = true }", "server = true"),
+        (r#"ca_path = "a""#, "verify_outgoing = true"),
+        ("enable_agent_tls_for_checks = true", r#"ca_file = "a""#),
+    ] {
+        assert_eq!(hcl(setting).unwrap().notices.warnings, []);
+        let error = hcl(&format!("{setting}\n{effective}")).unwrap_err();
+        assert!(error.contains("is refused: ") && error.contains("try: "), "{error}");
+    }
+    let directory = Directory::with(&[("a.hcl", r#"retry_join_wan = ["a"]"#)]);
+    assert!(Sources::embedded([&directory.0]).load().is_err());
 }
 
 #[test]
@@ -79,26 +110,21 @@ fn a_setting_is_refused_only_if_it_asks_for_something() {
     for (setting, harmless, refused) in [
         ("recursors = @", "[]", "[\"1.1.1.1\"]"),
         ("watches = @", "[]", "[{ type = \"nodes\" }]"),
-        ("translate_wan_addrs = @", "false", "true"),
         ("auto_encrypt { tls = @ }", "false", "true"),
-        ("dns_config { service_ttl { \"*\" = @ } }", "\"0s\"", "\"5s\""),
         ("dns_config { allow_stale = @ }", "true", "false"),
         ("http_config { block_endpoints = @ }", "[]", "[\"/v1/kv\"]"),
-        ("acl_enable_key_list_policy = @", "false", "true"),
-        ("tls_min_version = @", "\"tls12\"", "\"tls13\""),
-        ("max_query_time = @", "\"600s\"", "\"1s\""),
     ] {
         assert_eq!(hcl(&setting.replace('@', harmless)), Ok(Config::default()));
         assert!(hcl(&setting.replace('@', refused)).unwrap_err().contains("is refused: "));
     }
-    assert_eq!(hcl("translate_wan_addrs = true translate_wan_addrs = false").err(), None);
+    assert_eq!(hcl("audit { enabled = true enabled = false }").err(), None);
 }
 
 #[test]
-fn enable_script_checks_is_honoured_only_for_files() {
+fn enable_script_checks_is_obeyed_only_for_files() {
     let config = hcl("enable_script_checks = true enable_local_script_checks = false").unwrap();
     assert_eq!(config.enable_local_script_checks, Some(true));
-    assert_eq!(config.ignored.len(), 1);
+    assert_eq!(config.notices.warnings.len(), 1);
 }
 
 #[test]

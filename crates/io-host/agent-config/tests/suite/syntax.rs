@@ -9,7 +9,7 @@ use crate::harness::{assert_error, from_flags, hcl, json};
 fn every_spelling_of_a_service_gives_the_same_definition() {
     let expected = json!({
         "name": "web", "port": 80, "tags": ["a", "b"], "enable_tag_override": true, "token": "t",
-        "meta": {"Team.Name": "x"}, "weights": {"passing": 2},
+        "meta": {"Team.Name": "x"}, "weights": {"passing": 2, "warning": 1},
         "tagged_addresses": {"lan": {"address": "::1"}},
         "checks": [{"args": ["true"]}, {"http": "u", "header": {"X-A": ["1"]}}],
     });

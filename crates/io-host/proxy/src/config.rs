@@ -29,9 +29,6 @@ pub struct Config {
 /// Why a proxy cannot start.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The list of endpoints is empty.
-    #[error("no endpoint was given")]
-    NoEndpoint,
     /// This endpoint is not a URL of a member.
     #[error("endpoint {0:?} is not http://HOST:PORT or https://HOST:PORT")]
     BadEndpoint(String),

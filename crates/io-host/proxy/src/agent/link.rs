@@ -26,8 +26,12 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
 use tracing::warn;
+
+/// How long a server that is to be joined may take to respond.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The secrets of an agent's tokens. An empty one is not set.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -38,6 +42,8 @@ pub struct Tokens {
     pub agent: String,
     /// For DNS queries.
     pub dns: String,
+    /// Lets a caller control the agent without asking a server.
+    pub recovery: String,
 }
 
 impl std::fmt::Debug for Tokens {
@@ -52,8 +58,8 @@ pub(super) struct Link {
     client: Client,
     path: PathAndQuery,
     pub(super) tokens: Mutex<Tokens>,
-    /// The configured endpoints.
-    join: Vec<String>,
+    /// The configured endpoints, or else the first one that was joined later.
+    join: Mutex<Vec<String>>,
 }
 
 /// Reads for DNS queries.
@@ -71,7 +77,7 @@ impl Link {
             client: Client::new(shared, Ipv4Addr::UNSPECIFIED.into(), None),
             path: link::target(settings).parse().unwrap_or(PathAndQuery::from_static(link::PATH)),
             tokens: Mutex::new(tokens),
-            join,
+            join: Mutex::new(join),
         }
     }
 
@@ -111,6 +117,36 @@ impl Link {
             members.lock().heard_at = Some(now());
         }
         served.value
+    }
+
+    /// Uses the server at this URL from now on, if it responds and is of the cluster that the agent follows, if any.
+    pub(super) async fn join(
+        &self,
+        url: String,
+        node: &str,
+        runtime: &Arc<Runtime>,
+    ) -> Result<(), String> {
+        let cluster = &self.client.shared.cluster;
+        let member = Member::new(&url, cluster.security.clone(), &cluster.followed)
+            .ok_or("the address is malformed")?;
+        // The address gets no token of the agent before it has shown to be a server. A refusal shows that too.
+        let mut head = self.head(String::new()).map_err(|why| why.text().to_owned())?;
+        head.headers.remove(CONSUL_TOKEN);
+        let request = self.request(&Call::Servers { node: node.into() });
+        match timeout(JOIN_TIMEOUT, attempt::<link::Servers>(&member, &head, &request)).await {
+            Ok(Ok(Ok(_) | Err(CallError::Denied(_)))) => {}
+            Ok(Ok(Err(why))) => return Err(why.text().into()),
+            Ok(Err(Failure::Unsent(why) | Failure::Handshake(why))) => return Err(why),
+            Ok(Err(Failure::Declined(status))) => return Err(status.message().into()),
+            Ok(Err(_)) | Err(_) => return Err("no server has responded".into()),
+        }
+        if self.join.lock().is_empty() {
+            runtime.learn(|it| it.join = vec![url.clone()]).await?;
+            self.join.lock().push(url);
+        }
+        cluster.members.lock().join(member);
+        runtime.hurry();
+        Ok(())
     }
 
     /// When a server has last answered a heartbeat, also with a refusal.
@@ -159,7 +195,7 @@ impl Link {
         };
         let remember = |it: &mut Learned| {
             it.servers.clone_from(&voters);
-            it.join.clone_from(&self.join);
+            it.join.clone_from(&self.join.lock());
             it.cluster = self.client.shared.cluster.followed.identity.get();
         };
         if let Err(why) = runtime.learn(remember).await {

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::hash::RandomState;
 use std::sync::Arc;
+use tls::Security;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -23,6 +24,8 @@ pub(crate) struct Cluster {
     /// Hashes auth tokens, so that the proxy keeps none.
     pub(super) hasher: RandomState,
     configured: Vec<Arc<Member>>,
+    /// The certificates, if it is reached with TLS.
+    pub(crate) security: Option<Arc<Security>>,
 }
 
 impl Cluster {
@@ -33,21 +36,24 @@ impl Cluster {
             member.ok_or_else(|| ConfigError::BadEndpoint(url.clone()))
         };
         let endpoints = config.endpoints.iter().map(member).collect::<Result<Vec<_>, _>>()?;
-        if endpoints.is_empty() {
-            return Err(ConfigError::NoEndpoint);
-        }
         let members = SharedMembers::new(endpoints, Profile::Proxy, config.policy);
         let configured = members.lock().links().cloned().collect();
         let hasher = RandomState::new();
-        let cluster =
-            Arc::new(Self { members, metrics: Metrics::default(), followed, hasher, configured });
+        let cluster = Arc::new(Self {
+            members,
+            metrics: Metrics::default(),
+            followed,
+            hasher,
+            configured,
+            security: config.upstream_tls.clone(),
+        });
         _ = cluster.followed.cluster.set(Arc::<Self>::downgrade(&cluster));
         Ok(cluster)
     }
 
     /// Whether it is reached with TLS.
     pub(crate) fn is_secure(&self) -> bool {
-        self.configured.iter().any(|it| it.is_secure())
+        self.security.is_some()
     }
 }
 

@@ -101,10 +101,6 @@ impl Member {
         })
     }
 
-    pub(crate) fn is_secure(&self) -> bool {
-        self.uri.scheme_str() == Some("https")
-    }
-
     /// The URI of a call at this member.
     pub(crate) fn uri(&self, path: PathAndQuery) -> Uri {
         let mut parts = self.uri.clone().into_parts();

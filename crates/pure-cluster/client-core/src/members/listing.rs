@@ -64,6 +64,20 @@ impl<L: Link> Members<L> {
         );
     }
 
+    /// Adds a server that an operator has named while the agent runs, and that has responded. The first address of an agent
+    /// counts as configured. Any other stays until a listing lacks it.
+    pub fn join(&mut self, link: L) {
+        if self.entries.is_empty() {
+            self.configured = 1;
+        }
+        if let Some(known) = self.entries.values_mut().find(|it| it.link.url() == link.url()) {
+            known.state = MemberState::Serving;
+        } else if self.entries.len() < self.configured + LISTED_MAX {
+            self.entries.insert(self.next_key, MemberEntry::new(link, MemberState::Serving));
+            self.next_key.0 += 1;
+        }
+    }
+
     /// Records the end of a probe, and returns the addresses that get calls from now on.
     pub fn on_probed(&mut self, probe: MemberProbe<L>, answer: Option<ProbeAnswer>) -> Vec<Arc<L>> {
         let overlap = match answer {

@@ -260,6 +260,7 @@ impl ConsulKeyspace {
             }
             Local::Change(Change::Maintenance { service, .. }) => ("Maintenance", vec![service]),
             Local::Update { id, .. } => ("CheckUpdate", vec![id]),
+            Local::Control(Control::Join(_)) => ("Join", vec![&whole_node]),
             Local::Control(Control::Leave) => ("Leave", vec![&whole_node]),
             Local::Control(Control::Reload) => ("Reload", vec![&whole_node]),
             Local::Control(Control::SetDefaultToken(_)) => ("SetDefaultToken", vec![&whole_node]),

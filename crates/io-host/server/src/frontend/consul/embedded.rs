@@ -206,6 +206,7 @@ impl ConsulService {
             Control::SetDefaultToken(secret) => {
                 self.agent.learn(|it| it.default_token = secret).await
             }
+            Control::Join(address) => return self.keyspace.cluster().await?.confirm_join(&address),
             Control::Leave => return self.leave().await,
         };
         outcome.map_err(|why| Reply::error(500, why))

@@ -54,6 +54,8 @@ pub struct LocalView {
 pub enum Control {
     Reload,
     Leave,
+    /// With `HOST` or `HOST:PORT`.
+    Join(String),
     SetDefaultToken(String),
     SetAgentToken(String),
 }
@@ -209,6 +211,36 @@ pub(super) fn update(request: &Request) -> Checked<Local> {
     let fields = request.fields()?;
     fields.refuse_unknown(&["Status", "Output"], "the update")?;
     set_status(request, definition::status(&fields.text("Status")?)?, fields.text("Output")?)
+}
+
+pub(super) fn join(request: &Request) -> Checked<Local> {
+    if request.params.flag("wan")? {
+        return Err(left_out("federation"));
+    }
+    let address = request.required_name("address")?;
+    if !address.chars().all(|it| it.is_ascii_alphanumeric() || "-_.:[]".contains(it)) {
+        return Err(bad("Invalid address: expected HOST or HOST:PORT"));
+    }
+    Ok(Local::Control(Control::Join(address)))
+}
+
+impl Cluster {
+    /// Answers [`Control::Join`] at a server, which has its cluster already.
+    ///
+    /// # Errors
+    /// The address is not that of a member.
+    pub fn confirm_join(&self, address: &str) -> Result<(), Reply> {
+        for member in &self.members {
+            let has_url =
+                member.client_urls.iter().any(|url| url.rsplit("://").next() == Some(address));
+            if has_url || member.host == address || member.name == address {
+                return Ok(());
+            }
+        }
+        Err(left_out(
+            "adding other hosts at a server; run `consul join` at the client, or give the new server retry_join",
+        ))
+    }
 }
 
 pub(super) fn set_token(request: &Request) -> Checked<Local> {

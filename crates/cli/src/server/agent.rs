@@ -7,16 +7,19 @@ use agent_config::{Config, Sources};
 use agent_runtime::Store;
 use agent_runtime::dns::{self, Freshness, Resolver};
 use agent_runtime::{Identity, Metrics, Runtime, Setup};
-use flags::agent::{AgentArgs, Options, log_format};
+use base::cipher::MasterKeys;
+use config::{Address, Listen};
+use flags::agent::{AgentArgs, Options, log_format, log_outputs};
 use flags::env::ProcessEnv;
 use flags::raise_file_limit;
 use futures_util::future::join_all;
 use ingress::task::{self, Workers};
 use proxy::{HostAgent, Order, Proxy, Tokens};
+use server::Listeners;
 use std::ffi::OsString;
 use std::io::Write;
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, UdpSocket};
@@ -27,6 +30,16 @@ use tracing::{info, warn};
 
 /// For how long an answer of a server serves further DNS queries for the same name.
 const DNS_REUSE: Duration = Duration::from_millis(100);
+
+/// An agent whose start has had no effect yet.
+pub(super) struct PreparedAgent {
+    pub(super) options: Options,
+    /// Its addresses on which another process listens now.
+    pub(super) occupied: Vec<Address>,
+    keys: Option<MasterKeys>,
+    store: Store,
+    tokens: Tokens,
+}
 
 /// An agent that has opened its directory.
 struct Process {
@@ -51,9 +64,21 @@ struct Signals {
 pub(super) struct PidFile(PathBuf);
 
 impl PidFile {
+    /// Fails as [`Self::write`] would.
+    pub(super) fn check(config: &Config) -> Result<(), Failure> {
+        let Some(path) = &config.pid_file else { return Ok(()) };
+        let checked = match missing_folder(path) {
+            Some(folder) => data_dir::can_create(folder),
+            None => data_dir::can_append(path),
+        };
+        checked.map_err(|why| Failure::io(&format!("write {}", path.display()), &why))
+    }
+
+    /// Creates the file's folder too, which often is the data directory.
     pub(super) fn write(config: &Config) -> Result<Option<Self>, Failure> {
         let Some(path) = &config.pid_file else { return Ok(None) };
-        let written = std::fs::write(path, std::process::id().to_string());
+        let created = missing_folder(path).map_or(Ok(()), std::fs::create_dir_all);
+        let written = created.and_then(|()| std::fs::write(path, std::process::id().to_string()));
         written.map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;
         Ok(Some(Self(path.clone())))
     }
@@ -65,24 +90,65 @@ impl Drop for PidFile {
     }
 }
 
+fn missing_folder(file: &Path) -> Option<&Path> {
+    file.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
+}
+
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = help::parse::<AgentArgs>(words)?;
     let sources = Sources::from_paths(&args.config_dir);
-    serve(Options::resolve(args, sources).map_err(Failure::arguments)?)
+    prepare(args).and_then(serve).inspect_err(|why| log::report_failure(&sources, why))
 }
 
-pub(super) fn serve(options: Options) -> Result<(), Failure> {
+/// Does all of the start of `trimaran agent` that has no effect.
+pub(super) fn prepare(args: AgentArgs) -> Result<PreparedAgent, Failure> {
+    let sources = Sources::from_paths(&args.config_dir);
+    PreparedAgent::new(Options::resolve(args, sources).map_err(Failure::arguments)?)
+}
+
+fn cannot_start(why: impl std::fmt::Display) -> Failure {
+    Failure::arguments(format!("cannot start the agent: {why}"))
+}
+
+impl PreparedAgent {
+    /// A port or a directory that is in use is no error, because a dry run is made beside the running agent.
+    pub(super) fn new(options: Options) -> Result<Self, Failure> {
+        let Options { config, data_dir, upstream, .. } = &options;
+        let format = log_format(config, options.args.is_consul);
+        log::check(options.log_level(), &log_outputs(config), format)?;
+        PidFile::check(config)?;
+        data_dir::can_create(data_dir)
+            .map_err(|why| cannot_start(format!("{}: {why}", data_dir.display())))?;
+        let keys = options.args.keys.load(&ProcessEnv).map_err(cannot_start)?;
+        let store = Store::open(data_dir.clone(), keys.clone()).map_err(cannot_start)?;
+        store.check().map_err(cannot_start)?;
+        Identity::find(data_dir, config.node_id.as_deref()).map_err(cannot_start)?;
+        let tokens = options.tokens(config).map_err(cannot_start)?;
+
+        let http = options.http.iter().map(|it| it.address);
+        // The addresses of the servers must be valid also if there is no listener.
+        for address in http.clone().chain([(Ipv4Addr::LOCALHOST, 0).into()]) {
+            Proxy::check(upstream, address).map_err(cannot_start)?;
+        }
+        let listeners: Vec<Listen> =
+            http.chain(options.dns.iter().copied()).map(Listen::from).collect();
+        let occupied = Listeners::occupied_among(&listeners).map_err(cannot_start)?;
+        Ok(Self { options, occupied, keys, store, tokens })
+    }
+}
+
+pub(super) fn serve(prepared: PreparedAgent) -> Result<(), Failure> {
+    let options = &prepared.options;
     let format = log_format(&options.config, options.args.is_consul);
-    let _log = log::start(options.log_level(), &[], format)?;
-    options.review.log();
+    let _log = log::start(options.log_level(), &log_outputs(&options.config), format)?;
+    options.config.notices.log();
     for address in options.open_listeners() {
         warn!(%address, "other machines can reach this listener; only ACLs limit what they may do");
     }
     os::block_on(async {
         let signals =
             Signals::listen().map_err(|why| Failure::io("install signal handlers", &why))?;
-        let mut process = Process::open(options)
-            .map_err(|why| Failure::arguments(format!("cannot start the agent: {why}")))?;
+        let mut process = Process::open(prepared).map_err(cannot_start)?;
         let closing = watch::Sender::new(false);
         let listeners = process.listen(&closing).await?;
         let _pid_file = PidFile::write(&process.options.config)?;
@@ -110,10 +176,8 @@ impl Signals {
 }
 
 impl Process {
-    fn open(options: Options) -> Result<Self, String> {
-        let keys = options.args.keys.load(&ProcessEnv)?;
-        let store =
-            Store::open(options.data_dir.clone(), keys.clone()).map_err(|why| why.to_string())?;
+    fn open(prepared: PreparedAgent) -> Result<Self, String> {
+        let PreparedAgent { mut options, keys, store, tokens, occupied: _ } = prepared;
         let identity = Identity::open(&options.data_dir, options.config.node_id.as_deref())
             .map_err(|why| why.to_string())?;
         keys.iter().try_for_each(|it| store.seal_under(it)).map_err(|why| why.to_string())?;
@@ -126,7 +190,13 @@ impl Process {
             metrics: metrics.clone(),
         })?;
         let (order, orders) = mpsc::channel(1);
-        let tokens = options.tokens(&options.config)?;
+        if options.upstream.endpoints.is_empty() {
+            let joined = runtime.learned(|it| it.join.clone());
+            if joined.is_empty() {
+                warn!("the agent knows no server; set retry_join, or run `consul join SERVER`");
+            }
+            options.upstream.endpoints = joined.iter().map(|it| options.server_url(it)).collect();
+        }
         let settings = options.settings.clone().into();
         let agent = HostAgent::new(
             &options.upstream,
@@ -200,6 +270,7 @@ impl Process {
                 _ = signals.hangup.recv() => drop(self.reload().await),
                 Some(order) = self.orders.recv() => match order {
                     Order::Reload(done) => _ = done.send(self.reload().await.err()),
+                    Order::Join { address, done } => _ = done.send(self.join(&address).await.err()),
                     Order::Leave(done) => break (true, Some(done)),
                 },
             }
@@ -211,8 +282,20 @@ impl Process {
                 "the servers have not confirmed the leave, and will find the agent failed: {why}"
             )
         });
-        asker.into_iter().for_each(|done| _ = done.send(outcome.clone().err()));
-        outcome.map_err(Failure::connection)
+        if let Some(done) = asker {
+            _ = done.send(outcome.clone().err());
+            return outcome.map_err(Failure::connection);
+        }
+        // A service manager would take another exit code for a failed stop.
+        if let Err(why) = outcome {
+            warn!("{why}");
+        }
+        Ok(())
+    }
+
+    async fn join(&self, address: &str) -> Result<(), String> {
+        let joined = self.agent.join(self.options.server_url(address)).await;
+        joined.map_err(|why| format!("{why}. Name a server: clients cannot be joined"))
     }
 
     /// A token that was set through the API stays until the files change theirs.

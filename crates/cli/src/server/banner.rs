@@ -79,7 +79,7 @@ fn secured(config: &ServerConfig) -> &'static str {
     // Consul's clients on the same host commonly use no TLS.
     let consul = config.consul.listen.iter().filter(|it| !it.address.is_local());
     let clients = clients.into_iter().flatten().chain(consul).all(|it| it.secure);
-    let asks = config.verifies_clients();
+    let asks = config.verifies_clients() && config.verifies_consul_clients();
     match (clients && peers, asks) {
         (false, _) if clients => "TLS for clients, none between nodes.",
         (true, true) => "TLS with client and peer certificates.",

@@ -1,63 +1,101 @@
 //! `consul agent`: runs the agent of a host, or a server.
 
-use super::agent::{self, PidFile};
+use super::agent::{self, PidFile, PreparedAgent};
 use super::{banner, log, serve};
 use crate::failure::Failure;
 use crate::{os, output};
-use agent_config::{Config, Sources};
+use agent_config::Sources;
+use agent_runtime::Files;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use clap::Parser;
 use config::ServerConfig;
-use flags::agent::{AgentArgs, ConsulServer, Options, Review, Role, log_format, log_level};
+use flags::agent::{AgentArgs, ConsulServer, Options, log_format, log_level, log_outputs};
 use std::ffi::OsString;
 use std::fs::DirBuilder;
+use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::{info, warn};
+use tracing::warn;
+use treatment::Objection;
+
+/// A start that has had no effect yet.
+pub(super) enum PreparedConsul {
+    Agent(Box<PreparedAgent>),
+    /// `home` is Consul's `data_dir`, or the temporary one of `-dev`.
+    Server {
+        server: Box<ConsulServer>,
+        home: PathBuf,
+    },
+}
+
+#[derive(Parser, Debug)]
+#[command(name = "consul validate", no_binary_name = true, args_override_self = true)]
+struct ValidateArgs {
+    #[arg(long)]
+    quiet: bool,
+    #[arg(long, default_value = "")]
+    config_format: String,
+    #[arg(required = true, value_name = "FILE_OR_DIRECTORY")]
+    paths: Vec<OsString>,
+}
 
 /// `words` follow `consul agent`.
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
-    let sources = Sources::from_args(words).map_err(|why| Failure::error(why.to_string()))?;
-    let config = sources.load().map_err(|why| Failure::error(why.to_string()))?;
-    if config.is_server.unwrap_or(config.is_dev) {
-        return run_server(sources, config);
-    }
-    if config.data_dir.is_none() {
-        return Err(Failure::error("an agent needs a data directory\n  try: -data-dir DIR"));
-    }
-    if config.join.is_empty() {
-        return Err(Failure::error(
-            "an agent needs the address of a server\n  try: -retry-join HOST",
-        ));
-    }
-    agent::serve(Options::resolve(AgentArgs::of_consul(), sources).map_err(Failure::error)?)
+    start(words).inspect_err(|why| log::report_failure(&Sources::from_valid_args(words), why))
 }
 
-/// `files` is what `sources` say now.
-fn run_server(sources: Sources, files: Config) -> Result<(), Failure> {
-    let temporary = files.is_dev.then(Temporary::create).transpose()?;
-    let home = temporary.as_ref().map(|it| it.0.clone()).or_else(|| files.data_dir.clone());
-    let home = home
-        .ok_or_else(|| Failure::error("a server needs a data directory\n  try: -data-dir DIR"))?;
-    let server = ConsulServer::resolve(sources, files, &home, server::rehearse_peers);
-    let ConsulServer { mut config, join, embedded } = server.map_err(Failure::error)?;
-    let files = &embedded.config;
-    let _log = log::start(log_level(files), &[], log_format(files, true))?;
-    embedded.review.log();
-    if files.is_dev && files.data_dir.is_some() {
-        info!("ignored data_dir: -dev uses a temporary directory");
+fn start(words: &[OsString]) -> Result<(), Failure> {
+    match prepare(words)? {
+        PreparedConsul::Agent(agent) => agent::serve(*agent),
+        PreparedConsul::Server { server, home } => run_server(*server, home),
     }
+}
+
+/// Does all of a start that has no effect. A dry run ends after this.
+pub(super) fn prepare(words: &[OsString]) -> Result<PreparedConsul, Failure> {
+    let sources = Sources::from_args(words).map_err(|why| Failure::error(why.to_string()))?;
+    let files = sources.load().map_err(|why| Failure::error(why.to_string()))?;
+    let is_server = files.is_server.unwrap_or(files.is_dev);
+    let home =
+        if is_server && files.is_dev { Some(Temporary::path()) } else { files.data_dir.clone() };
+    let Some(home) = home else {
+        // If only a file of services is validated, its own mistakes matter more.
+        Files::default().check(&files, flags::raise_file_limit()).map_err(Failure::error)?;
+        return Err(Failure::error(
+            "data_dir cannot be empty\n  try: set it in a file, or give `consul agent` -data-dir DIR",
+        ));
+    };
+    if !is_server {
+        let options = Options::resolve(AgentArgs::of_consul(), sources).map_err(Failure::error)?;
+        return Ok(PreparedConsul::Agent(PreparedAgent::new(options)?.into()));
+    }
+    log::check(log_level(&files), &log_outputs(&files), log_format(&files, true))?;
+    PidFile::check(&files)?;
+    let server = ConsulServer::resolve(sources, files, &home, server::rehearse_peers);
+    let mut server = server.map_err(Failure::error)?;
+    serve::check_node(&mut server.config)?;
+    Ok(PreparedConsul::Server { server: server.into(), home })
+}
+
+fn run_server(server: ConsulServer, home: PathBuf) -> Result<(), Failure> {
+    let ConsulServer { config, join, embedded } = server;
+    let files = &embedded.config;
+    let _log = log::start(log_level(files), &log_outputs(files), log_format(files, true))?;
+    let _temporary = files.is_dev.then(|| Temporary::create(home)).transpose()?;
+    config.notices.log();
     warn_of_exposure(&config);
     // From here on SIGHUP does not end the process.
     _ = os::block_on(async { Ok(signal(SignalKind::hangup()).is_ok()) });
-    serve::load_keys(&mut config)?;
     if config.key_source.is_some()
         && let Some(removed) = &config.removed_dir
         && removed.exists()
     {
         warn!(directory = %removed.display(), "the data of the removed member is not converted; delete it once this server has joined");
     }
-    let _pid_file = PidFile::write(files)?;
+    // A second start will fail, and must leave the file of the first.
+    let is_second = data_dir::holder(&config.data_dir).is_some();
+    let _pid_file = if is_second { None } else { PidFile::write(files)? };
     let banner = banner::of(&config);
     let mut leaves_at = Vec::new();
     if files.leave_on_terminate == Some(true) {
@@ -70,9 +108,10 @@ fn run_server(sources: Sources, files: Config) -> Result<(), Failure> {
 }
 
 fn warn_of_exposure(config: &ServerConfig) {
-    let verifies = config.verifies_clients();
-    let clients = config.listen_client.iter().chain(&config.consul.listen);
-    let clients = clients.filter(|it| !(it.secure && verifies)).filter_map(|it| it.address.tcp());
+    let agents = config.listen_client.iter().filter(|it| !(it.secure && config.verifies_clients()));
+    let http =
+        config.consul.listen.iter().filter(|it| !(it.secure && config.verifies_consul_clients()));
+    let clients = agents.chain(http).filter_map(|it| it.address.tcp());
     for address in
         clients.chain(config.consul.listen_dns.iter().copied()).filter(|it| !it.ip().is_loopback())
     {
@@ -87,9 +126,11 @@ fn warn_of_exposure(config: &ServerConfig) {
 struct Temporary(PathBuf);
 
 impl Temporary {
-    fn create() -> Result<Self, Failure> {
-        let name = format!("trimaran-consul-{:x}", agent_runtime::unpredictable());
-        let path = std::env::temp_dir().join(name);
+    fn path() -> PathBuf {
+        std::env::temp_dir().join(format!("trimaran-consul-{:x}", agent_runtime::unpredictable()))
+    }
+
+    fn create(path: PathBuf) -> Result<Self, Failure> {
         let created = DirBuilder::new().mode(0o700).create(&path);
         created.map_err(|why| Failure::io(&format!("create {}", path.display()), &why))?;
         Ok(Self(path))
@@ -102,19 +143,24 @@ impl Drop for Temporary {
     }
 }
 
-/// `consul validate`: reads files and directories as an agent would.
+/// `consul validate`: the dry run of `consul agent` with these files and directories. As in Consul, each failure has the code 1.
 pub(crate) fn validate(words: &[OsString]) -> Result<(), Failure> {
-    let (flags, paths): (Vec<&OsString>, Vec<&OsString>) =
-        words.iter().partition(|it| it.as_encoded_bytes().starts_with(b"-"));
-    if paths.is_empty() || flags.iter().any(|it| *it != "-quiet") {
-        return Err(Failure::error("usage: consul validate [-quiet] FILE_OR_DIRECTORY..."));
+    let args = ValidateArgs::try_parse_from(flags::with_two_dashes(words))?;
+    let mut line = vec![OsString::from("-config-format"), args.config_format.into()];
+    for path in args.paths {
+        line.extend(["-config-file".into(), path]);
     }
-    let config =
-        Sources::from_paths(paths).load().map_err(|why| Failure::error(why.to_string()))?;
-    let role = if config.is_server == Some(true) { Role::Server } else { Role::Host };
-    Review::of(&config, role).map_err(Failure::error)?;
-    let verdict = if flags.is_empty() { "Configuration is valid!\n" } else { "" };
-    output::write(verdict)
+    let notices = match prepare(&line).map_err(|why| Failure::error(why.text()))? {
+        PreparedConsul::Agent(agent) => agent.options.config.notices,
+        PreparedConsul::Server { server, .. } => server.config.notices,
+    };
+    if args.quiet {
+        return Ok(());
+    }
+    for Objection { setting, why, remedy } in notices.warnings {
+        _ = writeln!(std::io::stderr(), "Warning: {setting}: {why}\n  try: {remedy}");
+    }
+    output::write("Configuration is valid!\n")
 }
 
 /// `consul keygen`. Installers call it, although there is no gossip that the key could encrypt.

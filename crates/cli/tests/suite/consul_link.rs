@@ -64,7 +64,7 @@ impl Host {
     }
 }
 
-fn consul(dir: &Path, line: &str) -> Output {
+pub(crate) fn consul(dir: &Path, line: &str) -> Output {
     output(called("consul", dir), &words(line))
 }
 
@@ -79,7 +79,7 @@ fn other_commands_than_the_agents_point_to_consuls_program() {
     assert!(consul(&dir, "version").ok().starts_with("Consul v1."));
     assert!(consul(&dir, "agent -h").ok().contains("-bootstrap-expect"));
     assert_eq!(consul(&dir, "keygen").ok().trim().len(), 44);
-    write(&dir, "good.hcl", "server = true");
+    write(&dir, "good.hcl", r#"server = true data_dir = "d" bind_addr = "127.0.0.1""#);
     write(&dir, "bad.hcl", "srever = true");
     assert_eq!(consul(&dir, "validate good.hcl").ok(), "Configuration is valid!\n");
     assert!(consul(&dir, "validate -quiet good.hcl bad.hcl").err.contains("bad.hcl:1"));
@@ -390,7 +390,6 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
         ),
         (format!("{server} -bootstrap -config-file tls.hcl"), "need cert_file"),
         ("agent -dev -join a".to_owned(), "a cluster of its own"),
-        ("agent -data-dir d".to_owned(), "-retry-join HOST"),
         ("agent -data-dir d -join 127.56.7.1 -config-file down.hcl".to_owned(), "extend-cache"),
     ] {
         let refusal = consul(&dir, &line);

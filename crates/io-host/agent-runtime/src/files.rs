@@ -1,9 +1,12 @@
 //! Turns the services and checks in configuration files into a change of an agent.
 
-use agent::{Change, Owner};
-use agent_config::{Config, Definition, Sources};
-use api::consul::{FileRegistration, Source};
-use std::collections::BTreeMap;
+use crate::clock::wall_ms;
+use agent::{Agent, Caller, Change, Options, Owner, Refused, Registry};
+use agent_config::{Config, Sources};
+use api::consul::{FileRegistration, Reply, Settings, Source};
+use base::Time;
+use consul::Node;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The configuration files of an agent. Two are equal if one is a clone of the other.
@@ -37,35 +40,58 @@ impl Files {
         self.sources.load().map_err(|why| why.to_string())
     }
 
+    /// Fails if an agent that may open so many files would not take the services and checks of a configuration.
+    ///
+    /// # Errors
+    /// What is wrong with which definition.
+    pub fn check(&self, config: &Config, files_max: u64) -> Result<(), String> {
+        self.agent(config, Node::default(), Registry::default(), files_max, Time::ZERO).map(drop)
+    }
+
+    /// An agent with the definitions of a configuration, and the saved ones.
+    pub(crate) fn agent(
+        &self,
+        config: &Config,
+        node: Node,
+        saved: Registry,
+        files_max: u64,
+        now: Time,
+    ) -> Result<Agent, String> {
+        let mut agent = Agent::new(Options {
+            node: Node { meta: config.node_meta.clone(), ..node },
+            started_ms: wall_ms(),
+            interval: Settings::default().heartbeat_interval,
+            probes_max: usize::try_from(files_max / 4).unwrap_or(usize::MAX).clamp(32, 8192),
+        });
+        let change = change_of(config, self.allows_scripts(config))?;
+        let registry = agent.plan_from(saved, &change, &Caller::default()).map_err(text_of)?;
+        agent.install(registry, now);
+        Ok(agent)
+    }
+
     /// Whether checks may be scripts under this configuration.
     pub(crate) fn allows_scripts(&self, config: &Config) -> bool {
         self.allows_scripts || config.enable_local_script_checks == Some(true)
     }
 }
 
-/// The definitions of a configuration. Two with one id are refused, where Consul would keep the last one.
+/// The definitions of a configuration. Of two with one id, the later one holds.
 pub(crate) fn change_of(config: &Config, allows_scripts: bool) -> Result<Change, String> {
+    config.notices.check()?;
     let source = Source::File { allows_scripts };
     let usual = config.acl.tokens.config_file_service_registration.as_ref();
     let usual = usual.map_or(Owner::Files, |it| Owner::Token(it.secret().into()));
     let services = config.services.iter().map(|it| (it, source.service(&it.json)));
     let checks = config.checks.iter().map(|it| (it, source.check(&it.json)));
-    let mut places = BTreeMap::new();
+    let mut service_ids = BTreeSet::new();
     let mut all = Vec::new();
     for (definition, found) in services.chain(checks) {
-        let place = place_of(definition);
+        let place = definition.place();
         let FileRegistration { registration, token } =
             found.map_err(|why| format!("{place}: {why}"))?;
-        let service = registration.service.iter().map(|it| ("service", it.id.clone()));
-        for id in service.chain(registration.checks.iter().map(|it| ("check", it.check.id.clone())))
-        {
-            if let Some(first) = places.insert(id.clone(), place.clone()) {
-                return Err(format!("{place}: the {} ID {:?} is used at {first} too", id.0, id.1));
-            }
-        }
+        service_ids.extend(registration.service.iter().map(|it| it.id.clone()));
         let mut needed = registration.checks.iter().map(|it| &it.check.service_id);
-        let is_unknown =
-            |id: &&String| !id.is_empty() && !places.contains_key(&("service", (*id).clone()));
+        let is_unknown = |id: &&String| !id.is_empty() && !service_ids.contains(*id);
         if let Some(id) = needed.find(is_unknown) {
             return Err(format!("{place}: no file defines the service {id:?}"));
         }
@@ -77,6 +103,6 @@ pub(crate) fn change_of(config: &Config, allows_scripts: bool) -> Result<Change,
     Ok(Change::Files(all))
 }
 
-fn place_of(definition: &Definition) -> String {
-    format!("{}:{}", definition.file.display(), definition.line)
+fn text_of(why: Refused) -> String {
+    String::from_utf8_lossy(&Reply::from(why).body).into_owned()
 }

@@ -13,9 +13,11 @@ pub const CONSUL_KEYSPACE: &str = "consul";
 /// Where and how a node serves Consul's clients. By default it does not.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct ConsulConfig {
-    /// Listeners for the HTTP API. A secure one has the TLS settings of the client port. Their `keyspace` is ignored.
+    /// Listeners for the HTTP API. Their `keyspace` is ignored.
     /// If there is one, the client ports serve `/v1/` too, and the node runs an agent.
     pub listen: Vec<Listen>,
+    /// The TLS settings of the secure ones, unless they are those of the client port.
+    pub tls: Option<tls::Options>,
     /// Addresses at which it answers DNS queries, over UDP and TCP.
     pub listen_dns: Vec<SocketAddr>,
     /// The secret of the token with which DNS queries are authorized; `None` is the agent's default token.

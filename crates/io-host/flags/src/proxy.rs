@@ -85,23 +85,30 @@ pub(super) struct TlsArgs {
 }
 
 impl TlsArgs {
-    /// The settings for these members, with the certificates loaded.
-    pub(super) fn config(&self, endpoints: &[String], rules: &Rules) -> Result<Config, String> {
-        let load = |files, role| {
-            Security::new(Options { files, rules: rules.clone(), role })
-                .map_err(|why| why.to_string())
+    /// The settings for these members, with the certificates loaded. An agent may get its first member later.
+    pub(super) fn config(
+        &self,
+        endpoints: &[String],
+        to_members: Rules,
+        for_clients: Rules,
+    ) -> Result<Config, String> {
+        let load = |files, role, rules| {
+            Security::new(Options { files, rules, role }).map_err(|why| why.to_string())
         };
         let own = pair(
             FileFlag { name: "cert", path: self.cert.clone() },
             FileFlag { name: "key", path: self.key.clone() },
         )?;
-        let scheme = if own.is_some() || self.cacert.is_some() { "https" } else { "http" };
+        let is_secure = own.is_some() || self.cacert.is_some() || to_members.server_alias.is_some();
+        let scheme = if is_secure { "https" } else { "http" };
         let url =
             |it: &String| if it.contains("://") { it.clone() } else { format!("{scheme}://{it}") };
         let mut config = Config::new(endpoints.iter().map(url).collect());
-        if config.endpoints.iter().any(|url| url.starts_with("https://")) {
-            let files = Files { own, authorities: self.cacert.clone(), revoked: None };
-            config.upstream_tls = Some(load(files, Role::Client { verify: true })?);
+        if is_secure && endpoints.is_empty()
+            || config.endpoints.iter().any(|url| url.starts_with("https://"))
+        {
+            let files = Files { own, authorities: self.cacert.clone(), ..Files::default() };
+            config.upstream_tls = Some(load(files, Role::Client { verify: true }, to_members)?);
         }
         let own = pair(
             FileFlag { name: "cert-file", path: self.cert_file.clone() },
@@ -111,7 +118,11 @@ impl TlsArgs {
             let authorities = self.trusted_ca_file.clone();
             let revoked = self.client_crl_file.clone();
             let role = Role::Server { client_certificates: authorities.is_some() };
-            config.client_tls = Some(load(Files { own, authorities, revoked }, role)?);
+            config.client_tls = Some(load(
+                Files { own, authorities, revoked, ..Files::default() },
+                role,
+                for_clients,
+            )?);
         }
         let files = raise_file_limit().saturating_sub(FILES_RESERVED);
         config.connections_max =
@@ -123,7 +134,7 @@ impl TlsArgs {
 impl ProxyArgs {
     /// The settings of the proxy, with its certificates loaded.
     pub fn config(&self) -> Result<Config, String> {
-        let config = self.tls.config(&self.endpoints, &Rules::default())?;
+        let config = self.tls.config(&self.endpoints, Rules::default(), Rules::default())?;
         let buffer_bytes = self.buffer_bytes.and_then(|it| usize::try_from(it).ok());
         Ok(Config {
             keyspace: self.keyspace.clone(),

@@ -1,9 +1,11 @@
 //! Applies Consul's files to a server: the settings that concern the cluster, and those of its own agent.
 
 use super::options::server_name_in;
-use super::review::{Review, Role};
+use super::outputs::dns_settings;
+use crate::proxy::raise_file_limit;
 use crate::sources::settings::Settings;
 use agent_config::{Config, DefaultPolicy, Sources};
+use agent_runtime::Files;
 use config::{AclDefaultPolicy, AclSecret, ServerConfig};
 
 /// The files of a server, as they were at its start.
@@ -11,24 +13,18 @@ use config::{AclDefaultPolicy, AclSecret, ServerConfig};
 pub struct Embedded {
     /// What the files say.
     pub config: Config,
-    /// The settings without effect.
-    pub review: Review,
 }
 
 impl Embedded {
     /// Reads the files of `--consul-config-dir`, if there are any.
     pub fn read(settings: &mut Settings<'_>) -> Result<Self, String> {
         let paths = settings.list("consul-config-dir");
-        let config = Sources::from_paths(paths).load().map_err(|why| why.to_string())?;
-        Self::new(config, Role::Embedded, settings)
+        let config = Sources::embedded(paths).load().map_err(|why| why.to_string())?;
+        Ok(Self::new(config, settings))
     }
 
     /// Gives `settings` the values for which there are flags.
-    pub(super) fn new(
-        config: Config,
-        role: Role,
-        settings: &mut Settings<'_>,
-    ) -> Result<Self, String> {
+    pub(super) fn new(config: Config, settings: &mut Settings<'_>) -> Self {
         // Consul's default is not ours.
         let policy =
             if config.acl.default_policy == Some(DefaultPolicy::Deny) { "deny" } else { "allow" };
@@ -52,13 +48,16 @@ impl Embedded {
         settings
             .of_consul
             .extend(values.into_iter().filter_map(|(flag, value)| Some((flag, value?))));
-        Ok(Self { review: Review::of(&config, role)?, config })
+        Self { config }
     }
 
     /// Adds the settings for which there are no flags, and refuses a server that verifies less than the files ask for.
     pub fn complete(&self, server: &mut ServerConfig) -> Result<(), String> {
+        Files::default().check(&self.config, raise_file_limit())?;
+        server.notices.extend(self.config.notices.clone());
         let acl = &self.config.acl;
         let consul = &mut server.consul;
+        consul.settings.dns = dns_settings(&self.config.dns);
         let dns_token = acl.tokens.dns.as_ref();
         consul.dns_token = consul.dns_token.take().or(dns_token.map(|it| it.secret().to_owned()));
         if acl.enabled == Some(true) {

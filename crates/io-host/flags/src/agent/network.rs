@@ -4,11 +4,12 @@
 //! peer port is `ports.server`, where Consul's servers replicate too.
 
 use super::args::AgentArgs;
-use super::options::{self, SERF_PORT, server_name, with_port};
+use super::options::{self, SERF_PORT, min_version, server_name, tls_rules, with_port};
 use agent_config::{Config, Port, TlsEndpoint};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use tls::{Files, KeyPair, Role};
 
 const SERVER_PORT: u16 = 8300;
 
@@ -63,7 +64,9 @@ impl Network {
         let args = AgentArgs::default();
         let http = options::http(&args, config)?;
         if http.is_empty() {
-            return Err("a server needs ports.http or ports.https".into());
+            return Err(
+                "a server needs ports.http, or ports.https with cert_file and key_file".into()
+            );
         }
         let mut values = self.certificates(config, http.iter().any(|it| it.is_secure))?;
         let http: Vec<String> = http.iter().map(|it| url(it.is_secure, it.address)).collect();
@@ -84,25 +87,14 @@ impl Network {
         Ok(values)
     }
 
-    /// The client port and the HTTPS listener share their TLS settings.
+    /// While the client port is plain, its flags serve for HTTPS.
     fn certificates(&self, config: &Config, has_https: bool) -> Result<Values, String> {
         let tls = &config.tls;
-        let mut values = Values::new();
-        if has_https {
-            values = for_clients(&tls.https)?;
-        }
         if !self.is_secure {
-            return Ok(values);
+            return if has_https { for_clients(&tls.https) } else { Ok(Values::new()) };
         }
         let rpc = &tls.internal_rpc;
-        let of_rpc = for_clients(rpc)?;
-        if has_https && values != of_rpc {
-            return Err("a server has one certificate and one rule for HTTPS and for agents\n  \
-                        try: set cert_file, key_file, ca_file and verify_incoming only in tls.defaults, and serve the \
-                        clients without certificates through an agent"
-                .into());
-        }
-        values = of_rpc;
+        let mut values = for_clients(rpc)?;
         values.extend([
             ("peer-cert-file", file(&rpc.cert_file, "cert_file")?),
             ("peer-key-file", file(&rpc.key_file, "key_file")?),
@@ -115,8 +107,21 @@ impl Network {
     }
 }
 
+/// The settings of an HTTPS listener that differs from the client port.
+pub(super) fn https_options(https: &TlsEndpoint) -> Result<tls::Options, String> {
+    let certificate = file(&https.cert_file, "cert_file")?.into();
+    let key = file(&https.key_file, "key_file")?.into();
+    let mut files = Files { own: Some(KeyPair { certificate, key }), ..Files::default() };
+    let client_certificates = https.verify_incoming == Some(true);
+    if client_certificates {
+        files.authorities = Some(file(&https.ca_file, "ca_file")?.into());
+    }
+    Ok(tls::Options { files, rules: tls_rules(https)?, role: Role::Server { client_certificates } })
+}
+
 fn for_clients(endpoint: &TlsEndpoint) -> Result<Values, String> {
     let mut values = Values::from([
+        ("tls-min-version", min_version(endpoint).into()),
         ("cert-file", file(&endpoint.cert_file, "cert_file")?),
         ("key-file", file(&endpoint.key_file, "key_file")?),
     ]);

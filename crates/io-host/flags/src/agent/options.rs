@@ -1,11 +1,11 @@
 //! Merges the flags of an agent with its configuration files.
 
 use super::args::AgentArgs;
-use super::review::{Review, Role};
-use crate::proxy::TlsArgs;
+use super::outputs::dns_settings;
+use crate::proxy::{TlsArgs, raise_file_limit};
 use crate::resolve::consul::{dns_address, is_label, read_token};
 use crate::sources::urls;
-use agent_config::{Config, LogLevel, Port, Sources, Token};
+use agent_config::{Config, LogLevel, Port, Sources, TlsEndpoint, Token};
 use agent_runtime::Files;
 use agent_runtime::dns::Freshness;
 use config::ConsulSettings;
@@ -32,8 +32,6 @@ pub struct Options {
     pub files: Files,
     /// What the files said at the start.
     pub config: Config,
-    /// The settings without effect.
-    pub review: Review,
     /// The host's name in the catalog.
     pub name: String,
     /// The host's address in the catalog.
@@ -48,6 +46,8 @@ pub struct Options {
     pub dns: Vec<SocketAddr>,
     /// What all listeners share.
     pub settings: ConsulSettings,
+    /// The port of a server whose address has none.
+    join_port: u16,
 }
 
 /// A listener for Consul's clients.
@@ -64,6 +64,7 @@ impl Options {
     pub fn resolve(mut args: AgentArgs, sources: Sources) -> Result<Self, String> {
         let files = Files::new(sources, args.enable_local_script_checks);
         let config = files.load()?;
+        files.check(&config, raise_file_limit())?;
         if config.is_server == Some(true) {
             return Err("the configuration is that of a server\n  try: trimaran server --consul-config-dir DIR".into());
         }
@@ -74,11 +75,10 @@ impl Options {
             [] => (&config.join, number(config.ports.serf_lan).unwrap_or(usual_port)),
             _ => (&args.join, usual_port),
         };
-        if join.is_empty() {
+        if join.is_empty() && !args.is_consul && args.config_dir.is_empty() {
             return Err("an agent needs the address of a server\n  try: --join HOST:PORT".into());
         }
         let join: Vec<String> = join.iter().map(|it| with_port(it, port)).collect();
-        let review = Review::of(&config, Role::Host)?;
         complete_tls(&mut args.tls, &config)?;
         let is_verified = config.tls.verify_outgoing == Some(true);
         let is_plain = |it: &&String| {
@@ -87,28 +87,32 @@ impl Options {
         if is_verified && let Some(plain) = join.iter().find(is_plain) {
             return Err(format!("verify_outgoing is on, but {plain} has no TLS\n  try: https://"));
         }
-        let endpoint = |it: &String| {
-            if is_verified && !it.contains("://") { format!("https://{it}") } else { it.clone() }
-        };
         let settings = settings(&args, &config)?;
-        let mut rules = Rules::default();
+        let mut rules = tls_rules(&config.tls.internal_rpc)?;
         rules.server_alias =
             is_verified.then(|| server_name_in(&settings.datacenter, &settings.domain));
         rules.requires_alias = config.tls.verify_server_hostname == Some(true);
         let options = Self {
             name: name(&args, &config)?,
             address: address(&args, &config, &join)?,
-            upstream: args.tls.config(&Vec::from_iter(join.iter().map(endpoint)), &rules)?,
+            upstream: args.tls.config(&join, rules, tls_rules(&config.tls.https)?)?,
             http: http(&args, &config)?,
             dns: dns(&args, &config)?,
             settings,
-            review,
+            join_port: port,
             data_dir,
             args,
             files,
             config,
         };
         options.check_listeners().map(|()| options)
+    }
+
+    /// The URL of a server that is not in the configuration. Only the configuration decides whether TLS is used.
+    pub fn server_url(&self, address: &str) -> String {
+        let scheme = if self.upstream.upstream_tls.is_some() { "https" } else { "http" };
+        let address = address.rsplit("://").next().unwrap_or(address);
+        format!("{scheme}://{}", with_port(address, self.join_port))
     }
 
     /// A token's file is read again for each new configuration.
@@ -122,6 +126,11 @@ impl Options {
             default: of("default-token-file", &self.args.default_token_file, &tokens.default)?,
             agent: of("token-file", &self.args.token_file, &tokens.agent)?,
             dns: of("dns-token-file", &self.args.dns_token_file, &tokens.dns)?,
+            recovery: tokens
+                .agent_recovery
+                .as_ref()
+                .map(|it| it.secret().to_owned())
+                .unwrap_or_default(),
         })
     }
 
@@ -200,6 +209,14 @@ pub const fn log_format(config: &Config, is_consul: bool) -> Option<&'static str
         None if !is_consul => None,
         _ => Some("console"),
     }
+}
+
+pub(super) fn min_version(endpoint: &TlsEndpoint) -> &'static str {
+    if endpoint.requires_tls_13 == Some(true) { "TLS1.3" } else { "TLS1.2" }
+}
+
+pub(super) fn tls_rules(endpoint: &TlsEndpoint) -> Result<Rules, String> {
+    Rules::parse(min_version(endpoint), "", "")
 }
 
 const fn number(port: Option<Port>) -> Option<u16> {
@@ -308,7 +325,13 @@ pub(super) fn http(args: &AgentArgs, config: &Config) -> Result<Vec<HttpListen>,
             &config.addresses.http,
             config.ports.http.or(Some(Port::Number(HTTP_PORT))),
         );
-        let secure = configured(config, &config.addresses.https, config.ports.https);
+        // Without a certificate Consul starts, and fails every handshake.
+        let has_certificate = args.tls.cert_file.is_some() || config.tls.https.cert_file.is_some();
+        let secure = configured(
+            config,
+            &config.addresses.https,
+            config.ports.https.filter(|_| has_certificate),
+        );
         let plain = plain.into_iter().map(|address| HttpListen { address, is_secure: false });
         return Ok(plain
             .chain(secure.into_iter().map(|address| HttpListen { address, is_secure: true }))
@@ -356,6 +379,7 @@ fn settings(args: &AgentArgs, config: &Config) -> Result<ConsulSettings, String>
         datacenter: datacenter.to_ascii_lowercase(),
         domain: domain.to_ascii_lowercase(),
         session_ttl_min: config.session_ttl_min.unwrap_or(usual.session_ttl_min),
+        dns: dns_settings(&config.dns),
         ..usual
     })
 }

@@ -1,9 +1,8 @@
 //! Translates `consul agent -server` and `consul agent -dev` into the settings of a node.
 
 use super::embedded::Embedded;
-use super::network::Network;
+use super::network::{Network, https_options};
 use super::options::server_name;
-use super::review::Role;
 use crate::env::{Environment, FixedEnv, ProcessEnv};
 use crate::keys::KeyArgs;
 use crate::resolve::JoinAddresses;
@@ -101,11 +100,17 @@ fn resolve(
     args.set("open", ProcessEnv.get("TRIMARAN_OPEN"));
     args.set("anonymous-etcd", ProcessEnv.get("TRIMARAN_ANONYMOUS_ETCD"));
     let mut settings = Settings::new(&args, &FixedEnv(&[]))?;
-    let embedded = Embedded::new(files, Role::Server, &mut settings)?;
+    let embedded = Embedded::new(files, &mut settings);
     let files = &embedded.config;
     settings.of_consul.extend(network.values(files)?);
     settings.of_consul.insert("data-dir", data_dir.display().to_string());
     let mut config = crate::resolve::resolve(&settings)?.config;
+    if network.is_secure
+        && config.consul.listen.iter().any(|it| it.secure)
+        && files.tls.https != files.tls.internal_rpc
+    {
+        config.consul.tls = Some(https_options(&files.tls.https)?);
+    }
     embedded.complete(&mut config)?;
     check_peer_port(files, network)?;
     Ok((config, embedded))
@@ -133,12 +138,11 @@ fn accept_server_name(
 
 /// Whom Consul would take for a server. No node here can prove a gossip key, so a host's certificate does not do if there is one.
 fn admitted_peers(config: &ServerConfig, files: &Config, network: &Network) -> AdmittedPeers {
-    let has_gossip_key = files.ignored.iter().any(|it| it.name == "encrypt");
     if !network.is_secure {
         if is_network_trusted() { AdmittedPeers::Servers } else { AdmittedPeers::Nobody }
     } else if config.peer_names.hosts == [server_name(files)] {
         AdmittedPeers::Servers
-    } else if has_gossip_key || files.acl.enabled == Some(true) {
+    } else if files.has_gossip_key || files.acl.enabled == Some(true) {
         AdmittedPeers::Nobody
     } else {
         AdmittedPeers::Hosts

@@ -40,7 +40,7 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
             return Err(format!("--consul-config-dir needs --{LISTEN}"));
         }
         consul.files =
-            Some(agent_runtime::Files::new(agent_config::Sources::from_paths(paths), false));
+            Some(agent_runtime::Files::new(agent_config::Sources::embedded(paths), false));
     }
     let token_file = settings.of("dns-token-file");
     consul.dns_token =

@@ -460,7 +460,7 @@ fn open(
     let mut disk = RealDisk::open(&config.data_dir)?;
     master_keys.iter().try_for_each(|it| agent_files.seal_under(it)).map_err(agent_failure)?;
 
-    super::takeover::take_over(&mut disk, config)?;
+    super::takeover::begin(config)?;
     // Before the data is loaded, which may be what ends the process.
     warn_of_little_memory(config);
     let known_peers = starter.machine().known_peers();
@@ -470,6 +470,7 @@ fn open(
         clock::now(),
     );
     let booted = booted.map_err(ServerError::Boot)?;
+    super::takeover::finish(&mut disk, config);
     // A full disk must not keep the node from starting.
     if let Err(why) = data_dir::mark_initialized(&config.data_dir) {
         warn!(%why, "cannot create member/wal in the data directory");
@@ -507,7 +508,7 @@ fn warn_of_little_memory(config: &ServerConfig) {
     }
 }
 
-fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootOptions {
+pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys>) -> BootOptions {
     BootOptions {
         name: config.name.clone(),
         token: config.token.clone(),
@@ -608,6 +609,7 @@ fn client_listeners(
     let beside_grpc = config.has_gateway && listeners.http.is_empty();
     let mut endpoints = Vec::new();
     let has_consul = !config.consul.listen.is_empty();
+    let https = transport.consul.clone().or_else(|| transport.client.clone());
     let probes = Endpoint { security: transport.metrics.clone(), ..Endpoint::PROBES };
     let clients = Endpoint {
         security: transport.client.clone(),
@@ -620,7 +622,7 @@ fn client_listeners(
             Endpoint { serves_grpc: true, has_gateway: beside_grpc, ..clients.clone() },
         ),
         (listeners.http, Endpoint { has_gateway: config.has_gateway, ..clients.clone() }),
-        (listeners.consul, Endpoint { is_of_agent: true, ..clients }),
+        (listeners.consul, Endpoint { is_of_agent: true, security: https, ..clients }),
         (listeners.metrics, probes),
     ] {
         for bound in all {

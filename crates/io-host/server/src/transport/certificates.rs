@@ -12,6 +12,8 @@ pub(crate) struct TlsContexts {
     pub(crate) client: Option<Arc<Security>>,
     /// The same certificate, without client authentication.
     pub(crate) metrics: Option<Arc<Security>>,
+    /// For Consul's HTTPS listeners, if they differ from the client port.
+    pub(crate) consul: Option<Arc<Security>>,
     pub(crate) peer: PeerTls,
 }
 
@@ -58,6 +60,7 @@ impl TlsContexts {
         };
         Ok(Self {
             client,
+            consul: read("Consul's clients", config.consul.tls.clone())?,
             metrics: read("metrics", metrics.map(|options| Options { role, ..options }))?,
             peer,
         })
@@ -66,13 +69,19 @@ impl TlsContexts {
     /// The certificates that this node presents, each with its metric label.
     pub(crate) fn shown(&self) -> Vec<(&'static str, Arc<Security>)> {
         let PeerTls { security, dialling, .. } = &self.peer;
-        let all = [("clients", &self.client), ("peers", security), ("dialled_peers", dialling)];
+        let all = [
+            ("clients", &self.client),
+            ("peers", security),
+            ("dialled_peers", dialling),
+            ("consul", &self.consul),
+        ];
         all.into_iter().filter_map(|(whom, it)| Some((whom, it.clone()?))).collect()
     }
 
     /// Spawns tasks on the current runtime that reload the files when they change.
     pub(crate) fn keep_fresh(&self) {
-        let all = [&self.client, &self.metrics, &self.peer.security, &self.peer.dialling];
+        let all =
+            [&self.client, &self.metrics, &self.consul, &self.peer.security, &self.peer.dialling];
         for security in all.into_iter().flatten() {
             task::spawn(Arc::clone(security).keep_fresh());
         }

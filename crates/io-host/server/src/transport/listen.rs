@@ -100,6 +100,43 @@ impl Listeners {
         })
     }
 
+    /// The addresses on which another process listens now. Fails if [`Self::bind`] would fail for any other reason.
+    pub fn occupied(config: &ServerConfig) -> Result<Vec<Address>, ServerError> {
+        let dns: Vec<Listen> = config.consul.listen_dns.iter().copied().map(Listen::from).collect();
+        let all = [
+            &config.listen_client,
+            &config.listen_http,
+            &config.listen_peer,
+            &config.listen_metrics,
+            &config.zookeeper.listen,
+            &config.zookeeper.listen_linearizable,
+            &config.consul.listen,
+            &dns,
+        ];
+        Self::occupied_among(all.into_iter().flatten())
+    }
+
+    /// The same for any listeners of one process.
+    pub fn occupied_among<'a>(
+        all: impl IntoIterator<Item = &'a Listen>,
+    ) -> Result<Vec<Address>, ServerError> {
+        let mut earlier: Vec<&Address> = Vec::new();
+        let mut occupied = Vec::new();
+        for Listen { address, .. } in all {
+            if let Some(other) = earlier.iter().find(|it| overlap(it, address)) {
+                let why = format!(
+                    "this node also listens on {other}\n  try: give each listener its own port"
+                );
+                return Err(cannot_listen(address, io::Error::other(why)));
+            }
+            earlier.push(address);
+            if is_occupied(address).map_err(|why| cannot_listen(address, why))? {
+                occupied.push(address.clone());
+            }
+        }
+        Ok(occupied)
+    }
+
     /// The bound client addresses, with port 0 resolved to the actual port.
     #[must_use]
     pub fn client_addresses(&self) -> Vec<Listen> {
@@ -125,6 +162,29 @@ impl Listeners {
     }
 }
 
+fn overlap(one: &Address, other: &Address) -> bool {
+    let (Some(one), Some(other)) = (one.tcp(), other.tcp()) else { return one == other };
+    let has_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() != 0 && one.port() == other.port() && (has_wildcard || one.ip() == other.ip())
+}
+
+/// Whether another process listens on a TCP address. Fails if this one could not listen there anyway.
+///
+/// The socket that it binds does not listen, and so keeps no server with `SO_REUSEADDR` from the port.
+pub fn is_occupied(address: &Address) -> io::Result<bool> {
+    match address {
+        Address::Tcp(address) => match bind(*address) {
+            Err(why) if why.kind() == ErrorKind::AddrInUse => Ok(true),
+            outcome => outcome.map(|_| false),
+        },
+        Address::Unix(path) => match path.symlink_metadata() {
+            Ok(found) if found.file_type().is_socket() => Ok(false),
+            Ok(_) => Err(ErrorKind::AlreadyExists.into()),
+            Err(_) => SockAddr::unix(path).and(data_dir::can_append(path)).map(|()| false),
+        },
+    }
+}
+
 fn addresses(all: &[Bound]) -> Vec<Listen> {
     all.iter().map(|bound| bound.listen.clone()).collect()
 }
@@ -138,6 +198,7 @@ fn bind_one(listen: &Listen) -> Result<Bound, ServerError> {
         Address::Tcp(address) => bind(*address),
         Address::Unix(path) => bind_unix(path),
     };
+    let socket = socket.and_then(|it| it.listen(BACKLOG).map(|()| it));
     let socket = socket.map_err(|why| cannot_listen(&listen.address, why))?;
     let actual = socket.local_addr().ok().and_then(|address| address.as_socket());
     let address = actual.map_or_else(|| listen.address.clone(), Address::Tcp);
@@ -176,21 +237,21 @@ fn bind_unix(path: &Path) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.bind(&SockAddr::unix(path)?)?;
-    socket.listen(BACKLOG).map(|()| socket)
+    Ok(socket)
 }
 
 /// As in etcd, `0.0.0.0` and `[::]` both mean every address of both families that the machine has.
 fn bind(address: SocketAddr) -> io::Result<Socket> {
     if !address.ip().is_unspecified() {
-        return listen(address);
+        return bind_exactly(address);
     }
-    match listen((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
-        Err(why) if why.kind() != ErrorKind::AddrInUse => listen(address),
+    match bind_exactly((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
+        Err(why) if why.kind() != ErrorKind::AddrInUse => bind_exactly(address),
         outcome => outcome,
     }
 }
 
-fn listen(address: SocketAddr) -> io::Result<Socket> {
+fn bind_exactly(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
@@ -198,7 +259,6 @@ fn listen(address: SocketAddr) -> io::Result<Socket> {
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
     Ok(socket)
 }
 

@@ -40,7 +40,7 @@ pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Se
     if !fields.object("Connect")?.get("SidecarService").is_null() {
         return Err(left_out("the service mesh (SidecarService)"));
     }
-    fields.refuse(&["SocketPath", "Locality", "Ports"], "this field of a service")?;
+    fields.refuse(&["SocketPath", "Ports"], "this field of a service")?;
     fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
     let name = fields.name(&["Name", "Service"])?;
     let weights = fields.object("Weights")?;

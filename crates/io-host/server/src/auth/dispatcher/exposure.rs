@@ -8,9 +8,13 @@ use config::{Listen, ServerConfig};
 use data_dir::admin_socket;
 use model::acl_memory::AclMemory;
 use proto::trimaranpb::listener_report::Kind;
-use proto::trimaranpb::{Exposure, ListenerReport};
+use proto::trimaranpb::{Exposure, ListenerReport, SettingWarning};
 use std::sync::{Arc, Weak};
 use tls::Role;
+
+/// A file may have any number of unknown keys. The log names all of them.
+const WARNINGS_MAX: usize = 32;
+const SETTING_CHARS_MAX: usize = 512;
 
 /// What a node knows of its exposure from its start.
 #[derive(Default, Debug)]
@@ -38,6 +42,7 @@ impl OwnExposure {
             requires_acls: config.consul.acls().requires_acls(),
             refuses_bootstrap: config.consul.initial_management.is_some(),
             has_initial_management: config.consul.initial_management.is_some(),
+            warnings: warnings(config),
             ..Exposure::default()
         };
         let agent = agent.map(Arc::downgrade).unwrap_or_default();
@@ -81,6 +86,7 @@ impl OwnExposure {
     fn add(&mut self, config: &ServerConfig, kind: Kind, listen: &Listen) {
         let tls = match kind {
             Kind::Peer => config.peer_tls.as_ref(),
+            Kind::Consul => config.consul_tls(),
             Kind::Metrics | Kind::Dns => None,
             _ => config.client_tls.as_ref(),
         };
@@ -101,6 +107,8 @@ impl OwnExposure {
             serves_consul: matches!(kind, Kind::Client | Kind::Http | Kind::Consul)
                 && !is_of_keyspace
                 && !config.consul.listen.is_empty(),
+            requires_login: kind == Kind::Zookeeper
+                && config.zookeeper.settings.requires_credentials(),
             lends_token: kind == Kind::Dns && config.consul.dns_token.is_some(),
         });
     }
@@ -121,4 +129,16 @@ impl OwnExposure {
         }
         Some(report)
     }
+}
+
+fn warnings(config: &ServerConfig) -> Vec<SettingWarning> {
+    let mut warnings = Vec::new();
+    for warning in config.notices.warnings.iter().take(WARNINGS_MAX) {
+        warnings.push(SettingWarning {
+            setting: warning.setting.chars().take(SETTING_CHARS_MAX).collect(),
+            why: warning.why.clone(),
+            remedy: warning.remedy.clone(),
+        });
+    }
+    warnings
 }

@@ -90,6 +90,12 @@ impl Source {
 pub(super) fn service(fields: &Fields, source: Source) -> Checked<Registration> {
     fields.refuse_unknown(&Vec::from_iter(SERVICE_FIELDS.split(' ')), "the service")?;
     let mut service = definition::service(fields, "", true)?;
+    if matches!(source, Source::File { .. }) {
+        fields.object("Weights")?.refuse_unknown(&["Passing", "Warning"], "the weights")?;
+        fields.map("TaggedAddresses", |value, name| {
+            Fields::of(value, name)?.refuse_unknown(&["Address", "Port"], "a tagged address")
+        })?;
+    }
     for tag in tags_of(&service.address) {
         let endpoint = Endpoint { address: service.address.clone(), port: service.port };
         service.tagged_addresses.entry(tag.into()).or_insert(endpoint);
@@ -136,7 +142,7 @@ fn check(fields: &Fields, id: String, source: Source) -> Checked<CheckDefinition
             "Scripts are disabled on this agent. Only its own files can define them, with enable_local_script_checks",
         ));
     }
-    let left_out = ["Script", "Shell", "DockerContainerID", "H2PING", "UDP", "OSService"];
+    let left_out = ["Script", "DockerContainerID", "H2PING", "UDP", "OSService"];
     fields.refuse(&left_out, "this kind of check")?;
     fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
     let runner = runner(fields, source)?;
@@ -157,7 +163,7 @@ fn runner(fields: &Fields, source: Source) -> Checked<Runner> {
     let is_alias = !node.is_empty() || !service.is_empty();
     Ok(match (target(fields)?, is_alias, ttl.is_zero(), interval.is_zero()) {
         (None, false, false, true) => Runner::Ttl(millis(ttl)),
-        (None, true, true, true) => Runner::Alias { node, service },
+        (None, true, true, _) => Runner::Alias { node, service },
         (Some(target), false, true, false) => Runner::Probe {
             probe: probe(fields, target, source)?.into(),
             interval_ms: millis(interval.max(INTERVAL_MIN)),

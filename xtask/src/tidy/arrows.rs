@@ -42,19 +42,21 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("encryption", &["base"]),
     ("agent", &["base", "consul"]),
-    ("agent-config", &["base"]),
+    ("treatment", &[]),
+    ("agent-config", &["base", "treatment"]),
     (
         "agent-runtime",
         &["base", "model", "consul", "agent", "api", "agent-config", "ingress", "proto", "tls"],
     ),
     ("ingress", &["proto"]),
-    ("diagnosis", &["placement", "proto"]),
+    ("diagnosis", &["placement", "proto", "treatment"]),
     ("dashboard", &["diagnosis", "proto"]),
     ("data-dir", &["base", "journal", "node", "recovery", "startup", "agent-runtime"]),
     (
         "config",
         &[
             "base",
+            "treatment",
             "model",
             "consul",
             "api",
@@ -90,6 +92,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "flags",
         &[
             "base",
+            "treatment",
             "placement",
             "startup",
             "tls",
@@ -191,6 +194,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "cli",
         &[
             "base",
+            "treatment",
             "flags",
             "config",
             "data-dir",

@@ -73,7 +73,10 @@ fn etcd_command_line_starts_a_node_that_logs_only_json() {
     let lines: Vec<serde_json::Value> =
         log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let ignored: Vec<_> = lines.iter().filter_map(|line| line["setting"].as_str()).collect();
-    assert_eq!(ignored, ["--feature-gates", "--snapshot-count", "--logger", "--proxy"]);
+    assert_eq!(
+        ignored,
+        ["--snapshot-count", "InitialCorruptCheck in --feature-gates", "--logger, --proxy"]
+    );
     assert!(dir.join("a.etcd/member/snap/db/node.id").exists());
     let open = output(
         called("etcd", &dir),

@@ -27,7 +27,7 @@ fn startup_reports_all_rejected_flags_at_once() {
         assert!(output.err.contains(&format!("{name} is refused: ")), "{output:?}");
     }
     assert!(output.err.contains("--max-txn-ops is \"0\""), "{output:?}");
-    assert_eq!(output.err.lines().count(), 5, "{output:?}");
+    assert_eq!(output.err.matches("\n  try: ").count(), 4, "{output:?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 pub(super) mod consul;
 pub(super) mod discovery;
 mod keyspaces;
+pub(crate) mod log;
 pub(crate) mod quorums;
 mod scaling;
 pub(super) mod security;
@@ -122,9 +123,7 @@ pub fn resolve_offline(args: &ServerArgs) -> Result<ServerConfig, String> {
     // etcdutl does not read the server's variables.
     let environment: &dyn Environment =
         if Program::current() == Program::Trimaran { &ProcessEnv } else { &FixedEnv(&[]) };
-    let mut settings = Settings::read(args, environment, true)?;
-    // The new directory will not be empty, which is what a node checks this for.
-    settings.zoo_cfg.old_data = None;
+    let settings = Settings::read(Program::current(), args, environment, true)?;
     let config = resolve(&settings)?.config;
     if config.listed_as.is_some() {
         return Err("a restore needs --initial-cluster; it cannot use ETCD_DISCOVERY_SRV".into());
@@ -189,6 +188,7 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     config.election = settings.milliseconds("election-timeout", config.election)?;
     check_times(&config)?;
     sizes(&mut config, settings)?;
+    warnings::note_lowered_limits(&mut config, settings);
     intervals(&mut config, settings)?;
     compaction(&mut config, settings)?;
     config.keepalive = keepalive(settings)?;

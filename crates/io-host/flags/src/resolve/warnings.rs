@@ -1,55 +1,37 @@
-//! Logs the settings that are valid, but may not do what their operator expects.
+//! Finds the settings that are valid, but may not do what their operator expects.
 
 use super::zookeeper::MAX_BUFFER;
 use crate::sources::settings::Settings;
-use crate::sources::zoo_cfg::ZooCfg;
 use config::ServerConfig;
 use diagnosis::address::is_loopback;
 
-/// Logs all of them. The log must have been started.
-pub fn log_warnings(config: &ServerConfig, settings: &Settings<'_>) {
-    report_zookeeper_settings(config, settings);
-    warn_of_loopback(config);
-    warn_of_unused(config);
-    warn_of_changed(config, settings);
-}
-
-fn report_zookeeper_settings(config: &ServerConfig, settings: &Settings<'_>) {
-    let ZooCfg { ignored, of_admin_server, .. } = &settings.zoo_cfg;
-    if !ignored.is_empty() {
-        tracing::info!(keys = ignored.join(","), "ignored harmless settings of ZooKeeper");
-    }
-    if !of_admin_server.is_empty() {
-        let keys = of_admin_server.join(",");
-        tracing::warn!(
-            keys,
-            "ZooKeeper's AdminServer is not served; use the four-letter words or /metrics"
-        );
-    }
+/// Logs those that are obeyed, and so are not among the notices. The log must have been started.
+pub fn log_warnings(config: &ServerConfig) {
     if config.zookeeper.settings.skips_acls {
         tracing::warn!("skipACL is set: every ZooKeeper client passes every ACL");
     }
+    warn_of_loopback(config);
+    warn_of_unused(config);
+    warn_of_restored_alone(config);
 }
 
-/// Warns of flags that cannot have the effect that they ask for.
-fn warn_of_changed(config: &ServerConfig, settings: &Settings<'_>) {
+/// Notes the limits that are lower than their flags ask for.
+pub(super) fn note_lowered_limits(config: &mut ServerConfig, settings: &Settings<'_>) {
     for (flag, limit) in [
         ("max-request-bytes", config.request_limits.bytes),
         ("max-txn-ops", config.request_limits.txn_ops),
         (MAX_BUFFER, config.zookeeper.settings.max_buffer_bytes),
     ] {
         if settings.of(flag).is_some_and(|it| it.parse() != Ok(limit)) {
-            tracing::warn!(
-                flag,
-                limit,
-                "lowered a limit to its maximum; larger requests are refused"
-            );
+            let why = format!("it is lowered to {limit}, and larger requests are refused");
+            let remedy = "make sure that no client sends more, and set that value";
+            config.notices.warn(format!("--{flag}"), &why, remedy);
         }
     }
-    let members = settings.list("initial-cluster");
-    let has_others = members.iter().any(|it| it.split('=').next() != Some(&config.name));
-    if members.len() > 1
-        && has_others
+}
+
+fn warn_of_restored_alone(config: &ServerConfig) {
+    if config.policy.listed.len() > 1
         && config.server_file.is_none()
         && data_dir::is_restored_alone(&config.data_dir)
     {

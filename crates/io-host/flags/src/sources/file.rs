@@ -2,10 +2,12 @@
 
 use super::args::ServerArgs;
 use super::etcd::Flag;
+use super::table;
 use clap::CommandFactory;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
+use treatment::Notices;
 use yaml_rust2::parser::Parser;
 use yaml_rust2::yaml::Hash;
 use yaml_rust2::{Event, ScanError, Yaml, YamlLoader};
@@ -17,8 +19,21 @@ const DEPTH_MAX: usize = 8;
 /// Aliases of aliases grow exponentially: with this many, a value is copied at most a few hundred times.
 const ALIASES_MAX: usize = 12;
 
-/// Returns the values by the names of their flags. An error names every wrong key.
-pub(crate) fn read(path: &str) -> Result<BTreeMap<String, String>, String> {
+/// The beginnings of keys that etcd obeys, and for which there is no flag here. Some are names of its fields in Go.
+const UNSUPPORTED: &str = "client-transport-security.allowed-cn discovery-config. clienttlsinfo peertlsinfo \
+    clientautotls peerautotls hostwhitelist";
+
+/// What a file says.
+#[derive(Debug, Default)]
+pub(crate) struct ConfigFile {
+    /// The values by the names of their flags.
+    pub(super) values: BTreeMap<String, String>,
+    /// The keys that are no flags.
+    pub(super) notices: Notices,
+}
+
+/// An error names every wrong key.
+pub(crate) fn read(path: &str) -> Result<ConfigFile, String> {
     let mut text = String::new();
     let outcome = match File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
@@ -32,7 +47,7 @@ pub(crate) fn read(path: &str) -> Result<BTreeMap<String, String>, String> {
     outcome.map_err(|why| format!("--config-file {path}: {why}"))
 }
 
-fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+fn parse(text: &str) -> Result<ConfigFile, String> {
     let indented_by_tab =
         |line: &str| line.trim_start_matches(' ').starts_with('\t') && !line.trim().is_empty();
     let top = match load(text) {
@@ -51,31 +66,24 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let command = ServerArgs::command();
     let known: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
     let mut values = BTreeMap::new();
+    let mut notices = Notices::default();
     let mut errors = Vec::new();
     let entries = entries_of(top).into_iter().flat_map(|(key, value)| match value {
-        Yaml::Hash(section) => {
+        Yaml::Hash(section) if section.is_empty() || !known.contains(&key.as_str()) => {
             let section = entries_of(section).into_iter();
             section.map(|(inner, value)| (format!("{key}.{inner}"), value)).collect()
         }
         value => vec![(key, value)],
     });
     for (key, value) in entries {
+        // etcd ignores the case of keys.
+        let key = key.to_lowercase();
         let flag = flag_of(&key);
-        if flag.ends_with("-transport-security")
-            && text_of(&flag, &value).is_some_and(|it| it.is_empty())
-        {
-            continue;
-        }
         if !known.contains(&flag.as_str()) || key.contains('.') && Flag::named(&flag).is_none() {
-            let nearest = known
-                .iter()
-                .map(|it| (strsim::levenshtein(it, &flag), it))
-                .min()
-                .filter(|it| (1..=2).contains(&it.0));
-            errors.push(format!(
-                "unknown key {key}{}",
-                nearest.map_or_else(String::new, |it| format!("; did you mean {}?", it.1))
-            ));
+            if text_of(&flag, &value).is_none_or(|it| !it.is_empty()) {
+                errors
+                    .extend(note_unknown(&key, table::nearest(&flag, &known), &mut notices).err());
+            }
             continue;
         }
         match text_of(&flag, &value) {
@@ -90,7 +98,24 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
             }
         }
     }
-    if errors.is_empty() { Ok(values) } else { Err(errors.join("\n  ")) }
+    if errors.is_empty() { Ok(ConfigFile { values, notices }) } else { Err(errors.join("\n  ")) }
+}
+
+/// etcd skips a key that it does not know, so that only gets a warning. A misspelt flag of our own is an error.
+fn note_unknown(key: &str, nearest: Option<&str>, notices: &mut Notices) -> Result<(), String> {
+    if key.ends_with("-transport-security") {
+        return Err(format!("{key} must have lines of KEY: VALUE"));
+    }
+    if UNSUPPORTED.split_whitespace().any(|it| key.starts_with(it)) {
+        return Err(format!("{key} is not supported; use a key of docs/reference/etcd-flags.md"));
+    }
+    if let Some(own) = nearest.filter(|it| Flag::named(it).is_none()) {
+        return Err(format!("unknown key {key}; did you mean {own}?"));
+    }
+    let remedy = nearest.map_or_else(|| "remove it".into(), |it| format!("the key for --{it}"));
+    let why = "this key is unknown, and has no effect in etcd either";
+    notices.warn(format!("{key} in --config-file"), why, &remedy);
+    Ok(())
 }
 
 /// Whether etcd would not run open with this empty value. A list of empty names admits nobody, and `""` is neither a list nor a boolean.
@@ -211,12 +236,12 @@ mod tests {
              client-transport-security:\npeer-transport-security:\n  auto-tls: yes\n  allowed-cn: [a, b]\n  key-file:\n",
         );
         let values: Vec<String> =
-            values.unwrap().iter().map(|(flag, value)| format!("{flag}={value}")).collect();
+            values.unwrap().values.iter().map(|(flag, value)| format!("{flag}={value}")).collect();
         assert_eq!(
             values.join(" "),
             "grpc-keepalive-timeout=5000000000ns log-outputs=stderr,a.log name=n peer-auto-tls=true peer-cert-allowed-cn=a,b proxy=off"
         );
-        assert_eq!(parse("# nothing\n").map(|it| it.len()), Ok(0));
+        assert_eq!(parse("# nothing\n").map(|it| it.values.len()), Ok(0));
     }
 
     #[test]
@@ -225,7 +250,7 @@ mod tests {
             "client-transport-security: &tls {cert-file: a, key-file: b}\n\
              peer-transport-security: {<<: [*tls, {cert-file: x}], key-file: c}\n",
         );
-        let values = values.unwrap();
+        let values = values.unwrap().values;
         assert_eq!([&values["peer-cert-file"], &values["peer-key-file"]], ["a", "c"]);
     }
 
@@ -233,8 +258,17 @@ mod tests {
     fn nulls_and_grouped_digits_are_read_as_etcd_reads_them() {
         let text =
             "data-dir: NULL\npeer-transport-security: Null\nquota-backend-bytes: 8_000_000\n";
-        let values: Vec<_> = parse(text).unwrap().into_iter().collect();
+        let values: Vec<_> = parse(text).unwrap().values.into_iter().collect();
         assert_eq!(values, [("quota-backend-bytes".into(), "8000000".into())]);
+    }
+
+    #[test]
+    fn a_key_that_etcd_skips_gets_a_warning() {
+        let file =
+            parse("Name: a\nlog-levle: info\npeer-transport-security:\n  ca-file:\n").unwrap();
+        assert_eq!(file.values["name"], "a");
+        let [warning] = &file.notices.warnings[..] else { panic!("{file:?}") };
+        assert_eq!(warning.remedy, "the key for --log-level");
     }
 
     #[test]
@@ -254,17 +288,14 @@ mod tests {
                 &["line 2 is indented with a tab"][..],
             ),
             ("name: a\nname: b\n", &["duplicate", "name"]),
-            (
-                "data-dri: a\nzzzzzzzzzzzz: 1\n",
-                &["did you mean data-dir?", "unknown key zzzzzzzzzzzz"],
-            ),
-            (
-                "client-transport-security:\n  trusted-ca-fle: a\n",
-                &["did you mean trusted-ca-file?"],
-            ),
+            ("encryption-keyfile: a\n", &["did you mean encryption-key-file?"]),
+            ("client-transport-security: {allowed-cn: [a]}\n", &["is not supported"]),
+            ("ClientTLSInfo: {CRLFile: a}\n", &["is not supported"]),
+            ("peer-transport-security: [a]\n", &["must have lines"]),
+            ("data-dir: {{ template }}\n", &["must be a single value"]),
             ("cert-file: a\nclient-transport-security:\n  cert-file: b\n", &["is set twice"]),
             ("name: [{a: b}]\n", &["must be a single value"]),
-            ("discovery-config: {insecure: true}\n", &["unknown key discovery-config.insecure"]),
+            ("discovery-config: {insecure: true}\n", &["insecure is not supported"]),
             ("- a\n", &["expected lines of KEY: VALUE"]),
         ] {
             let error = parse(text).unwrap_err();

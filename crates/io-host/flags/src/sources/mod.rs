@@ -5,6 +5,8 @@ pub(crate) mod args;
 pub(crate) mod etcd;
 mod file;
 pub(crate) mod jaas;
+#[cfg(test)]
+mod reference;
 pub(crate) mod settings;
 mod table;
 pub(crate) mod urls;

@@ -68,6 +68,12 @@ pub(super) fn is_declared(name: &str) -> bool {
         || matches!(name, "encryption-key-file" | "encryption-key-command")
 }
 
+/// The flag that `name` is, or of which it is probably a misspelling. A short name may differ in fewer letters.
+pub(super) fn nearest<'a>(name: &str, flags: &[&'a str]) -> Option<&'a str> {
+    let distance = |flag: &&str| strsim::osa_distance(flag, name);
+    flags.iter().copied().min_by_key(distance).filter(|it| distance(it) <= (it.len() / 4).min(2))
+}
+
 const SECTIONS: [Section; 5] = [
     Section { heading: None, flags: GENERAL },
     Section { heading: Some("TLS options (for https:// URLs)"), flags: TLS },
@@ -158,7 +164,10 @@ const GENERAL: &[ServerFlag] = &[
          smaller memory]"),
     flag("segment-bytes", Value("BYTES"), "Size of a log segment, at least 65536 [default: 67108864]"),
     flag("log-level", Value("LEVEL"), "Log level: debug, info, warn, error, panic or fatal [default: info]"),
-    flag("log-outputs", Value("OUTPUT,…"), "Where to log: stderr, stdout or files, which SIGHUP reopens [default: stderr]"),
+    flag("log-outputs", Value("OUTPUT,…"), "Where to log: stderr, stdout or files, which may be rotated [default: stderr]"),
+    flag("enable-log-rotation", Switch, "Rotate the files of --log-outputs"),
+    flag("log-rotation-config-json", Value("JSON"),
+        "`maxsize` of a file in MiB [default: 100]; `maxbackups` and `maxage` in days limit the old files"),
     flag("log-format", Value("FORMAT"),
         "`json` or `console` [default: console on a terminal, otherwise json; as `etcd`, json]"),
     flag("warning-unary-request-duration", Value("TIME"),
@@ -240,6 +249,9 @@ const ZOOKEEPER: &[ServerFlag] = &[
         "SASL users and certificate subjects that pass every ACL; separate them with `;` if one has a comma"),
     flag("zookeeper-sasl-users", Value("FILE"),
         "JAAS file whose section Server lists the SASL users as user_NAME=\"PASSWORD\""),
+    flag("zookeeper-require-auth", Value("SCHEME,…"),
+        "Serve only clients that have logged in with one of these: sasl, x509, digest (any password passes), ip (all pass)"),
+    flag("zookeeper-allow-failed-sasl", Switch, "Keep the connection of a client whose SASL login fails, unless sasl is required"),
     flag("zookeeper-words", Value("WORD,…"),
         "Four-letter words to answer, or `*` [default: conf,envi,isro,mntr,ruok,srvr,stat,wchs]"),
 ];

@@ -46,7 +46,7 @@ pub(crate) struct DoctorArgs {
     /// Accept peer ports that verify no certificates, because only members can reach them
     #[arg(long)]
     pub(crate) trust_peer_network: bool,
-    /// Check the flags and certificates of this start line of etcd or of a node, instead of checking a cluster
+    /// Make a dry run of this start line of Trimaran, etcd, ZooKeeper or Consul, instead of checking a cluster
     #[arg(last = true, value_name = "START_LINE", conflicts_with = "data_dir")]
     pub(crate) start_line: Vec<std::ffi::OsString>,
 }

@@ -117,9 +117,9 @@ impl PreparedAgent {
         let format = log_format(config, options.args.is_consul);
         log::check(options.log_level(), &log_outputs(config), format)?;
         PidFile::check(config)?;
+        let keys = options.args.keys.load(&ProcessEnv).map_err(cannot_start)?;
         data_dir::can_create(data_dir)
             .map_err(|why| cannot_start(format!("{}: {why}", data_dir.display())))?;
-        let keys = options.args.keys.load(&ProcessEnv).map_err(cannot_start)?;
         let store = Store::open(data_dir.clone(), keys.clone()).map_err(cannot_start)?;
         store.check().map_err(cannot_start)?;
         Identity::find(data_dir, config.node_id.as_deref()).map_err(cannot_start)?;

@@ -7,26 +7,50 @@ use flags::AUTO_DIR;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use tls::issue::{self, Days};
-use tls::{Certificate, KeyPair, Target};
+use tls::{Certificate, KeyPair, Options, Role, Security, Target};
 
 /// A certificate that expires sooner is replaced.
 const DAYS_LEFT_MIN: i64 = 30;
 
 /// Creates the certificates that the configuration expects in the data directory.
 pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> {
-    let of_keyspaces = config.advertise_keyspace_urls.iter().map(|(_, url)| url);
-    let clients =
-        hosts(config.advertise_client_urls.iter().chain(of_keyspaces), &config.listen_client);
-    let peers = hosts(config.initial_advertise_peer_urls.iter(), &config.listen_peer);
-    for (tls, hosts) in [(&config.client_tls, clients), (&config.peer_tls, peers)] {
-        let own = tls.as_ref().and_then(|tls| tls.files.own.as_ref());
-        let generated =
-            own.filter(|own| own.certificate.starts_with(config.data_dir.join(AUTO_DIR)));
-        if let Some(own) = generated.filter(|own| !lasts(own, &hosts)) {
+    for (tls, hosts) in [&config.client_tls, &config.peer_tls].into_iter().zip(hosts_of(config)) {
+        if let Some(own) = tls.as_ref().and_then(|it| pending(config, it, &hosts)) {
             create(config, own, &hosts, years)?;
         }
     }
     Ok(())
+}
+
+/// The configuration without the TLS settings whose certificates [`prepare`] would create. Their other files must load.
+pub(super) fn without_pending(config: &ServerConfig) -> Result<ServerConfig, Failure> {
+    let mut rest = config.clone();
+    for (tls, hosts) in [&mut rest.client_tls, &mut rest.peer_tls].into_iter().zip(hosts_of(config))
+    {
+        let taken = tls.take_if(|it| pending(config, it, &hosts).is_some());
+        if let Some(mut options) = taken.filter(|it| it.files.authorities.is_some()) {
+            options.files.own = None;
+            options.role = Role::Client { verify: true };
+            Security::new(options).map_err(|why| Failure::error(why.to_string()))?;
+        }
+    }
+    Ok(rest)
+}
+
+/// The files that must be created for these settings.
+fn pending<'a>(config: &ServerConfig, tls: &'a Options, hosts: &[String]) -> Option<&'a KeyPair> {
+    let own = tls.files.own.as_ref()?;
+    (own.certificate.starts_with(config.data_dir.join(AUTO_DIR)) && !lasts(own, hosts))
+        .then_some(own)
+}
+
+/// The hosts for the clients' certificate, and those for the peers'.
+fn hosts_of(config: &ServerConfig) -> [Vec<String>; 2] {
+    let of_keyspaces = config.advertise_keyspace_urls.iter().map(|(_, url)| url);
+    [
+        hosts(config.advertise_client_urls.iter().chain(of_keyspaces), &config.listen_client),
+        hosts(config.initial_advertise_peer_urls.iter(), &config.listen_peer),
+    ]
 }
 
 fn create(

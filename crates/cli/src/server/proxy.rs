@@ -4,24 +4,54 @@ use super::log;
 use crate::failure::Failure;
 use crate::help;
 use crate::os::{self, signals::Stop};
+use config::Address;
 use flags::ProxyArgs;
 use ingress::task;
 use proxy::Proxy;
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{self, Write};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use tokio::net::TcpListener;
+
+/// A proxy whose start has had no effect yet.
+pub(super) struct PreparedProxy {
+    config: proxy::Config,
+    pub(super) address: SocketAddr,
+    /// Whether another process listens there now.
+    pub(super) is_occupied: bool,
+}
+
+/// Does all of a start that has no effect. It needs a runtime.
+pub(super) fn prepare(args: &ProxyArgs) -> Result<PreparedProxy, Failure> {
+    log::check(&args.log_level, &[], None)?;
+    let config = args.config().map_err(Failure::arguments)?;
+    let cannot_listen = |why| Failure::io(&format!("listen on {}", args.listen), &why);
+    let mut error = io::ErrorKind::AddrNotAvailable.into();
+    // A name may also have addresses of a family that this machine lacks.
+    for address in args.listen.to_socket_addrs().map_err(cannot_listen)? {
+        match server::is_occupied(&Address::Tcp(address)) {
+            Ok(is_occupied) => {
+                args.check_exposure(address).map_err(Failure::arguments)?;
+                Proxy::check(&config, address)
+                    .map_err(|why| Failure::arguments(why.to_string()))?;
+                return Ok(PreparedProxy { config, address, is_occupied });
+            }
+            Err(why) => error = why,
+        }
+    }
+    Err(cannot_listen(error))
+}
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = help::parse::<ProxyArgs>(words)?;
     let _log = log::start(&args.log_level, &[], None)?;
-    let config = args.config().map_err(Failure::arguments)?;
     os::block_on(async {
+        let PreparedProxy { config, address, .. } = prepare(&args)?;
         let mut stop = Stop::listen()?;
-        let cannot_listen = |why| Failure::io(&format!("listen on {}", args.listen), &why);
-        let listener = TcpListener::bind(&args.listen).await.map_err(cannot_listen)?;
+        let cannot_listen = |why| Failure::io(&format!("listen on {address}"), &why);
+        let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
-        args.check_exposure(address).map_err(Failure::arguments)?;
         let proxy =
             Proxy::new(&config, listener).map_err(|why| Failure::arguments(why.to_string()))?;
         for security in config.client_tls.iter().chain(&config.upstream_tls) {
@@ -29,7 +59,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         }
         let scheme = if config.client_tls.is_some() { "https" } else { "http" };
         // A closed stdout must not stop the proxy.
-        let _ = writeln!(std::io::stdout(), "proxy listens on {scheme}://{address}");
+        let _ = writeln!(io::stdout(), "proxy listens on {scheme}://{address}");
         proxy.serve(Box::pin(stop.asked())).await;
         Ok(())
     })

@@ -1,5 +1,6 @@
 //! Runs the server until a termination signal arrives, and reports its state to systemd (`sd_notify(3)`).
 
+use super::auto_tls;
 use super::join::JoinClient;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
@@ -9,7 +10,7 @@ use sd_notify::NotifyState;
 use server::Server;
 use server::error::ServerError;
 use std::convert::Infallible;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +24,11 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// How long systemd is asked to wait for the next progress. It is systemd's default for a whole start.
 const PROGRESS_TIMEOUT_USEC: u32 = 90_000_000;
 
-/// Reads and checks the master keys, before a start changes a file or the members.
-pub(super) fn load_keys(config: &mut ServerConfig) -> Result<(), Failure> {
+/// Reads the master keys, and fails if the node would not start. It has no effect.
+pub(super) fn check_node(config: &mut ServerConfig) -> Result<(), Failure> {
+    config.notices.check().map_err(Failure::feature)?;
     config.loaded_keys = config.master_keys().map_err(|why| Failure::error(why.to_string()))?;
-    Ok(())
+    server::check(&auto_tls::without_pending(config)?).map_err(failure)
 }
 
 /// Runs the node, and prints `banner` once it has its ports and its data. SIGTERM and SIGINT stop it cleanly, and
@@ -154,10 +156,15 @@ fn notify(states: &[NotifyState<'_>]) {
 
 fn failure(error: ServerError) -> Failure {
     let help = match &error {
-        ServerError::Listen { port: Some(port), .. } => format!(
-            "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \
+        ServerError::Listen { why, .. } if why.kind() == ErrorKind::AddrNotAvailable => {
+            "\n  try: an address of this machine (see `ip address`)".to_owned()
+        }
+        ServerError::Listen { port: Some(port), why, .. } if why.kind() == ErrorKind::AddrInUse => {
+            format!(
+                "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \
              --listen-client-urls and --listen-peer-urls"
-        ),
+            )
+        }
         ServerError::Directory(data_dir::DirectoryError::InUse(_)) => {
             "\n  try: another --data-dir".to_owned()
         }

@@ -108,7 +108,7 @@ fn doctor_names_the_refused_property_and_how_to_reissue() {
         (uri, "name constraint of \"CN=sub\" for URIs", "anew without it"),
     ] {
         let found = doctor(&chain.issue("variants-refused"), "127.0.0.1", "", "");
-        assert_refused(&found, &["critical node.", problem, remedy]);
+        assert_refused(&found, &[" node.", problem, remedy]);
     }
     let dir =
         Chain { node: "-addext subjectAltName=DNS:*.etcd", ..USUAL }.issue("variants-refused");
@@ -144,6 +144,6 @@ fn a_trusted_certificate_signs_others_only_if_it_is_a_ca() {
         ("-addext basicConstraints=CA:TRUE,pathlen:0", "length of the chain"),
     ] {
         let dir = Chain { root, ..USUAL }.issue("variants-no-authority");
-        assert_refused(&doctor(&dir, "127.0.0.1", "", ""), &["critical node.", problem]);
+        assert_refused(&doctor(&dir, "127.0.0.1", "", ""), &[" node.", problem]);
     }
 }

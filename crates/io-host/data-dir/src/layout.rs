@@ -9,7 +9,10 @@
 //! ```
 
 use crate::error::{DirectoryError, LayoutError};
+use crate::zookeeper::{VERSION_2, files_of};
 use node::lane::boot::{IDENTITY_FILE, is_own_file};
+use rustix::fs::{Access, AtFlags, CWD, RenameFlags, accessat, renameat_with};
+use rustix::io::Errno;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -32,9 +35,8 @@ pub(super) const RECORD: &str = ".startup";
 /// Exists among the files while a restore fills the directory.
 pub(super) const UNFINISHED: &str = ".unfinished-restore";
 
-/// Paths by which the data directories of ZooKeeper and Consul are known.
-const FOREIGN: &[(&str, &str)] =
-    &[("version-2", "ZooKeeper"), ("raft/raft.db", "Consul"), ("raft/wal", "Consul")];
+/// Paths by which a data directory of Consul is known.
+const OF_CONSUL: [&str; 2] = ["raft/raft.db", "raft/wal"];
 
 /// The folder of a data directory that holds the node's files.
 #[must_use]
@@ -87,7 +89,13 @@ fn foreign_store(data_dir: &Path) -> Option<&'static str> {
     {
         return Some("etcd");
     }
-    FOREIGN.iter().find(|(sign, _)| data_dir.join(sign).exists()).map(|(_, store)| *store)
+    // A start script, or a node whose --data-dir is its dataDir, makes a `version-2` without data.
+    let version_2 = data_dir.join(VERSION_2);
+    let is_vacant = files_of(&version_2).is_ok_and(|it| it.is_empty());
+    if version_2.exists() && (!is_vacant || has_node(&data_dir.join("trimaran"))) {
+        return Some("ZooKeeper");
+    }
+    OF_CONSUL.iter().any(|sign| data_dir.join(sign).exists()).then_some("Consul")
 }
 
 /// The directories in whose folder `member` this one is.
@@ -116,6 +124,37 @@ pub(super) fn create(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
+/// Fails if this process could not create a folder with its parents, or files in it. Changes nothing.
+pub fn can_create(folder: &Path) -> io::Result<()> {
+    let existing = folder.ancestors().find(|it| it.symlink_metadata().is_ok());
+    can_write(&existing.unwrap_or(Path::new("")).join("."))
+}
+
+/// Fails if this process could neither append to a file nor create it. Changes nothing.
+pub fn can_append(file: &Path) -> io::Result<()> {
+    match file.metadata() {
+        Ok(found) if found.is_dir() => Err(Errno::ISDIR.into()),
+        Ok(_) => can_write(file),
+        Err(why) if why.kind() != io::ErrorKind::NotFound => Err(why),
+        Err(_) => {
+            let folder = file.parent().unwrap_or(file);
+            match file.read_link() {
+                // A loop of links would have given another error.
+                Ok(target) => can_append(&folder.join(target)),
+                Err(_) => can_write(&folder.join(".")),
+            }
+        }
+    }
+}
+
+fn can_write(path: &Path) -> io::Result<()> {
+    match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
+        // Old kernels and old filters of system calls refuse the question itself.
+        Ok(()) | Err(Errno::NOSYS | Errno::PERM) => Ok(()),
+        Err(why) => Err(why.into()),
+    }
+}
+
 /// Notes that the node has its identity. The marker is not synced, because every start makes it again.
 pub fn mark_initialized(data_dir: &Path) -> io::Result<()> {
     if data_dir.join(MARKER).exists() {
@@ -137,7 +176,6 @@ pub(super) fn remove(data_dir: &Path) {
 
 /// Exchanges the folders `member` of two data directories.
 pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
-    use rustix::fs::{CWD, RenameFlags, renameat_with};
     renameat_with(CWD, one.join(MEMBER), CWD, other.join(MEMBER), RenameFlags::EXCHANGE)?;
     [one, other].iter().try_for_each(|it| fs::File::open(it)?.sync_all())
 }

@@ -6,6 +6,7 @@
 mod directory;
 mod disk;
 mod error;
+mod fence;
 mod identity;
 mod import_record;
 mod layout;
@@ -15,8 +16,10 @@ pub mod zookeeper;
 pub use directory::{NewDirectory, delete, holder};
 pub use disk::RealDisk;
 pub use error::{DirectoryError, LayoutError, fault, unfit};
+pub use fence::BEFORE_TRIMARAN;
 pub use identity::{awaits_peers, is_restored_alone, name_in, origin_in};
 pub use import_record::ImportRecord;
 pub use layout::{
-    AGENT, SOCKET_NAME, admin_socket, check, exchange, files_in, has_node, mark_initialized,
+    AGENT, SOCKET_NAME, admin_socket, can_append, can_create, check, exchange, files_in, has_node,
+    mark_initialized,
 };

@@ -1,15 +1,19 @@
-//! Checks whether a node would start with a start line, and whether its certificates would be accepted.
+//! Judges start lines: the dry run of one, and the warnings of those with which the members run.
 
+use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Check, DoctorReport, Found, Severity};
+use std::collections::BTreeMap;
+use treatment::Notices;
 
-/// The errors that a start line would cause. Each may end in a remedy, after `try:` or a semicolon. `None`: it could not be
-/// tried.
+/// What a dry run has found. Each error may end in a remedy, after `try:` or a semicolon. `None`: it could not be tried.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct StartLineFacts {
-    /// Refused flags.
-    pub flags: Vec<String>,
-    /// Files that cannot be loaded.
-    pub files: Option<Vec<String>>,
+    /// What the start would print before it exits, or nothing. Each line that is not indented begins an error.
+    pub failure: String,
+    /// The addresses and the directory that another process uses now.
+    pub occupied: Vec<String>,
+    /// The settings that are not obeyed.
+    pub notices: Option<Notices>,
     /// Why nodes with the peer certificate would refuse each other.
     pub peers: Option<Vec<String>>,
     /// Why the node and the client of `--cacert` and `--cert` would refuse each other.
@@ -17,20 +21,71 @@ pub struct StartLineFacts {
 }
 
 const CHECKS: &[Check<StartLineFacts>] = &[
-    ("flags", |it| findings(Some(&it.flags), NO_START, "see docs/reference/etcd-flags.md")),
-    ("tls-files", |it| findings(it.files.as_deref(), NO_START, "correct the file or its flag")),
+    ("start", start),
+    ("settings", settings),
     ("peer-tls", |it| findings(it.peers.as_deref(), "the nodes refuse each other", SEE_TLS)),
     ("client-tls", |it| findings(it.clients.as_deref(), "this client cannot connect", SEE_TLS)),
 ];
 
 /// Runs the checks of a start line.
 pub fn report(facts: &StartLineFacts) -> DoctorReport {
-    let remark = "to check a client, put its --cacert, --cert and --key before the `--`";
-    let lacks_client = facts.clients.is_none() && facts.peers.is_some();
-    DoctorReport::new(CHECKS, facts, lacks_client.then(|| remark.to_owned()))
+    let mut remarks = Vec::new();
+    if facts.clients.is_none() && facts.peers.is_some() {
+        remarks.push(
+            "to check a client, put its --cacert, --cert and --key before the `--`".to_owned(),
+        );
+    }
+    if let Some(notices) = facts.notices.as_ref().filter(|it| !it.ignored.is_empty()) {
+        let ignored: Vec<&str> = notices.ignored.values().flatten().map(String::as_str).collect();
+        remarks.push(format!("ignored: {}", ignored.join(", ")));
+    }
+    DoctorReport::new(CHECKS, facts, (!remarks.is_empty()).then(|| remarks.join("; ")))
 }
 
-const NO_START: &str = "the node does not start";
+fn start(facts: &StartLineFacts) -> Found {
+    let mut errors: Vec<String> = Vec::new();
+    for line in facts.failure.lines() {
+        match errors.last_mut() {
+            Some(error) if line.starts_with(' ') => *error += &format!("\n{line}"),
+            _ => errors.push(line.into()),
+        }
+    }
+    let mut found = findings(Some(&errors), "the start fails", "correct the setting or its file")?;
+    for place in &facts.occupied {
+        found.push(Severity::Warning.finding(
+            format!("{place} is in use"),
+            "the start fails while that lasts",
+            "stop the other process first",
+        ));
+    }
+    Some(found)
+}
+
+fn settings(facts: &StartLineFacts) -> Found {
+    let warnings = facts.notices.as_ref()?.warnings.iter();
+    Some(warnings.map(|it| Severity::Warning.finding(&it.setting, &it.why, &it.remedy)).collect())
+}
+
+/// The warnings of the members' starts. Members with the same one share a finding.
+pub(super) fn of_members(cluster: &ClusterFacts) -> Found {
+    let mut members: BTreeMap<[&String; 3], Vec<String>> = BTreeMap::new();
+    for (id, report) in &cluster.health.cluster_status.as_ref()?.exposures {
+        for it in &report.warnings {
+            members.entry([&it.setting, &it.why, &it.remedy]).or_default().push(cluster.name(*id));
+        }
+    }
+    let mut found = Vec::new();
+    for ([setting, why, remedy], mut names) in members {
+        names.sort();
+        found.push(Severity::Warning.finding(
+            format!("{setting} on {}", names.join(", ")),
+            why,
+            remedy,
+        ));
+    }
+    Some(found)
+}
+
 const SEE_TLS: &str = "issue the certificate anew; see docs/guides/tls.md";
 
 fn findings(errors: Option<&[String]>, impact: &str, usual_remedy: &str) -> Found {

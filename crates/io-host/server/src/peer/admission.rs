@@ -46,7 +46,10 @@ pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
         let own = options.and_then(|it| it.files.own.as_ref());
         own.map_or_else(String::new, |it| format!("{}: ", it.certificate.display())) + &why
     };
-    rehearse(&tls, &config.initial_advertise_peer_urls).map_err(describe)
+    let mut urls = config.initial_advertise_peer_urls.clone();
+    // The other servers have this one's address, and dial no wildcard.
+    urls.retain(|it| !is_wildcard(it));
+    rehearse(&tls, &urls).map_err(describe)
 }
 
 /// Repeats the rehearsal while the node runs. Its files may be replaced by ones that load and do not fit each other, and

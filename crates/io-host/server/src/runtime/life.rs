@@ -3,8 +3,6 @@
 use super::server::{Server, Start};
 use super::server_file::ReadServers;
 use super::start_driver::{Next, Seeds, StartDriver, error_of};
-use crate::auth::audit::Audit;
-use crate::auth::authenticator::Authenticator;
 use crate::error::ServerError;
 use crate::frontend::zookeeper::answer_without_lane;
 use crate::lane::starter::Starter;
@@ -13,17 +11,14 @@ use crate::os::process::raise_file_limit;
 use crate::peer::question::Answerer;
 use crate::transport::certificates::TlsContexts;
 use crate::transport::listen::{self, Bound, Listeners};
-use base::ClusterId;
-use config::{AuditConfig, ServerConfig};
+use config::ServerConfig;
 use data_dir::DirectoryError;
 use data_dir::record::set_aside;
 use futures_util::future::{BoxFuture, LocalBoxFuture, join_all};
 use ingress::evict::EvictOldest;
 use ingress::task;
-use rustix::fs::{Access, access};
 use startup::{ASK_TIMEOUT, BootPlan, End, StartAction};
 use std::future::pending;
-use std::path::Path;
 use std::sync::Arc;
 use tls::Security;
 use tokio::time::timeout;
@@ -34,7 +29,7 @@ const EARLY_CONNECTIONS_MAX: usize = 256;
 
 /// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
 /// requests and finishes the last disk operation. `supervise` is called for each run of a lane, and with `None` while the
-/// node looks for its cluster. `read_servers` returns the lines that the `zoo.cfg` has now.
+/// node looks for its cluster. `read_servers` returns the lines that the `zoo.cfg` has now. Call [`crate::check`] first.
 pub async fn run(
     mut config: ServerConfig,
     seeds: Option<Arc<dyn Seeds>>,
@@ -95,7 +90,6 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
             "this server was removed, and waits until it is added again; to use it in another cluster, delete this directory"
         );
     }
-    check_files(config)?;
     // The other ports are only tried: a client would wait there in vain.
     let Listeners { peer: sockets, mut zookeeper, .. } = Listeners::bind(config)?;
     if config.former_member().is_none() {
@@ -139,20 +133,6 @@ fn answer_probes(
         }));
     }
     Ok(listeners)
-}
-
-/// Finds the usual reasons why a new node would not start, before a cluster adds it. It creates no data directory.
-fn check_files(config: &ServerConfig) -> Result<(), ServerError> {
-    let authenticator = Authenticator::new(ClusterId(0), &config.token_kind)?;
-    // Start scripts for etcd take what they find in the data directory for a member.
-    let is_outside =
-        |it: &AuditConfig| it.file.as_ref().is_some_and(|it| !it.starts_with(&config.data_dir));
-    if let Some(policy) = config.audit.clone().filter(is_outside) {
-        Audit::open(policy, Arc::new(authenticator), Default::default())?;
-    }
-    let existing = config.data_dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(""));
-    access(existing.join("."), Access::WRITE_OK)
-        .map_err(|why| DirectoryError::Io { path: config.data_dir.clone(), why: why.into() }.into())
 }
 
 /// Puts a plan into the settings from which the lane boots.

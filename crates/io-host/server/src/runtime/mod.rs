@@ -1,5 +1,6 @@
 //! Starts and stops a server, and runs its threads: lane, log and background jobs. May use every other folder.
 
+pub(crate) mod check;
 mod driver;
 pub(crate) mod life;
 mod log_thread;

@@ -428,6 +428,9 @@ pub struct Exposure {
     /// It bootstraps them by itself, with `initial_management`.
     #[prost(bool, tag = "10")]
     pub has_initial_management: bool,
+    /// The settings that it has warned of at its start.
+    #[prost(message, repeated, tag = "15")]
+    pub warnings: ::prost::alloc::vec::Vec<SettingWarning>,
 }
 /// Nested message and enum types in `Exposure`.
 pub mod exposure {
@@ -463,6 +466,15 @@ pub mod exposure {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettingWarning {
+    #[prost(string, tag = "1")]
+    pub setting: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub why: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub remedy: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListenerReport {
     #[prost(enumeration = "listener_report::Kind", tag = "1")]
     pub kind: i32,
@@ -481,6 +493,9 @@ pub struct ListenerReport {
     /// A request without a token gets one of the node: the agent's default token, or that of DNS.
     #[prost(bool, tag = "7")]
     pub lends_token: bool,
+    /// ZooKeeper's clients must log in with SASL or a certificate.
+    #[prost(bool, tag = "8")]
+    pub requires_login: bool,
 }
 /// Nested message and enum types in `ListenerReport`.
 pub mod listener_report {

@@ -16,6 +16,7 @@ mod zones;
 use super::discovery;
 use super::facts::ClusterFacts;
 use super::finding::{Check, DoctorReport};
+use super::start_line;
 use machine::MachineFacts;
 
 const CLUSTER: &[Check<ClusterFacts>] = &[
@@ -57,6 +58,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("encryption", access::encryption),
     ("access", access::open),
     ("acls", access::gaps),
+    ("settings", start_line::of_members),
     ("roles", access::without_roles),
     ("agents", discovery::agents),
     ("agentless", discovery::agentless),

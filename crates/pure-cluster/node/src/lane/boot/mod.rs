@@ -180,6 +180,12 @@ pub fn check_keys(file: &[u8], master_keys: Option<&MasterKeys>) -> Result<(), B
     journal::keys::check(file, master_keys).map_err(BootError::Keys)
 }
 
+/// Fails as [`boot`] would if the options contradict this content of [`IDENTITY_FILE`] or, without one, make no cluster.
+pub fn check_options(file: Option<Bytes>, options: &BootOptions) -> Result<(), BootError> {
+    let known = file.as_ref().map(identity::decode).transpose().map_err(BootError::Identity)?;
+    resolve::bootstrap(known.as_ref(), options).map(drop)
+}
+
 /// Opens the data directory, initialises it if it is new, and builds the lane.
 pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Booted, BootError> {
     let stored = identity::load(disk).map_err(BootError::Identity)?;

@@ -1,0 +1,181 @@
+//! `doctor -- START_LINE` and the start agree, and both report the settings that are warned of.
+
+use crate::as_etcd::{called, etcd, words};
+use crate::certificates::authority;
+use crate::consul_link::write;
+use crate::harness::{Output, directory, lives, output, ports, spawn, wait_until};
+use crate::tls::logged;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+const READY: &str = "ready to serve client requests";
+const NODE: &str = "--data-dir data --segment-bytes 65536 --listen-client-urls http://127.0.0.1:0 \
+    --listen-peer-urls http://127.0.0.1:0";
+
+/// Every file and folder, with the time of its last change.
+fn listing(path: &Path) -> BTreeMap<PathBuf, SystemTime> {
+    let mut all = BTreeMap::from([(path.into(), path.metadata().unwrap().modified().unwrap())]);
+    for entry in path.read_dir().into_iter().flatten() {
+        all.extend(listing(&entry.unwrap().path()));
+    }
+    all
+}
+
+fn doctor(dir: &Path, line: &str) -> Output {
+    output(called("trimaran", dir), &words(&format!("doctor {line}")))
+}
+
+fn dry_run(dir: &Path, line: &str) -> Output {
+    let before = listing(dir);
+    let found = doctor(dir, &format!("-- {line}"));
+    assert_eq!(listing(dir), before, "{line}");
+    found
+}
+
+/// Runs the line until it serves or exits. The error is what it has printed.
+fn start(dir: &Path, line: &str) -> Result<(), String> {
+    let words = words(line);
+    let log = File::create(dir.join("start.log")).unwrap();
+    let mut command = called(words[0], dir);
+    command.args(&words[1..]).stdout(log.try_clone().unwrap()).stderr(log);
+    let mut child = spawn(&mut command);
+    let printed = || fs::read_to_string(dir.join("start.log")).unwrap();
+    let serves = || printed().contains(READY) || printed().contains("proxy listens on");
+    wait_until(line, || serves() || !lives(child.id().cast_signed()));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    if serves() { Ok(()) } else { Err(printed()) }
+}
+
+fn assert_both_accept(dir: &Path, line: &str) {
+    let found = dry_run(dir, line);
+    assert_eq!(found.code, Some(0), "{line}: {found:?}");
+    assert_eq!(start(dir, line), Ok(()), "{line}");
+}
+
+fn assert_both_refuse(dir: &Path, line: &str, cause: &str) {
+    let found = dry_run(dir, line);
+    assert!(found.code == Some(5) && found.out.contains(cause), "{line}: {found:?}");
+    let printed = start(dir, line).expect_err(line);
+    assert!(printed.contains(cause), "{line}: {printed}");
+}
+
+/// `doctor` once looked only at flags and certificates, and passed most of these.
+#[test]
+#[ignore = "long"]
+fn the_dry_run_refuses_what_the_start_refuses() {
+    let dir = authority("dry-run-broken", &["app"]);
+    write(&dir, "junk", "{");
+    write(&dir, "empty", "");
+    write(&dir.join("old.etcd/member/snap"), "db", "");
+    write(&dir.join("zk/version-2"), "snapshot.1", "x");
+    write(&dir, "zoo.cfg", "dataDir=zk\nclientPort=0\nclientPortAddress=127.0.0.1");
+    write(&dir, "acl.hcl", "prot = 1");
+    let [port] = ports();
+    let twice = format!(
+        "--listen-client-urls http://127.0.0.1:{port} --listen-metrics-urls http://0.0.0.0:{port}"
+    );
+    for [flags, cause] in [
+        ["--wal-dir w", "--wal-dir is refused"],
+        ["--config-file absent", "absent"],
+        ["--cert-file n1.crt --key-file app.key", "app.key"],
+        ["--auto-tls --trusted-ca-file absent", "absent"],
+        ["--auto-tls --trusted-ca-file ca.crt --client-crl-file absent", "absent"],
+        ["--auth-token jwt,sign-method=RS256,priv-key=junk", "--auth-token"],
+        ["--root-password-file empty", "the first line is empty"],
+        ["--encryption-key-file junk", "junk"],
+        ["--zookeeper-sasl-users absent", "absent"],
+        ["--zookeeper-config zoo.cfg", "version-2"],
+        ["--listen-consul-urls http://127.0.0.1:0 --consul-config-dir acl.hcl", "prot"],
+        ["--listen-client-http-urls http://0.0.0.0:0", "--insecure"],
+        ["--listen-metrics-urls http://203.0.113.77:1234", "cannot listen on"],
+        ["--listen-client-urls unix:///absent/socket", "cannot listen on"],
+        [&twice, "also listens on"],
+        ["--data-dir junk/data", "junk/data"],
+        ["--data-dir= --name old", "a data directory of etcd"],
+        ["--protocol paxos --votes nobody=2", "nobody"],
+        ["--log-level loud", "--log-level"],
+        ["--log-format xml", "--log-format"],
+        ["--log-outputs absent/log", "absent/log"],
+        ["--enable-log-rotation --log-rotation-config-json {", "--log-rotation-config-json"],
+        ["--audit-log data/absent/log", "the audit log"],
+        ["--audit-log zk", "the audit log"],
+    ] {
+        assert_both_refuse(&dir, &format!("etcd {NODE} {flags}"), cause);
+        assert!(!dir.join("data").exists(), "{flags}: the start has left a directory");
+    }
+    for [line, cause] in [
+        ["etcd grpc-proxy start", "trimaran proxy"],
+        ["zkServer.sh start-foreground ./zoo.cfg", "version-2"],
+        ["zookeeper-server-start.sh absent", "absent"],
+        ["consul agent -dev -config-file acl.hcl", "prot"],
+        ["trimaran proxy --listen 0.0.0.0:0", "--insecure"],
+        ["trimaran proxy --listen nonsense", "cannot listen on"],
+        ["trimaran proxy --cacert absent", "absent"],
+        ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy itself"],
+        ["trimaran proxy --log-level loud", "--log-level"],
+    ] {
+        assert_both_refuse(&dir, line, cause);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_dry_run_accepts_what_the_start_accepts() {
+    let dir = authority("dry-run-good", &[]);
+    write(&dir, "key", &"ab12".repeat(16));
+    write(&dir, "zoo.cfg", "dataDir=zk\nclientPort=0\nclientPortAddress=127.0.0.1");
+    for flags in [
+        "--auto-tls --trusted-ca-file ca.crt --peer-auto-tls --audit-log ./data/audit.log",
+        "--cert-file n1.crt --key-file n1.key --log-outputs stderr,node.log --enable-log-rotation",
+        "--discovery https://discovery.example --force --listen-client-urls unix://socket:0",
+        "--data-dir new/deep/data --encryption-key-file key",
+        "--data-dir zk/trimaran --zookeeper-config zoo.cfg",
+    ] {
+        assert_both_accept(&dir, &format!("trimaran server {NODE} {flags}"));
+    }
+    assert_both_accept(&dir, "trimaran proxy --listen 127.0.0.1:0 --endpoints 127.0.0.1:1");
+    // These contradict the directories that exist now.
+    assert_both_refuse(&dir, &format!("etcd {NODE} --protocol zab"), "was made for raft");
+    assert_both_refuse(&dir, &format!("etcd {NODE} --data-dir new/deep/data"), "encrypted");
+}
+
+/// All words before the first flag were skipped, so any line passed.
+#[test]
+fn a_line_that_starts_no_server_does_not_pass() {
+    let dir = directory("dry-run-other");
+    for line in ["./start.sh zoo.cfg", "trimaran dev", "consul members", "A=/bin/etcd"] {
+        let found = doctor(&dir, &format!("-- {line}"));
+        assert!(found.err.contains("starts no server"), "{line}: {found:?}");
+    }
+}
+
+#[test]
+fn the_log_the_dry_run_and_the_doctor_of_the_cluster_give_the_same_warning() {
+    let dir = directory("dry-run-warned");
+    let [port] = ports();
+    let flags =
+        format!("{NODE} --listen-client-urls http://127.0.0.1:{port} --corrupt-check-time 1h");
+    let (_server, log) = etcd(&dir, "a", &flags);
+    let why = "members verify their own checksums";
+    logged(&log, why);
+    logged(&log, READY);
+    wait_until("doctor warns", || {
+        let found = doctor(&dir, &format!("--endpoints 127.0.0.1:{port}")).out;
+        found.contains(&format!("warning  --corrupt-check-time on a: {why}"))
+    });
+    let mut command = called("trimaran", &dir);
+    command.env("TRIMARAN_ENCRYPTION_KEYFILE", "key").env("ETCD_SERVICE_HOST", "10.0.0.1");
+    let found = output(command, &words(&format!("doctor -- etcd {flags}"))).ok();
+    for part in [
+        why,
+        &format!("127.0.0.1:{port} is in use"),
+        "data is in use",
+        "try: TRIMARAN_ENCRYPTION_KEY_FILE",
+        "ignored: ETCD_SERVICE_HOST",
+    ] {
+        assert!(found.contains(part), "{part}: {found}");
+    }
+}

@@ -30,7 +30,7 @@ Further checks:
   interop [NAME [FLAG]...]
                          Install third-party programs and run them against Trimaran: clients
                          (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
-                         packages, patroni, prometheus or systemd
+                         packages, patroni, prometheus, setups or systemd
   mutants [--write] [NAME]...
                          Check that the tests detect every deliberate bug, or the named ones;
                          --write records the seeds that did, so that the next check starts there

@@ -9,7 +9,7 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 9] = [
+const PROGRAMS: [&str; 10] = [
     "consul",
     "dashboard",
     "etcd",
@@ -17,6 +17,7 @@ const PROGRAMS: [&str; 9] = [
     "packages",
     "patroni",
     "prometheus",
+    "setups",
     "systemd",
     "zookeeper",
 ];

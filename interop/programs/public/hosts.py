@@ -1,0 +1,247 @@
+"""Hosts with a network, a name and a root directory each, so that a setup keeps its own paths, ports and names."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import textwrap
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from cs import machines
+from harness import Lab, Process, check, run, step, wait_for
+
+T = TypeVar("T")
+
+HOSTS_MAX = 6
+GATEWAY = "10.0.0.254"
+UNPRIVILEGED = 1001
+WAIT_SECONDS = 60
+# Kubernetes kills a pod that takes longer to stop.
+GRACE_SECONDS = 30
+# The only variable that a setup may add.
+CONSENT = {"TRIMARAN_INSECURE": "true"}
+
+# The mounts exist only in the namespace of this script, so deleting the lab's directory cannot reach into them.
+BOOT = """
+hostname "$1"
+for shared in usr etc/alternatives etc/ssl; do mkdir -p $shared; mount --bind -o ro /$shared $shared; done
+for shared in dev proc sys; do mkdir $shared; mount --rbind /$shared $shared; done
+for merged in bin sbin lib lib64; do ln -s usr/$merged $merged; done
+mkdir -m 1777 tmp
+exec chroot . sh -c 'echo booted; exec sleep infinity'
+"""
+
+
+def soon(what: str, probe: Callable[[], T | None]) -> T:
+    return wait_for(what, probe, WAIT_SECONDS)
+
+
+@dataclass
+class Mistake:
+    """A replacement in a file, in a variable (`$NAME`) or in the start line (`line`), and a word of its refusal."""
+
+    place: str
+    old: str
+    new: str
+    named: str
+
+
+NO_CONSENT = Mistake("$TRIMARAN_INSECURE", "true", "false", "insecure")
+
+
+class Network:
+    """The hosts of one setup, and their names. This process reaches them from `GATEWAY`."""
+
+    def __init__(self, lab: Lab) -> None:
+        self.lab = lab
+        self.hosts: list[Host] = []
+        self.spare_addresses = (f"10.0.0.{number}" for number in range(100, 250))
+        run("ip", "address", "add", f"{GATEWAY}/24", "dev", "wire")
+
+    def publish(self) -> None:
+        for reader in self.hosts:
+            lines = ["127.0.0.1 localhost"]
+            for host in self.hosts:
+                if host.is_published or host is reader:
+                    lines.append(" ".join([host.address, *host.names]))
+            reader.path("/etc/hosts.new").write_text("\n".join(lines) + "\n")
+            reader.path("/etc/hosts.new").replace(reader.path("/etc/hosts"))
+
+
+class Host:
+    """A machine or container with one server. With `service`, it is a pod of that headless service."""
+
+    def __init__(self, network: Network, name: str, service: str = "", user: int = UNPRIVILEGED) -> None:
+        network.hosts.append(self)
+        self.network = network
+        self.lab = network.lab
+        self.name = name
+        self.user = user
+        self.number = len(network.hosts)
+        self.address = f"10.0.0.{self.number}"
+        self.is_pod = bool(service)
+        self.is_published = True
+        self.names = [f"{name}.{service}.cluster.local", f"{name}.{service}", service, name] if service else [name]
+        self.env = {"PATH": "/opt/bin:/usr/bin:/usr/sbin", "HOSTNAME": name}
+        # Shell commands. The start runs `prelude` and `line`; `validate` is a second dry run.
+        self.prelude = ""
+        self.line = ""
+        self.validate = ""
+        self.probes: list[str] = []
+        self.process: Process | None = None
+        self._namespaces = self._boot()
+        self._ip(f"route add default via {GATEWAY}")
+        network.publish()
+
+    def _boot(self) -> int:
+        self.path("/opt/bin").mkdir(parents=True)
+        self.path("/opt/bin/trimaran").hardlink_to(self.lab.trimaran)
+        self.write("/etc/host.conf", "multi on")
+        self.write("/etc/nsswitch.conf", "hosts: files")
+        command = [*machines.enter(self.number), "unshare", "--mount", "--uts", "sh", "-ec", BOOT, "-", self.name]
+        holder = self.lab.start("boot", command, cwd=self.path("/"))
+        soon(f"{self.name} to boot", lambda: "booted" in holder.own_output())
+        return holder.child.pid
+
+    def _ip(self, words: str) -> None:
+        run(*machines.enter(self.number), "ip", *words.split())
+
+    def path(self, inside: str) -> Path:
+        return self.lab.directory / self.name / inside.lstrip("/")
+
+    def mkdir(self, inside: str) -> None:
+        """Creates a directory that the host's user owns. New parents belong to root."""
+        self.path(inside).mkdir(parents=True, exist_ok=True)
+        os.chown(self.path(inside), self.user, self.user)
+
+    def write(self, inside: str, text: str) -> None:
+        self.path(inside).parent.mkdir(parents=True, exist_ok=True)
+        self.path(inside).write_text(textwrap.dedent(text).strip() + "\n")
+        os.chown(self.path(inside), self.user, self.user)
+
+    def copy(self, source: Path, inside: str) -> None:
+        self.write(inside, "")
+        shutil.copy(source, self.path(inside))
+
+    def link(self, inside: str) -> None:
+        """Puts a link to the program in the place of the original's command."""
+        self.path(inside).parent.mkdir(parents=True, exist_ok=True)
+        self.path(inside).symlink_to("/opt/bin/trimaran")
+
+    def _command(self, script: str) -> list[str]:
+        enter = ["nsenter", f"--target={self._namespaces}", "--mount", "--uts", "--net", "--root", "--wd"]
+        variables = [f"{name}={value}" for name, value in self.env.items()]
+        return [
+            *enter,
+            f"--setuid={self.user}",
+            f"--setgid={self.user}",
+            "env",
+            "-i",
+            *variables,
+            "bash",
+            "-ec",
+            script,
+        ]
+
+    def sh(self, script: str) -> str:
+        return run(*self._command(script), timeout=WAIT_SECONDS, stdin=subprocess.DEVNULL).strip()
+
+    def fails(self, script: str, named: str) -> None:
+        """Checks that a script fails with a message that contains `named`, in any case."""
+        done = subprocess.run(self._command(script), timeout=WAIT_SECONDS, capture_output=True, text=True, input="")
+        output = done.stdout + done.stderr
+        refused = done.returncode > 0 and named.lower() in output.lower()
+        check(refused, f"`{script}` should fail with `{named}`, but exited with {done.returncode}:\n{output}")
+
+    def spawn(self, name: str, script: str) -> Process:
+        return self.lab.start(name, self._command(script))
+
+    def _dry_runs(self) -> list[str]:
+        doctor = f"{self.prelude}\ntrimaran doctor -- {self.line}"
+        return [doctor, self.validate] if self.validate else [doctor]
+
+    def _files(self) -> set[str]:
+        found = set()
+        for directory, _, names in os.walk(self.path("/")):
+            found.add(directory)
+            found.update(f"{directory}/{name} {Path(directory, name).lstat().st_mtime_ns}" for name in names)
+        return found
+
+    def start(self) -> None:
+        """Starts the server after its dry runs, which must pass and change no file."""
+        before = self._files()
+        for script in self._dry_runs():
+            self.sh(script)
+        changed = before ^ self._files()
+        check(not changed, f"a dry run has changed {changed}")
+        self.process = self.spawn(self.name, f"{self.prelude}\nexec {self.line}")
+
+    def await_probes(self) -> None:
+        assert self.process
+        process = self.process
+        soon(f"the probes of {self.name}", lambda: not process.is_running() or [self.sh(it) for it in self.probes])
+        check(process.is_running(), f"{self.name} has exited although its dry run has passed")
+
+    def stop(self) -> None:
+        assert self.process
+        check(self.process.is_running(), f"{self.name} has exited")
+        self.process.child.terminate()
+        status = self.process.child.wait(GRACE_SECONDS)
+        check(status == 0, f"{self.name} has exited with {status} at SIGTERM")
+
+    def restart(self) -> None:
+        """Restarts the server and waits for its probes. A pod returns with a new address."""
+        self.stop()
+        if self.is_pod:
+            self.address = next(self.network.spare_addresses)
+            self._ip("-4 address flush dev eth0")
+            self._ip(f"address add {self.address}/24 dev eth0")
+            self._ip(f"route replace default via {GATEWAY}")
+            self.network.publish()
+        self.start()
+        self.await_probes()
+
+    def warns_of(self, setting: str) -> None:
+        """Checks that both the start and the dry run warn of a setting."""
+        assert self.process
+        warnings = [line for line in self.process.own_output().splitlines() if "warn" in line.lower()]
+        check(any(setting in line for line in warnings), f"the start does not warn of {setting}")
+        check(setting in self.sh(self._dry_runs()[0]), f"the dry run does not warn of {setting}")
+
+    def _read(self, place: str) -> str:
+        if place == "line":
+            return self.line
+        return self.env[place[1:]] if place.startswith("$") else self.path(place).read_text()
+
+    def _set(self, place: str, text: str) -> None:
+        if place == "line":
+            self.line = text
+        elif place.startswith("$"):
+            self.env[place[1:]] = text
+        else:
+            self.path(place).write_text(text)
+
+    def refuses(self, *mistakes: Mistake) -> None:
+        """Makes each mistake in turn. The dry runs and the start must fail, and name it."""
+        with step(f"the dry run and the start of {self.name} refuse {len(mistakes)} broken variants alike"):
+            for mistake in mistakes:
+                correct = self._read(mistake.place)
+                check(mistake.old in correct, f"{mistake} changes nothing")
+                self._set(mistake.place, correct.replace(mistake.old, mistake.new, 1))
+                for script in [*self._dry_runs(), f"{self.prelude}\nexec {self.line}"]:
+                    # `consul validate` does not see the start line.
+                    if script != self.validate or mistake.place != "line":
+                        self.fails(script, mistake.named)
+                self._set(mistake.place, correct)
+
+
+def start_all(hosts: list[Host]) -> None:
+    with step(f"{len(hosts)} hosts pass their dry runs, start and pass their probes"):
+        for host in hosts:
+            host.start()
+        for host in hosts:
+            host.await_probes()

@@ -46,7 +46,7 @@ impl Data {
 
     /// The state at `zxid` with these znodes, parents first, and without sessions.
     ///
-    /// Ephemeral znodes count as deleted at `zxid`. Every TTL starts again. `/zookeeper/config` is not taken over.
+    /// Ephemeral znodes count as deleted at `zxid`. Every TTL starts again. `/zookeeper/config` keeps only its ACL.
     ///
     /// # Errors
     /// The path of a znode that cannot be stored, and why.
@@ -59,7 +59,13 @@ impl Data {
         }
         let mut data = Self { znodes: Self::default().znodes, ..Self::empty(zxid) };
         let mut of_quotas = Vec::new();
-        for (path, znode) in znodes.into_iter().filter(|(path, _)| path.bytes() != CONFIG) {
+        for (path, mut znode) in znodes {
+            if path.bytes() == CONFIG {
+                // Each member writes the rest outside the log, and the new cluster lists its own members.
+                znode.data = Some(Bytes::new());
+                znode.mode = Mode::Persistent;
+                znode.stat = Stat { cversion: znode.stat.cversion, ..Stat::default() };
+            }
             data.import_znode(&path, &znode).map_err(|why| (path.clone(), why))?;
             of_quotas.extend(path.bytes().starts_with(QUOTAS.as_bytes()).then_some(path));
         }

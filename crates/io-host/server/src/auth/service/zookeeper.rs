@@ -55,7 +55,9 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
     let list = MemberList {
         query: || {
             let reads = vec![Read::Data { path: zookeeper::CONFIG.into(), watch: false }];
-            Query::Read { session: None, credentials: [].into(), reads }.into()
+            // The ACL of this znode may hide it from anonymous clients.
+            let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
+            Query::Read { session: None, credentials, reads }.into()
         },
         members: StateQuery::Servers,
         update: |stored, list| {

@@ -32,6 +32,7 @@ REQUESTS = [
     ("create", "/other/s-", "", [(3, "ip", "10.0.0.0/8"), (31, "digest", digest("user:password"))], 2),
     ("delete", "/other/s-0000000000", -1),
     ("setACL", "/other", [(31, "world", "anyone"), (1, "sasl", "reader")], -1),
+    ("setACL", "/zookeeper/config", [(31, "digest", digest("user:password"))], -1),
     ("create", "/zookeeper/quota/other", "", OPEN, 0),
     ("create", "/zookeeper/quota/other/zookeeper_limits", "count=100,bytes=-1", OPEN, 0),
     ("create", "/zookeeper/quota/other/zookeeper_stats", "count=0,bytes=0", OPEN, 0),
@@ -114,6 +115,8 @@ class Administrator(Session):
             check(znodes[path]["error"] == 0, f"cannot read {path}")
             children = (f"{path.rstrip('/')}/{name}" for name in self.call("getChildren", path, False)["names"])
             paths.extend(it for it in children if it not in ("/expiring", "/zookeeper/config"))
+        # The list of members keeps only its ACL.
+        znodes["/zookeeper/config"] = self.call("getACL", "/zookeeper/config") | {"stat": None}
         self.call("close")
         return znodes
 
@@ -174,6 +177,9 @@ def move(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka, requ
     with step(f"move: each member has the data, ACL and Stat of all {len(stop.tree)} znodes, and higher zxids"):
         for machine in machines:
             stop.compare(machine.port)
+    with step("move: only the fence and the notes are left in version-2"):
+        left = {file.name for machine in machines for file in machine.data.glob("*/version-2/*")}
+        check(left == {"log.7fffffffffffffff", "log.README"}, f"version-2 holds {left}")
 
 
 def check_standalone(lab: Lab, backup: Path, stop: Stop) -> None:
@@ -191,11 +197,14 @@ def check_standalone(lab: Lab, backup: Path, stop: Stop) -> None:
 
 def move_back(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka) -> None:
     lab, backup = ensemble.lab, ensemble.lab.directory / "backup.snap"
-    with step("back: the brokers and Trimaran stop, and ZooKeeper refuses to start on its old files"):
+    with step("back: the brokers and Trimaran stop, and ZooKeeper refuses to start"):
         stop = Stop(machines, cluster, LATER_REQUESTS)
         run(lab.trimaran, "--endpoints", machines[0].url, "snapshot", "save", backup)
         for machine in machines:
             check(machine.process and machine.process.stop() == 0, "Trimaran did not end cleanly")
+        # 3 is its code for a log among the snapshots, which the note is. Without that, it fails at the fence.
+        refused(machines[0].zookeeper(), "exited with 3")
+        (machines[0].data / "data/version-2/log.README").unlink()
         refused(machines[0].zookeeper(), "exited with 1")
     with step("back: a standalone ZooKeeper starts from the export of a backup, with the same tree"):
         check_standalone(lab, backup, stop)
@@ -213,7 +222,7 @@ def move_back(ensemble: Ensemble, machines: list[Machine], cluster: kafka.Kafka)
         check("second" in cluster.topics("--list"), "the topic that was created on Trimaran is missing")
     with step("back: Trimaran refuses to start on its outdated directory"):
         with ensemble.leader_killed():
-            refused(next(it for it in machines if not it.is_running()).trimaran(), "since the import")
+            refused(next(it for it in machines if not it.is_running()).trimaran(), "has appeared since")
 
 
 def test(ours: Ensemble) -> None:

@@ -93,6 +93,7 @@ fn way_in(store: &str, path: &Path) -> String {
             "trimaran import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/etcd/move.md)",
             path.display()
         ),
+        "ZooKeeper" => "--zookeeper-config FILE without --data-dir (docs/zookeeper/move.md)".into(),
         _ => {
             format!("--data-dir with another directory, and copy the keys from the running {store}")
         }

@@ -1,10 +1,10 @@
-//! The directories of a ZooKeeper: how far their files go, whether it runs, and the fence that keeps it from starting.
+//! Reads the directories of a ZooKeeper: which files they have, how far those go, and whether it runs.
 
 use crate::error::{DirectoryError, fault, unfit};
 use recovery::zk::RecordHead;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 /// How the name of a snapshot begins.
@@ -16,17 +16,7 @@ pub const EPOCHS: [&str; 2] = ["acceptedEpoch", "currentEpoch"];
 /// The high bits of a zxid are its epoch.
 pub const EPOCH_SHIFT: u32 = 32;
 
-const VERSION_2: &str = "version-2";
-
-/// ZooKeeper takes this for its newest log, fails to read it, and exits with an error that names it.
-pub const FENCE: &str = "log.7fffffffffffffff";
-const FENCE_TEXT: &str = "\
-Trimaran has taken the place of this ZooKeeper. The other files here lack what has been written since,
-so this file keeps ZooKeeper from starting on them.
-
-To go back with those writes, stop Trimaran and run: trimaran export --zookeeper-config FILE
-To go back without them, as after a rehearsal, stop Trimaran and delete this file.
-";
+pub(crate) const VERSION_2: &str = "version-2";
 
 /// The directories that hold the files themselves. They may be the same, and need not exist.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -88,9 +78,25 @@ impl Directories {
         self.each().map(|it| it.display().to_string()).collect::<Vec<_>>().join(" and ")
     }
 
-    /// Whether there is a snapshot or a log.
+    /// Whether a snapshot or a log has transactions. Some start scripts supply the empty `snapshot.0` if they find no other.
     pub fn has_data(&self) -> Result<bool, DirectoryError> {
-        Ok(!list(&self.snapshots, SNAPSHOT)?.is_empty() || !list(&self.logs, LOG)?.is_empty())
+        for directory in self.each() {
+            let has_snapshot = list(directory, SNAPSHOT)?.iter().any(|(zxid, _)| *zxid > 0);
+            if has_snapshot || !list(directory, LOG)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The first of the directories that has any file of ZooKeeper.
+    pub fn first_used(&self) -> Result<Option<&Path>, DirectoryError> {
+        for directory in self.each() {
+            if !files_of(directory)?.is_empty() {
+                return Ok(Some(directory));
+            }
+        }
+        Ok(None)
     }
 
     /// Reads names, epochs, and the heads of the newest log's records, beginning at one of `known` if it has that.
@@ -130,29 +136,16 @@ impl Directories {
             None => Ok(()),
         }
     }
+}
 
-    /// Whether the fence exists. If so, ZooKeeper has not started here since a node did.
-    pub fn is_fenced(&self) -> bool {
-        self.logs.join(FENCE).exists()
+/// ZooKeeper's files in a directory: the epochs, the snapshots and the logs, each from the oldest to the newest.
+pub(crate) fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
+    let mut files = Vec::from(EPOCHS.map(|name| directory.join(name)));
+    files.retain(|it| it.exists());
+    for prefix in [SNAPSHOT, LOG] {
+        files.extend(list(directory, prefix)?.into_iter().map(|(_, path)| path));
     }
-
-    /// Keeps ZooKeeper from starting here.
-    pub fn fence(&self) -> Result<(), DirectoryError> {
-        if self.is_fenced() {
-            return Ok(());
-        }
-        // ZooKeeper deletes an empty log, so the name must not come before the content.
-        let staged = self.logs.join(".fence.new");
-        let make = || {
-            fs::create_dir_all(&self.logs)?;
-            let mut file = File::create(&staged)?;
-            file.write_all(FENCE_TEXT.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&staged, self.logs.join(FENCE))?;
-            sync(&self.logs)
-        };
-        make().map_err(fault(&self.logs))
-    }
+    Ok(files)
 }
 
 fn absolute(path: &Path) -> PathBuf {

@@ -5,13 +5,13 @@ use super::{backup, rescue, zookeeper_files};
 use base::cipher::MasterKeys;
 use config::ZOOKEEPER_KEYSPACE;
 use data_dir::has_node;
-use data_dir::zookeeper::{Directories, EPOCH_SHIFT, EPOCHS, FENCE, LOG, SNAPSHOT, sync};
+use data_dir::zookeeper::{Directories, EPOCH_SHIFT, EPOCHS, LOG, SNAPSHOT, sync};
 use metadata::keyspace::ServiceKind;
 use model::contract::DataModel;
 use node::state::machine::GroupMachine;
 use recovery::zk::Export;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use zookeeper::Mode;
 
@@ -36,7 +36,7 @@ pub struct Exported {
 /// Exports ZooKeeper's keyspace to this `dataDir` and `dataLogDir`, and reads it back. The source is the backup or the
 /// data directory `source`, or the newest state in that directory and `others`. It is not changed.
 ///
-/// Files that a node has taken over from are moved into a subdirectory, and any others are refused. ZooKeeper cannot
+/// Files behind a fence are moved aside, and any others are refused. ZooKeeper cannot
 /// start on a result that is incomplete.
 pub fn export(
     source: &Path,
@@ -61,15 +61,11 @@ pub fn export(
     refuse_used(&target)?;
     fs::create_dir_all(&target.snapshots).map_err(fault(&target.snapshots))?;
     target.fence()?;
-    for directory in target.each() {
-        let kept = set_aside(directory).map_err(fault(directory))?;
-        remarks.extend(
-            kept.map(|it| format!("ZooKeeper's earlier files are now in {}.", it.display())),
-        );
+    for kept in target.set_aside("before-export")? {
+        remarks.push(format!("ZooKeeper's earlier files are now in {}.", kept.display()));
     }
     let file = write(&export, &target)?;
-    let open = fs::remove_file(target.logs.join(FENCE)).and_then(|()| sync(&target.logs));
-    open.map_err(fault(&target.logs))?;
+    target.remove_fence()?;
     Ok(Exported { file, znodes: export.tree.summary().keys, hash: export.tree.hash(), remarks })
 }
 
@@ -143,38 +139,15 @@ fn remarks_on(export: &Export) -> Vec<String> {
 /// Files without a fence may be newer than the source: no node has started since ZooKeeper last could.
 fn refuse_used(target: &Directories) -> Result<(), BackupFault> {
     target.refuse_running()?;
-    for directory in target.each().filter(|it| it.exists() && !target.is_fenced()) {
-        if !files_in(directory).map_err(fault(directory))?.is_empty() {
-            let why = format!(
-                "it holds files of ZooKeeper or of an earlier export, which may be newer than the source; nothing was \
-                 changed\n  try: to replace them, stop ZooKeeper and move {} away",
-                target.names()
-            );
-            return Err(unfit(directory, why));
-        }
+    if let Some(directory) = target.first_used()?.filter(|_| !target.is_fenced()) {
+        let why = format!(
+            "it holds files of ZooKeeper or of an earlier export, which may be newer than the source; nothing was \
+             changed\n  try: to replace them, stop ZooKeeper and move the files in {} away",
+            target.names()
+        );
+        return Err(unfit(directory, why));
     }
     Ok(())
-}
-
-/// The entries except the fence and the subdirectories, which ZooKeeper ignores.
-fn files_in(directory: &Path) -> io::Result<Vec<fs::DirEntry>> {
-    let mut files = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
-    files.retain(|it| it.file_name() != FENCE && !it.path().is_dir());
-    Ok(files)
-}
-
-/// Moves the files into a new subdirectory, and returns that. The directory itself may be a mount point.
-fn set_aside(directory: &Path) -> io::Result<Option<PathBuf>> {
-    let files = files_in(directory)?;
-    if files.is_empty() {
-        return Ok(None);
-    }
-    let mut names = (1..u32::MAX).map(|number| directory.join(format!("before-export-{number}")));
-    let aside = names.find(|it| !it.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::create_dir(&aside)?;
-    files.iter().try_for_each(|it| fs::rename(it.path(), aside.join(it.file_name())))?;
-    sync(&aside)?;
-    sync(directory).map(|()| Some(aside))
 }
 
 /// Writes and verifies the files, and returns the snapshot. After a failure none of them is left.

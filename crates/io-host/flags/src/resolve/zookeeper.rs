@@ -2,10 +2,8 @@
 
 use crate::sources::jaas;
 use crate::sources::settings::{Listening, Settings};
-use config::{
-    Listen, REQUEST_BYTES_MAX, ServerConfig, ServerFile, ZOOKEEPER_WORDS, ZooKeeperSettings,
-};
-use data_dir::has_node;
+use config::{Listen, REQUEST_BYTES_MAX, ServerConfig, ZOOKEEPER_WORDS, ZooKeeperSettings};
+use data_dir::zookeeper::Directories;
 use std::time::Duration;
 
 const LISTEN: &str = "listen-zookeeper-urls";
@@ -18,22 +16,24 @@ const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 /// The protocol carries a timeout as a signed 32-bit number of milliseconds.
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_millis(0x7fff_ffff);
 
+/// A node cannot see the jobs that copy ZooKeeper's files, so it warns until its operator has removed those files.
+fn warn_of_backup_jobs(config: &mut ServerConfig) {
+    let Some(own) = config.zookeeper.directories.as_ref().map(Directories::below) else { return };
+    if own.has_data().unwrap_or(false) || !own.kept().is_empty() {
+        config.notices.warn(
+            "dataDir",
+            "the tree is no longer in version-2, so jobs that copy that directory succeed and back up nothing",
+            "change them to `trimaran snapshot save`; then delete ZooKeeper's old files, before-trimaran-* in \
+             dataDir and dataLogDir, which ends this warning at the next start",
+        );
+    }
+}
+
 pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     config.removed_dir =
         config.server_file.as_ref().map(|_| config.data_dir.join("member.removed"));
-    // A node that founds nothing copies the tree of the others.
-    let may_found = !has_node(&config.data_dir)
-        && config.former_member().is_none()
-        && config.server_file.as_ref().is_none_or(ServerFile::is_founder);
-    if let Some(old) = settings.zoo_cfg.old_data.as_ref().filter(|_| may_found) {
-        return Err(format!(
-            "{} holds ZooKeeper's data, which has not been imported: this node would start with an empty tree\n  \
-             try: `trimaran import --zookeeper-config FILE`, or move this directory away. If the other \
- servers run Trimaran already, its files are outdated: move it away, and this node gets the tree from them",
-            old.display()
-        ));
-    }
     config.zookeeper.directories.clone_from(&settings.zoo_cfg.directories);
+    warn_of_backup_jobs(config);
     config.zookeeper.file.clone_from(&settings.zoo_cfg.path);
     config.zookeeper.dynamic_file.clone_from(&settings.zoo_cfg.dynamic_file);
     let listen = |name: &str| listen(name, &settings.list(name));
@@ -63,7 +63,7 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     } else if !words.is_empty() {
         shared.words = words;
     }
-    Ok(())
+    resolve_required_login(config, settings)
 }
 
 /// Every listener for ZooKeeper's clients, after the flag that it comes from.
@@ -127,8 +127,43 @@ fn resolve_users(shared: &mut ZooKeeperSettings, settings: &Settings<'_>) -> Res
     if let Some(path) = settings.of("zookeeper-sasl-users") {
         let text = std::fs::read_to_string(&path).map_err(|why| why.to_string());
         shared.sasl_users = text
-            .and_then(|text| jaas::parse(&text))
+            .and_then(|text| jaas::parse(&text, &settings.zoo_cfg.jaas))
             .map_err(|why| format!("--zookeeper-sasl-users {path}: {why}"))?;
+        // The file of a JVM may have sections only for other programs, and ZooKeeper starts with it.
+        let is_of_jvm = settings.zoo_cfg.values.get("zookeeper-sasl-users") == Some(&path);
+        if shared.sasl_users.is_empty() && !is_of_jvm {
+            return Err(format!(
+                "--zookeeper-sasl-users {path}: the section Server has no entry user_NAME=\"PASSWORD\""
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn resolve_required_login(
+    config: &mut ServerConfig,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let shared = &mut config.zookeeper.settings;
+    shared.allows_failed_sasl = settings.is_set("zookeeper-allow-failed-sasl")?;
+    let Some(schemes) = settings.of("zookeeper-require-auth") else { return Ok(()) };
+    for name in schemes.split_terminator(',') {
+        shared.require(name.trim()).ok_or_else(|| {
+            format!("--zookeeper-require-auth (enforce.auth.schemes) has {name:?}; expected sasl, x509, digest or ip")
+        })?;
+    }
+    let setting = "the required login of ZooKeeper's clients";
+    if !shared.requires_credentials() {
+        let why = "any client can pass the schemes digest and ip, as in ZooKeeper";
+        config.notices.warn(setting, why, "require only sasl or x509");
+    } else if shared.requires_sasl() && shared.sasl_users.is_empty() {
+        let remedy = "name a JAAS file with -Djava.security.auth.login.config, with users in its section Server";
+        config.notices.warn(setting, "there are no users, so every SASL login fails", remedy);
+    }
+    if settings.is_set("open")? {
+        return Err("ZooKeeper's clients must log in, but with --open anybody could read and replace their tree \
+                    through a backup\n  try: remove --open; --anonymous-etcd keeps etcd's keys open"
+            .into());
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! A move from ZooKeeper can be rehearsed and undone, and neither side serves a tree that the other has outdated.
 
 use crate::harness::zookeeper::{Client, EPHEMERAL, NO_AUTH, NO_NODE, SEQUENTIAL, string};
-use crate::harness::{Running, directory, ports};
+use crate::harness::{Running, directory, ports, wait_until};
 use crate::zookeeper_data::{GOLDEN, install, serve, trimaran};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,8 @@ const IMPORT: &str = "import --zookeeper-config zoo.cfg";
 const EXPORT: &str = "export --zookeeper-config zoo.cfg";
 const LOG: &str = "logs/version-2/log.16";
 const FENCE: &str = "logs/version-2/log.7fffffffffffffff";
+const NOTES: [&str; 2] = ["data/version-2/log.README", "logs/version-2/log.README"];
+const APPEARED: &str = "has appeared since this node took its place";
 
 /// A machine with the golden files and a `zoo.cfg`.
 struct Machine {
@@ -52,6 +54,9 @@ impl Machine {
 
     fn refuses_start(&self, why: &str) {
         self.refuses(&self.flags("server --zookeeper-config zoo.cfg"), why);
+        let line = self.flags("doctor -- trimaran server --zookeeper-config zoo.cfg");
+        let dry_run = trimaran(&self.dir, &line);
+        assert!(dry_run.code != Some(0) && format!("{dry_run:?}").contains(why), "{dry_run:?}");
     }
 
     /// Makes a new file, which no process has open.
@@ -64,6 +69,40 @@ impl Machine {
 
     fn remove(&self, file: &str) {
         fs::remove_file(self.dir.join(file)).unwrap();
+    }
+
+    fn remove_all(&self, directory: &str) {
+        fs::remove_dir_all(self.dir.join(directory)).unwrap();
+    }
+
+    fn rename(&self, from: &str, to: &str) {
+        let to = self.dir.join(to);
+        fs::create_dir_all(to.parent().unwrap()).unwrap();
+        fs::rename(self.dir.join(from), to).unwrap();
+    }
+
+    /// Leaves each `version-2` as a start script makes it on a new volume.
+    fn empty(&self) {
+        for directory in ["data/version-2", "logs/version-2"] {
+            self.remove_all(directory);
+            fs::create_dir_all(self.dir.join(directory).join("lost+found")).unwrap();
+        }
+    }
+
+    fn names(&self, directory: &str) -> Vec<String> {
+        let entries = fs::read_dir(self.dir.join(directory)).unwrap();
+        let mut names: Vec<_> =
+            entries.map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        names
+    }
+
+    fn assert_moved(&self) {
+        assert_eq!(self.names("data/version-2"), ["log.README"]);
+        assert_eq!(self.names("logs/version-2"), ["log.7fffffffffffffff", "log.README"]);
+        assert_eq!(self.names("data/before-trimaran-1"), ["snapshot.0", "snapshot.15"]);
+        assert_eq!(self.names("logs/before-trimaran-1"), ["log.1", "log.16"]);
+        assert!(fs::read_to_string(self.dir.join(FENCE)).unwrap().contains("NO BACKUP"));
     }
 
     fn has(&self, file: &str) -> bool {
@@ -104,7 +143,7 @@ fn a_start_is_refused_if_zookeeper_has_run_since_the_import() {
         machine.write(LOG, torn_log());
     }
     let _open = fs::File::options().append(true).open(machine.dir.join(LOG)).unwrap();
-    machine.refuses_start("stop ZooKeeper");
+    machine.refuses(&machine.flags("server --zookeeper-config zoo.cfg"), "stop ZooKeeper");
     assert!(!machine.has(FENCE));
 }
 
@@ -135,7 +174,10 @@ fn a_rehearsal_fences_zookeeper_and_is_neither_resumed_nor_overwritten_after_it_
     let (node, mut client) = machine.start();
     client.set("/rehearsed", "").unwrap();
     drop(node);
-    machine.remove(FENCE);
+    for home in ["data", "logs"] {
+        machine.remove_all(&format!("{home}/version-2"));
+        machine.rename(&format!("{home}/before-trimaran-1"), &format!("{home}/version-2"));
+    }
     machine.write(LOG, golden("log.16"));
     machine.refuses_start("move data/trimaran away on every member, and import again");
     machine.refuses(EXPORT, "may be newer than the source");
@@ -155,12 +197,12 @@ fn an_import_from_another_directory_is_compared_with_the_members_own() {
     machine.remove(LOG);
     machine.write("data/version-2/acceptedEpoch", "3");
     machine.run("import copy --zookeeper-config zoo.cfg");
+    machine.write(LOG, golden("log.16"));
+    machine.refuses_start("version-2: ZooKeeper has run");
+    machine.remove(LOG);
     drop(machine.start());
     machine.write("copy/log.16", golden("log.16"));
     machine.refuses_start("copy: ZooKeeper has run");
-    machine.write("copy/log.16", torn_log());
-    machine.write(LOG, golden("log.16"));
-    machine.refuses_start("version-2: ZooKeeper has run");
 }
 
 #[test]
@@ -180,15 +222,13 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     machine.run("export backup.snap --into fresh");
     machine.refuses("export backup.snap --into fresh/version-2", "nothing was changed");
     machine.refuses("export fresh --into other", "no data directory of Trimaran");
+    machine.write(LOG, golden("log.16"));
     assert!(machine.run(EXPORT).contains("ephemeral znodes (1) are left out"));
-    assert!(
-        machine.has("logs/version-2/before-export-1/log.16")
-            && !machine.has(LOG)
-            && !machine.has(FENCE)
-    );
+    assert!(machine.has("logs/before-export-1/log.16") && !machine.has(LOG) && !machine.has(FENCE));
     assert!(!machine.has("data/version-2/snapshot.15") && !machine.has("other"));
     assert_eq!(fs::read(machine.dir.join("data/version-2/currentEpoch")).unwrap(), b"2");
-    machine.refuses_start("since the import");
+    assert!(!NOTES.iter().any(|it| machine.has(it)));
+    machine.refuses_start(APPEARED);
     machine.refuses(EXPORT, "nothing was changed");
 
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
@@ -203,6 +243,141 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
         client.create("/old/queue/item-", "", SEQUENTIAL).unwrap(),
         "/old/queue/item-0000000004"
     );
+}
+
+/// Jobs went on copying the data of the day of the move, and a copy that was put back was ignored.
+#[test]
+#[ignore = "long"]
+fn imported_files_move_aside_and_a_copy_that_is_put_back_is_refused_until_it_is_imported() {
+    let machine = Machine::new("zookeeper-aside");
+    machine.refuses_start("has not been imported");
+    machine.run(IMPORT);
+    machine.run(&machine.flags("doctor -- trimaran server --zookeeper-config zoo.cfg"));
+    assert!(machine.has(LOG) && !machine.has(FENCE));
+    let (node, mut client) = machine.start();
+    client.set("/later", "").unwrap();
+    machine.assert_moved();
+    let doctor = trimaran(&machine.dir, &format!("--endpoints 127.0.0.1:{} doctor", machine.etcd));
+    assert!(doctor.out.contains("jobs that copy"), "{doctor:?}");
+    drop(node);
+    machine.refuses("snapshot status data/version-2", "is no backup");
+
+    // The first copy replaces the fence and the notes. The second has the fence of release 0.1.
+    machine.empty();
+    install(&machine.dir, 1, &format!("clientPort={}", machine.port));
+    machine.refuses_start(APPEARED);
+    machine.write(FENCE, "Trimaran");
+    machine.refuses_start(APPEARED);
+    machine.remove_all("data/trimaran");
+    machine.run(IMPORT);
+    let (node, mut client) = machine.start();
+    assert_eq!(client.get("/later"), Err(NO_NODE));
+    assert!(machine.has("logs/before-trimaran-2/log.16"));
+    drop(node);
+
+    machine.remove_all("data/trimaran");
+    machine.refuses_start("move the files back");
+    machine.refuses(IMPORT, "before-trimaran-N back");
+}
+
+/// A ZooKeeper that was started there served an empty tree.
+#[test]
+#[ignore = "long"]
+fn a_node_that_began_empty_leaves_a_fence_and_refuses_data_that_appears() {
+    let machine = Machine::new("zookeeper-empty");
+    machine.empty();
+    machine.remove_all("logs");
+    drop(machine.start());
+    assert!(machine.has(FENCE) && NOTES.iter().all(|it| machine.has(it)));
+    assert_eq!(machine.names("logs"), ["version-2"]);
+    // The fence is not taken for data, and neither is the empty snapshot of a start script.
+    machine.remove_all("data/trimaran");
+    drop(machine.start());
+    machine.empty();
+    machine.write("data/version-2/snapshot.0", golden("snapshot.0"));
+    drop(machine.start());
+    assert!(machine.has(FENCE));
+    machine.write("data/version-2/log.1", golden("log.1"));
+    machine.refuses_start(APPEARED);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_start_completes_a_move_that_ended_after_any_step() {
+    let renames = [
+        ["data/version-2/snapshot.0", "data/before-trimaran.partial/snapshot.0"],
+        ["data/version-2/snapshot.15", "data/before-trimaran.partial/snapshot.15"],
+        ["data/before-trimaran.partial", "data/before-trimaran-1"],
+        ["logs/version-2/log.1", "logs/before-trimaran.partial/log.1"],
+        ["logs/version-2/log.16", "logs/before-trimaran.partial/log.16"],
+        ["logs/before-trimaran.partial", "logs/before-trimaran-1"],
+        ["note", NOTES[0]],
+    ];
+    for done in 0..=renames.len() {
+        let machine = Machine::new(&format!("zookeeper-interrupted-{done}"));
+        machine.run(IMPORT);
+        // Release 0.1 leaves only this.
+        machine.write(FENCE, "Trimaran");
+        machine.write("note", "Trimaran");
+        for [from, to] in &renames[..done] {
+            machine.rename(from, to);
+        }
+        let (_node, mut client) = machine.start();
+        client.get("/new").unwrap();
+        machine.assert_moved();
+    }
+}
+
+#[test]
+fn files_that_cannot_leave_version_2_move_into_a_subdirectory() {
+    let machine = Machine::new("zookeeper-inside");
+    machine.run(IMPORT);
+    // A mount point needs privileges. This obstacle has the same effect.
+    std::os::unix::fs::symlink("missing", machine.dir.join("logs/before-trimaran.partial"))
+        .unwrap();
+    drop(machine.start());
+    assert_eq!(machine.names("logs/version-2/before-trimaran-1"), ["log.1", "log.16"]);
+    drop(machine.start());
+}
+
+#[test]
+fn logs_without_a_snapshot_are_imported_only_if_they_begin_at_an_empty_tree() {
+    let machine = Machine::new("zookeeper-no-snapshot");
+    machine.empty();
+    // All that a ZooKeeper 3.4.14 has left after a few writes.
+    let log = golden("../3.4/log.1");
+    for name in [LOG, "logs/version-2/log.500000001"] {
+        machine.write(name, &log);
+        machine.refuses(IMPORT, "it has no snapshot");
+        machine.remove(name);
+    }
+    machine.write("logs/version-2/log.1", log);
+    assert!(machine.run(IMPORT).contains("empty before zxid 0x1."));
+    let (_node, mut client) = machine.start();
+    assert!(client.get("/a").unwrap().starts_with(&string("y")));
+    assert_eq!(client.create("/a/s", "", SEQUENTIAL).unwrap(), "/a/s0000000002");
+}
+
+/// The user who could reconfigure the ensemble lost that right, and everybody could read the list.
+#[test]
+#[ignore = "long"]
+fn the_list_of_members_keeps_its_acl_through_an_import_and_an_export() {
+    const CONFIG: &str = "/zookeeper/config";
+    let acl = vec![("digest", "user:tpUq/4Pn5A64fVZyQ0gOJ8ZWqkY=".into())];
+    let config = Znode { acl, data: b"old".into(), ..znode(CONFIG) };
+    let machine = with_tree("zookeeper-config-acl", &[config]);
+    for _ in 0..2 {
+        machine.run(IMPORT);
+        let (node, mut client) = machine.start();
+        assert_eq!(client.get(CONFIG), Err(NO_AUTH));
+        client.call(100, &[&[0; 4], &string("digest"), &string("user:password")]).unwrap();
+        wait_until("the node lists its own members", || {
+            String::from_utf8_lossy(&client.get(CONFIG).unwrap()).contains("version=")
+        });
+        drop(node);
+        machine.run(EXPORT);
+        machine.remove_all("data/trimaran");
+    }
 }
 
 /// A znode for [`with_tree`].

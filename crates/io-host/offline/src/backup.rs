@@ -40,6 +40,8 @@ pub struct Selection<'a> {
     pub users: bool,
     /// Whether the shards that the backup lacks start empty. Otherwise the restore is refused.
     pub allow_missing: bool,
+    /// Whether the backup of an encrypted cluster may become a plain directory.
+    pub allow_plaintext: bool,
     /// Raises every revision by this much and discards the history, unless it is zero.
     pub bump: u64,
     /// Whether the data of a cluster of several members may become a cluster of one.
@@ -139,6 +141,7 @@ pub(super) struct EtcdContents {
     pub(super) machine: etcd::Machine,
     users: Users,
     had_users: bool,
+    from_encrypted: bool,
 }
 
 pub(super) fn read_etcd(
@@ -155,6 +158,7 @@ pub(super) fn read_etcd(
     let bytes = database.bytes;
     let storage_version = Some(database.storage_version.clone());
     let had_users = database.is_auth_enabled();
+    let from_encrypted = database.from_encrypted;
     let corrupt = "etcd had raised the alarm CORRUPT: its members held different data.";
     let mut remarks: Vec<_> =
         database.is_reported_corrupt.then(|| corrupt.to_owned()).into_iter().collect();
@@ -178,7 +182,7 @@ pub(super) fn read_etcd(
         partial: false,
     };
     let backup = Backup { members, storage_version, remarks, ..Backup::of_part(part) };
-    Ok(EtcdContents { backup, machine, users, had_users })
+    Ok(EtcdContents { backup, machine, users, had_users, from_encrypted })
 }
 
 /// Parses the header from the first bytes of a download. `None` if it is not a Trimaran backup.
@@ -221,7 +225,9 @@ pub fn restore(
     progress: Progress<'_>,
 ) -> Result<Restored, BackupFault> {
     check_file(path, selection.identity)?;
-    if is_zookeeper(path) && has_node(&config.data_dir) {
+    // With a dataLogDir, the dataDir of ZooKeeper 3.4 may be empty.
+    let is_of_zookeeper = selection.log_dir.is_some() || is_zookeeper(path);
+    if is_of_zookeeper && has_node(&config.data_dir) {
         let why = "it holds an earlier import, and all that was written to it since; nothing was changed\n  try: to \
                    import again, as after a rehearsal, stop the nodes and move this directory away on every member";
         return Err(unfit(&config.data_dir, why));
@@ -230,12 +236,13 @@ pub fn restore(
     let target = Target { config, master_keys };
     let directory = NewDirectory::begin(&config.data_dir)?;
     let disk = &mut RealDisk::of_new(&directory);
-    let (importer, backup, had_users) = if is_zookeeper(path) {
+    let (importer, backup, had_users) = if is_of_zookeeper {
         let (importer, backup) = import_zookeeper(path, selection, &target, disk, progress)?;
         (importer, backup, false)
     } else if is_etcd(path) {
-        let EtcdContents { mut backup, machine, users, had_users } =
+        let EtcdContents { mut backup, machine, users, had_users, from_encrypted } =
             read_etcd(path, selection, progress)?;
+        target.check_key(from_encrypted, selection)?;
         // Two members of etcd hold the same data in different files.
         let contents = [machine.hash(), Metadata::of_users(users.clone()).state_hash()]
             .map(u64::to_le_bytes)
@@ -259,6 +266,16 @@ pub fn restore(
 struct Target<'a> {
     config: &'a ServerConfig,
     master_keys: Option<MasterKeys>,
+}
+
+impl Target<'_> {
+    /// A node would encrypt the directory at its start, but the freed blocks of the disk would keep the plaintext.
+    fn check_key(&self, from_encrypted: bool, selection: Selection<'_>) -> Result<(), BackupFault> {
+        if from_encrypted && self.master_keys.is_none() && !selection.allow_plaintext {
+            return Err(BackupFault::NeedsKey);
+        }
+        Ok(())
+    }
 }
 
 fn quota_remark(config: &ServerConfig, bytes: u64) -> Option<String> {
@@ -319,7 +336,10 @@ fn import_own(
     let mut importer = Importer::begin(disk, &import_options(target, selection, &hash))?;
     let mut backup = read(path, selection.identity, progress, |next| {
         match next {
-            Found::Head(head) => importer.open(*head),
+            Found::Head(head) => {
+                target.check_key(head.from_encrypted, selection)?;
+                importer.open(*head)
+            }
             Found::Chunk(chunk) => importer.add(disk, chunk),
             Found::End(_) => importer.close(disk),
         }

@@ -2,7 +2,8 @@
 
 use super::reading::{Backup, BackupFault, BackupPart, Progress, Stage, fault, unfit};
 use config::ZOOKEEPER_KEYSPACE;
-use data_dir::zookeeper::{Directories, LOG, SNAPSHOT, list};
+use data_dir::BEFORE_TRIMARAN;
+use data_dir::zookeeper::{Directories, EPOCH_SHIFT, EPOCHS, LOG, SNAPSHOT, list};
 use flate2::read::GzDecoder;
 use model::contract::DataModel;
 use recovery::zk::ZooKeeperDatabase;
@@ -30,8 +31,8 @@ pub(super) struct Files {
 
 /// Whether this is a `dataDir` or `dataLogDir` of ZooKeeper, or the `version-2` in one.
 pub(super) fn is_zookeeper(path: &Path) -> bool {
-    let files = Directories::found_in(path, path).snapshots;
-    [SNAPSHOT, LOG].iter().any(|prefix| list(&files, prefix).is_ok_and(|all| !all.is_empty()))
+    let files = Directories::found_in(path, path);
+    files.has_note() || files.first_used().is_ok_and(|it| it.is_some())
 }
 
 /// The summary and the state of a ZooKeeper.
@@ -63,7 +64,10 @@ pub(super) fn read(
     }));
     let served =
         "Trimaran has been started on these files before. They lack what it has written since.";
-    remarks.extend(source.is_fenced().then(|| served.to_owned()));
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if source.is_fenced() || name.starts_with(BEFORE_TRIMARAN) {
+        remarks.push(served.into());
+    }
     remarks.extend(api::zookeeper::survey(&data, options.max_buffer_bytes));
     let part = BackupPart {
         keyspace: ZOOKEEPER_KEYSPACE.into(),
@@ -86,16 +90,15 @@ pub(super) fn read_files(
     let path = source.snapshots.as_path();
     let snapshots = list(path, SNAPSHOT)?;
     let mut logs = list(&source.logs, LOG)?;
-    if snapshots.is_empty() || logs.is_empty() {
-        let missing = if logs.is_empty() { "transaction logs" } else { "snapshot" };
-        let why = format!(
-            "it has no {missing}\n  try: if ZooKeeper has a dataLogDir, --zookeeper-config without a FILE, or a copy \
-             with the files of both directories"
-        );
-        return Err(unfit(path, why));
+    if logs.is_empty() {
+        return Err(lacks(source, "transaction logs"));
     }
     source.refuse_running()?;
-    let mut files = newest_snapshot(path, &snapshots)?;
+    let mut files = if snapshots.is_empty() {
+        empty_tree(source, &logs)?
+    } else {
+        newest_snapshot(path, &snapshots)?
+    };
     // A log is named after its first transaction.
     let older = logs.partition_point(|(first, _)| *first - 1 <= files.database.zxid);
     logs.drain(..older.saturating_sub(1));
@@ -110,6 +113,32 @@ pub(super) fn read_files(
     let torn = "A log ends inside a transaction, as after a crash. That transaction was left out.";
     files.remarks.extend(files.database.has_torn_record.then(|| torn.to_owned()));
     Ok(files)
+}
+
+fn lacks(source: &Directories, what: &str) -> BackupFault {
+    let remedy = if source.is_fenced() || source.has_note() {
+        "Trimaran has run here, so this directory is no backup. For the tree as ZooKeeper left it, move the files of \
+         before-trimaran-N back into each version-2"
+    } else {
+        "if ZooKeeper has a dataLogDir, --zookeeper-config without a FILE, or a copy with the files of both directories"
+    };
+    unfit(&source.snapshots, format!("it has no {what}\n  try: {remedy}"))
+}
+
+/// ZooKeeper 3.4 writes its first snapshot only after many transactions. Until then its logs begin at an empty tree.
+fn empty_tree(source: &Directories, logs: &[(i64, PathBuf)]) -> Result<Files, BackupFault> {
+    let first = logs.first().map_or(0, |(zxid, _)| *zxid);
+    let begins_epoch = (first - 1).trailing_zeros() >= EPOCH_SHIFT;
+    // The zxids of an ensemble do not show a missing epoch. Its epoch files show that a snapshot would be here.
+    let is_standalone = logs.iter().all(|(zxid, _)| zxid >> EPOCH_SHIFT == 0);
+    let is_data_dir = EPOCHS.iter().all(|name| source.snapshots.join(name).exists());
+    if !(begins_epoch && (is_standalone || is_data_dir)) {
+        return Err(lacks(source, "snapshot"));
+    }
+    let remark = format!(
+        "There is no snapshot, as is usual with ZooKeeper 3.4. The tree is taken to have been empty before zxid {first:#x}."
+    );
+    Ok(Files { database: ZooKeeperDatabase::initial(), bytes: 0, remarks: vec![remark] })
 }
 
 fn newest_snapshot(path: &Path, snapshots: &[(i64, PathBuf)]) -> Result<Files, BackupFault> {

@@ -37,7 +37,7 @@ pub(super) struct Znode {
     pub(super) stat: Stat,
 }
 
-/// What a ZooKeeper has stored. It begins with [`Self::read_snapshot`] and goes on with [`Self::replay`].
+/// What a ZooKeeper has stored. It begins with [`Self::initial`] or [`Self::read_snapshot`], and goes on with [`Self::replay`].
 #[derive(Debug, Default)]
 pub struct ZooKeeperDatabase {
     /// The last transaction.
@@ -53,6 +53,16 @@ pub struct ZooKeeperDatabase {
 }
 
 impl ZooKeeperDatabase {
+    /// What a ZooKeeper has before its first transaction.
+    pub fn initial() -> Self {
+        let mut database = Self::default();
+        for (path, StoredZnode { data, acls, .. }) in Data::default().znodes() {
+            let acl = acls.iter().map(|it| (it.permissions, "world".into(), "anyone".into()));
+            database.insert(path, Znode { data, acl: Some(acl.collect()), stat: Stat::default() });
+        }
+        database
+    }
+
     pub(super) fn insert(&mut self, path: Path, znode: Znode) {
         if self.mode(&znode) == Mode::Ephemeral {
             self.owned.entry(znode.stat.ephemeral_owner).or_default().push(path.clone());

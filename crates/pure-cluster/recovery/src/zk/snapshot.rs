@@ -23,7 +23,8 @@ impl ZooKeeperDatabase {
     /// The file is truncated or damaged.
     pub fn read_snapshot(zxid: i64, file: &[u8]) -> Result<Self, ZkError> {
         let mut input = Input(file);
-        let mut database = Self { zxid, ..Self::default() };
+        // A snapshot of 3.4 lacks `/zookeeper/config`, whose ACL the log of a later release may set.
+        let mut database = Self { zxid, ..Self::initial() };
         jute::header(&mut input, *b"ZKSN")?;
         let sessions = input.list(|it| Ok((it.long()?, it.int()?)))?;
         database.sessions.extend(sessions.into_iter().map(|(id, _timeout)| id));

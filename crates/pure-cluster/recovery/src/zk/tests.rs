@@ -45,6 +45,15 @@ fn replay_matches_zookeepers_digest_even_from_a_fuzzy_snapshot() {
 }
 
 #[test]
+fn logs_without_a_snapshot_give_the_same_tree() {
+    let mut database = ZooKeeperDatabase::initial();
+    database.replay(FIRST_LOG).unwrap();
+    database.replay(LOG).unwrap();
+    assert_eq!(database.check_digest(), Ok(true));
+    assert_eq!(hash(database), hash(read(0x15, SNAPSHOT, &[LOG]).unwrap()));
+}
+
+#[test]
 fn missing_transactions_are_noticed() {
     assert_eq!(read(0, EMPTY, &[LOG]).err(), Some(ZkError::Gap(0)));
     assert_eq!(read(9, SNAPSHOT, &[]).unwrap().into_data().err(), Some(ZkError::Gap(9)));

@@ -217,21 +217,23 @@ fn transport(config: &ServerConfig, endpoint: &str) -> Result<Transport, Failure
     let all = [&config.client_tls, &config.peer_tls].into_iter().flatten();
     let rules = all.clone().next().map(|it| it.rules.clone()).unwrap_or_default();
     let files: Vec<&Files> = all.map(|options| &options.files).collect();
-    let own = files.iter().find_map(|files| files.own.clone());
-    let authorities = files.iter().find_map(|files| files.authorities.clone());
-    // The list for peers comes last, and is the one that names nodes.
-    let revoked = files.iter().rev().find_map(|files| files.revoked.clone());
-    if own.is_none() {
+    let Some(&with_key) = files.iter().find(|files| files.own.is_some()) else {
         return Ok(Transport::default());
+    };
+    let mut chosen = with_key.clone();
+    if let Some(trusting) = files.iter().find(|files| files.authorities.is_some()) {
+        chosen.authorities.clone_from(&trusting.authorities);
+        chosen.passwords.authorities.clone_from(&trusting.passwords.authorities);
     }
+    // The list for peers comes last, and is the one that names nodes.
+    chosen.revoked = files.iter().rev().find_map(|files| files.revoked.clone());
     let secure = config.listen_client.iter().any(|listen| listen.secure);
     if rules.requires_alias && endpoint.trim().starts_with("http://") {
         return Err(Failure::error(format!(
             "verify_server_hostname is on, but {endpoint} has no TLS"
         )));
     }
-    let files = Files { own, authorities, revoked };
-    let options = Options { files, rules, role: Role::Client { verify: true } };
+    let options = Options { files: chosen, rules, role: Role::Client { verify: true } };
     Ok(Transport { secure, ..transport::from_options(options)? })
 }
 

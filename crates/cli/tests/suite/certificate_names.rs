@@ -91,7 +91,7 @@ fn with_verify_server_hostname_a_server_joins_only_at_the_servers_name() {
 fn client(runtime: &Runtime, dir: &Path, name: &str, port: u16) -> Client {
     let [certificate, key] = ["crt", "key"].map(|end| dir.join(format!("{name}.{end}")));
     let own = Some(KeyPair { certificate, key });
-    let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+    let files = Files { own, authorities: Some(dir.join("ca.crt")), ..Files::default() };
     let security = Security::new(Options { files, ..Options::default() }).unwrap();
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let relay = listener.local_addr().unwrap().port();

@@ -13,6 +13,7 @@ pub use certificate::Certificate;
 pub use config::files::{Files, KeyPair};
 pub use config::options::{Options, Role};
 pub use config::rules::Rules;
+pub use config::store::{Password, Passwords};
 pub use connection::one_way::{Receiving, Sending};
 pub use connection::plaintext::needs_tls;
 pub use connection::rehearsal::{Refused, Rehearsed, rehearse};

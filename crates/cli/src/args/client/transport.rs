@@ -23,7 +23,7 @@ pub(crate) fn resolve(options: &ClientOptions) -> Result<Transport, Failure> {
     if !given && verify {
         return Ok(Transport { security: None, secure: !plain, detour: None });
     }
-    let files = Files { own, authorities, revoked: None };
+    let files = Files { own, authorities, ..Files::default() };
     from_files(files, verify).map(|transport| Transport { secure: given || !plain, ..transport })
 }
 

@@ -79,7 +79,7 @@ impl DevNode {
     pub(crate) fn transport(&self) -> Result<Transport, Failure> {
         let Some(dir) = &self.certificates else { return Ok(Transport::default()) };
         let own = Some(transport::pair_in(dir, CLIENT));
-        let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+        let files = Files { own, authorities: Some(dir.join("ca.crt")), ..Files::default() };
         transport::from_files(files, true)
     }
 

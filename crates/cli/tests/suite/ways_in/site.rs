@@ -285,7 +285,7 @@ impl Site {
         let [certificate, key] = ["crt", "key"].map(|end| self.dir.join(format!("{name}.{end}")));
         let own = key.exists().then_some(KeyPair { certificate, key });
         let prefers_http1 = own.is_none();
-        let files = Files { own, authorities: Some(self.dir.join("ca.crt")), revoked: None };
+        let files = Files { own, authorities: Some(self.dir.join("ca.crt")), ..Files::default() };
         let tls = Security::new(Options { files, ..Options::default() }).unwrap();
         Credentials { name, tls, headers: HeaderMap::new(), prefers_http1 }
     }

@@ -3,6 +3,7 @@
 use super::keyspaces::client_listeners;
 use super::zookeeper::schemes;
 use crate::sources::settings::Settings;
+use crate::sources::zoo_cfg::PortTls;
 use config::{PeerNames, ServerConfig};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -13,12 +14,9 @@ pub const AUTO_DIR: &str = "fixtures";
 
 /// Adds the TLS settings to a configuration whose listeners are already resolved.
 pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
-    let text = |name| settings.text(name, "");
-    let rules =
-        Rules::parse(&text("tls-min-version"), &text("tls-max-version"), &text("cipher-suites"))?;
-    config.client_tls = client(config, settings, &rules)?;
+    config.client_tls = client(config, settings)?;
     config.client_cert_auth = settings.is_set("client-cert-auth")?;
-    config.peer_tls = peer(config, settings, rules)?;
+    config.peer_tls = peer(config, settings)?;
     config.peer_client_tls = dialling(config, settings)?;
     config.trusted_proxies = settings.list("trusted-proxy");
     let is_verified = config.verifies_clients();
@@ -54,6 +52,7 @@ pub(super) fn refuse_empty(config: &ServerConfig, settings: &Settings<'_>) -> Re
     settings.refuse_empty("consul-config-dir")?;
     settings.refuse_empty("dns-token-file")?;
     settings.refuse_empty("zookeeper-config")?;
+    settings.refuse_empty("zookeeper-require-auth")?;
     settings.refuse_empty("host-whitelist")?;
     // Templates for etcd leave all TLS settings empty for a port that is plain or has a generated certificate.
     let has_files = |options: &Option<Options>, port| {
@@ -86,11 +85,18 @@ pub(crate) fn validity(settings: &Settings<'_>) -> Result<i64, String> {
     Ok(settings.parse("self-signed-cert-validity", "1 to 100 years", years)?.unwrap_or(1))
 }
 
-fn client(
-    config: &ServerConfig,
-    settings: &Settings<'_>,
-    rules: &Rules,
-) -> Result<Option<Options>, String> {
+/// The flags take precedence over what a zoo.cfg says for this port.
+fn rules(settings: &Settings<'_>, port: &PortTls) -> Result<Rules, String> {
+    Rules::parse(
+        &settings.text("tls-min-version", port.version_min),
+        &settings.text("tls-max-version", port.version_max),
+        &settings.text("cipher-suites", &port.suites),
+    )
+}
+
+fn client(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options>, String> {
+    let port = &settings.zoo_cfg.client_tls;
+    let rules = rules(settings, port)?;
     let own = key_pair(settings, "cert-file", "key-file")?;
     let auto = settings.is_set("auto-tls")?;
     // As in etcd, files take precedence.
@@ -124,15 +130,13 @@ fn client(
     }
     // As in etcd, a trusted CA implies that client certificates are required.
     let role = Role::Server { client_certificates: authorities.is_some() };
-    let files = Files { own, authorities, revoked };
-    Ok(Some(Options { files, rules: rules.clone(), role }))
+    let files = Files { own, authorities, revoked, passwords: port.passwords.clone() };
+    Ok(Some(Options { files, rules, role }))
 }
 
-fn peer(
-    config: &ServerConfig,
-    settings: &Settings<'_>,
-    rules: Rules,
-) -> Result<Option<Options>, String> {
+fn peer(config: &ServerConfig, settings: &Settings<'_>) -> Result<Option<Options>, String> {
+    let port = &settings.zoo_cfg.peer_tls;
+    let rules = rules(settings, port)?;
     let own = key_pair(settings, "peer-cert-file", "peer-key-file")?;
     let authorities = settings.of("peer-trusted-ca-file");
     let is_wanted = settings.is_set("peer-client-cert-auth")?;
@@ -141,8 +145,7 @@ fn peer(
             return Err("--peer-auto-tls verifies no certificate, so it cannot honour --peer-client-cert-auth, \
                         --peer-trusted-ca-file or --peer-crl-file\n  try: --peer-cert-file and --peer-key-file".into());
         }
-        let files =
-            Files { own: Some(auto_files(config, "peer")), authorities: None, revoked: None };
+        let files = Files { own: Some(auto_files(config, "peer")), ..Files::default() };
         return Ok(Some(Options { files, rules, role: Role::UnverifiedPeer }));
     }
     let (Some(own), Some(authorities)) = (own, authorities) else {
@@ -160,7 +163,8 @@ fn peer(
         };
     };
     let revoked = settings.of("peer-crl-file").map(PathBuf::from);
-    let files = Files { own: Some(own), authorities: Some(authorities.into()), revoked };
+    let passwords = port.passwords.clone();
+    let files = Files { own: Some(own), authorities: Some(authorities.into()), revoked, passwords };
     Ok(Some(Options { files, rules, role: Role::Peer }))
 }
 

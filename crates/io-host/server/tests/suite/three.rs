@@ -191,7 +191,7 @@ fn peer_port_accepts_only_member_certificates_or_allowed_names() {
         fs::write(&certificate, issued.certificate).unwrap();
         fs::write(&key, issued.key).unwrap();
         let own = Some(KeyPair { certificate, key });
-        let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+        let files = Files { own, authorities: Some(dir.join("ca.crt")), ..Files::default() };
         Options { files, rules: Rules::default(), role: Role::Peer }
     };
     let hosts = ["127.0.0.1", "10.0.0.9"].map(String::from);

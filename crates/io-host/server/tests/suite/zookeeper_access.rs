@@ -136,7 +136,7 @@ fn the_subject_of_a_certificate_is_an_identity_in_acls() {
         fs::write(&certificate, issued.certificate).unwrap();
         fs::write(&key, issued.key).unwrap();
         let own = Some(KeyPair { certificate, key });
-        let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+        let files = Files { own, authorities: Some(dir.join("ca.crt")), ..Files::default() };
         Options { files, rules: Rules::default(), role }
     };
     let hosts = ["127.0.0.1".to_owned()];

@@ -1,6 +1,7 @@
 //! Reads certificates, keys and certificate revocation lists (CRLs) from files.
 
 use crate::certificate::revocations::RevocationLists;
+use crate::config::store::{Password, Passwords, Store};
 use crate::error::Error;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -16,6 +17,8 @@ pub struct Files {
     pub authorities: Option<PathBuf>,
     /// The certificate revocation lists.
     pub revoked: Option<PathBuf>,
+    /// The passwords of those that are stores.
+    pub passwords: Passwords,
 }
 
 /// A certificate and its key.
@@ -32,7 +35,9 @@ pub struct KeyPair {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct FileContents {
     own: Option<(Vec<u8>, Vec<u8>)>,
-    pub(crate) authorities: Option<Vec<u8>>,
+    own_password: Option<String>,
+    authorities: Option<Vec<u8>>,
+    authorities_password: Option<String>,
     revoked: Option<Vec<u8>>,
 }
 
@@ -79,10 +84,17 @@ impl Files {
     ) -> Result<FileContents, Error> {
         let optional = |path: &Option<PathBuf>| path.as_deref().map(read).transpose();
         let pair = |own: &KeyPair| Ok((read(&own.certificate)?, read(&own.key)?));
+        let password = |it: &Option<Password>| it.as_ref().map(Password::read).transpose();
         match part {
-            FilePart::Own => contents.own = self.own.as_ref().map(pair).transpose()?,
+            FilePart::Own => {
+                contents.own = self.own.as_ref().map(pair).transpose()?;
+                contents.own_password = password(&self.passwords.own)?;
+            }
             FilePart::Revocations => contents.revoked = optional(&self.revoked)?,
-            FilePart::Authorities => contents.authorities = optional(&self.authorities)?,
+            FilePart::Authorities => {
+                contents.authorities = optional(&self.authorities)?;
+                contents.authorities_password = password(&self.passwords.authorities)?;
+            }
         }
         Ok(contents)
     }
@@ -92,6 +104,13 @@ impl Files {
         let (Some(files), Some((chain, key))) = (&self.own, &contents.own) else {
             return Ok(None);
         };
+        if let Some(store) = Store::of(&files.certificate, chain, contents.own_password.as_deref())
+        {
+            let entry = store.key()?;
+            let chain = entry.certs().iter().map(|it| it.as_der().to_vec().into()).collect();
+            let key = PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into());
+            return Ok(Some(OwnKey { files, chain, key }));
+        }
         let chain = certificates(&files.certificate, chain)?;
         let why = match String::from_utf8_lossy(key).contains("ENCRYPTED") {
             true => "the key is encrypted; decrypt it with `openssl pkey -in FILE -out NEW`",
@@ -115,7 +134,10 @@ impl Files {
         let (Some(path), Some(text)) = (&self.authorities, &contents.authorities) else {
             return Ok(None);
         };
-        let all = certificates(path, text)?;
+        let all = match Store::of(path, text, contents.authorities_password.as_deref()) {
+            Some(store) => store.trusted()?,
+            None => certificates(path, text)?,
+        };
         if all.iter().any(|it| webpki::anchor_from_trusted_cert(it).is_err()) {
             let why = "a certificate in it is malformed; `openssl storeutl -text FILE` shows which";
             return Err(Error::content(path, why));

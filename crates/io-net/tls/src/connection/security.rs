@@ -139,8 +139,11 @@ impl Security {
     /// The authorities that are trusted, if a file names them.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
-        let read = self.read.lock();
-        read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
+        if self.options.files.authorities.is_none() {
+            return Vec::new();
+        }
+        let trust = Arc::clone(&self.loaded.borrow().trust);
+        trust.authorities.iter().filter_map(|it| Certificate::read(it)).collect()
     }
 
     /// Whether one of those authorities has issued the certificate of the other side of a connection. The authorities of

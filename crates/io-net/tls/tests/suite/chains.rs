@@ -45,7 +45,7 @@ pub(crate) fn issue(name: &str, chain: &[CertificateParams]) -> PathBuf {
 /// Whether the chain is accepted from a server, and from a client.
 pub(crate) fn verdicts(dir: &Path) -> [Result<(), String>; 2] {
     let own = Some(KeyPair { certificate: dir.join("own.crt"), key: dir.join("own.key") });
-    let files = Files { own, authorities: Some(dir.join("ca.crt")), revoked: None };
+    let files = Files { own, authorities: Some(dir.join("ca.crt")), ..Files::default() };
     let load = |role| {
         Security::new(Options { files: files.clone(), role, ..Options::default() })
             .map_err(|why| why.to_string())

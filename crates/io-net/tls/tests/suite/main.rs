@@ -3,4 +3,5 @@
 mod authorities;
 mod chains;
 mod handshakes;
+mod stores;
 mod subjects;

@@ -1,17 +1,16 @@
-//! Translates the `ssl.*` keys. A store in PEM is used as it is; for a Java key store, the error has the commands that
-//! convert it.
+//! Translates the `ssl.*` keys. The stores are read where they are, when the certificates are loaded.
 
 use super::properties::{Keys, take_with_prefix};
-use super::{GivenFlags, ZooCfg};
+use super::{GivenFlags, PortTls, ZooCfg};
+use tls::Password;
 
 /// The keys and flags of one kind of connection.
+#[derive(PartialEq, Eq)]
 struct Side {
     prefix: &'static str,
     certificate: &'static str,
     key: &'static str,
     authorities: &'static str,
-    /// Begins the names of the converted files.
-    stem: &'static str,
 }
 
 const CLIENTS: Side = Side {
@@ -19,33 +18,72 @@ const CLIENTS: Side = Side {
     certificate: "cert-file",
     key: "key-file",
     authorities: "trusted-ca-file",
-    stem: "server",
 };
 const PEERS: Side = Side {
     prefix: "ssl.quorum.",
     certificate: "peer-cert-file",
     key: "peer-key-file",
     authorities: "peer-trusted-ca-file",
-    stem: "peer",
 };
 
 /// A key store or a trust store.
 struct Store {
     path: String,
-    is_pem: bool,
+    password: Password,
 }
 
-impl Store {
-    fn take(keys: &mut Keys, name: &str) -> Option<Self> {
-        let mut own = take_with_prefix(keys, &format!("{name}."));
-        let path = own.remove("location")?;
-        let kind = own.remove("type").or_else(|| path.rsplit('.').next().map(str::to_owned));
-        Some(Self { is_pem: kind.is_some_and(|it| it.eq_ignore_ascii_case("pem")), path })
+impl Side {
+    fn take(&self, keys: &mut Keys, name: &str) -> Option<String> {
+        keys.remove(&format!("{}{name}", self.prefix))
+    }
+
+    fn take_store(&self, keys: &mut Keys, name: &str) -> Option<Store> {
+        let mut take = |part: &str| self.take(keys, &format!("{name}.{part}"));
+        // The content of the file tells its type.
+        take("type");
+        let text = take("password").unwrap_or_default();
+        let password = match take("passwordPath") {
+            Some(path) => Password::File(path.into()),
+            None => Password::Text(text),
+        };
+        Some(Store { path: take("location")?, password })
+    }
+
+    fn take_protocols(&self, keys: &mut Keys) -> Result<PortTls, String> {
+        let protocol = self.take(keys, "protocol");
+        let suites = self.take(keys, "ciphersuites").unwrap_or_default();
+        let versions = match self.take(keys, "enabledProtocols") {
+            Some(versions) => versions,
+            None => {
+                protocol.filter(|it| it == "TLSv1.3").unwrap_or_else(|| "TLSv1.2,TLSv1.3".into())
+            }
+        };
+        // The names of the suites of TLS 1.3 have no key exchange, and so no `_WITH_`.
+        let has_12 =
+            versions.contains("TLSv1.2") && (suites.is_empty() || suites.contains("_WITH_"));
+        let has_13 = versions.contains("TLSv1.3");
+        if !has_12 && !has_13 {
+            return Err(format!(
+                "{}enabledProtocols is refused: it needs TLSv1.3, or TLSv1.2 with one of its cipher suites",
+                self.prefix
+            ));
+        }
+        let mut port = PortTls::default();
+        if has_12 {
+            port.suites = suites;
+        } else {
+            port.version_min = "TLS1.3";
+        }
+        // A node of release 0.1 may accept only TLS 1.3, because it applies the clients' versions to its peers.
+        if !has_13 && *self == CLIENTS {
+            port.version_max = "TLS1.2";
+        }
+        Ok(port)
     }
 }
 
 impl ZooCfg {
-    /// Returns a refusal for each key that cannot be honoured.
+    /// Takes the keys that it obeys, and all those of a port that is not used. Returns the refusals.
     pub(super) fn add_tls(
         &mut self,
         keys: &mut Keys,
@@ -53,94 +91,102 @@ impl ZooCfg {
         given: &GivenFlags,
     ) -> Vec<String> {
         let mut refusals = Vec::new();
-        for (side, is_used) in
-            [(PEERS, has_quorum_tls), (CLIENTS, keys.contains_key("secureClientPort"))]
-        {
-            let mut own = take_with_prefix(keys, side.prefix);
-            if !is_used || given.is_offline {
-                self.ignored.extend(own.keys().map(|key| format!("{}{key}", side.prefix)));
-                continue;
+        if has_quorum_tls && !given.is_offline {
+            match self.add_port(keys, &PEERS, given) {
+                Ok(port) => self.peer_tls = port,
+                Err(why) => refusals.push(why),
             }
-            refusals.extend(self.add_key_store(&mut own, &side, given));
-            refusals.extend(self.add_trust_store(&mut own, &side, given));
-            self.add_protocols(&mut own);
-            for (key, value) in own {
-                let is_harmless = match key.as_str() {
-                    "hostnameVerification" | "handshakeDetectionTimeoutMillis" => true,
-                    "clientHostnameVerification" => side.stem == PEERS.stem || value == "false",
-                    "crl" | "ocsp" => value == "false",
-                    "authProvider" => value == "x509",
-                    _ => false,
-                };
-                let key = format!("{}{key}", side.prefix);
-                match is_harmless {
-                    true => self.ignored.push(key),
-                    false => refusals.push(format!(
-                        "{key} is refused: see the TLS options in `trimaran server --help`"
-                    )),
-                }
+        } else {
+            take_with_prefix(keys, PEERS.prefix);
+        }
+        if keys.contains_key("secureClientPort") && !given.is_offline {
+            match self.add_port(keys, &CLIENTS, given) {
+                Ok(port) => self.client_tls = port,
+                Err(why) => refusals.push(why),
             }
+        } else {
+            keys.retain(|key, _| !key.starts_with(CLIENTS.prefix) || key.starts_with(PEERS.prefix));
         }
         refusals
     }
 
-    fn add_key_store(
+    fn add_port(
         &mut self,
         keys: &mut Keys,
         side: &Side,
         given: &GivenFlags,
-    ) -> Option<String> {
-        let Side { prefix, certificate, key, stem, .. } = *side;
-        let Store { path, is_pem } =
-            Store::take(keys, "keyStore").filter(|_| !given.tls.contains(&certificate))?;
-        if is_pem {
-            self.values.extend([(certificate, path.clone()), (key, path)]);
-            return None;
-        }
-        Some(format!(
-            "{prefix}keyStore.location is a Java key store. Convert it, and add --{certificate} {stem}.pem --{key} {stem}-key.pem:\n    \
-             keytool -importkeystore -srckeystore {path} -destkeystore {stem}.p12 -deststoretype PKCS12\n    \
-             openssl pkcs12 -in {stem}.p12 -nokeys -out {stem}.pem\n    \
-             openssl pkcs12 -in {stem}.p12 -nocerts -nodes -out {stem}-key.pem"
-        ))
-    }
-
-    fn add_trust_store(
-        &mut self,
-        keys: &mut Keys,
-        side: &Side,
-        given: &GivenFlags,
-    ) -> Option<String> {
-        let Side { prefix, authorities, stem, .. } = *side;
-        let store = Store::take(keys, "trustStore");
+    ) -> Result<PortTls, String> {
+        let Side { prefix, certificate, key, authorities } = *side;
+        let key_store = side.take_store(keys, "keyStore");
+        let trust_store = side.take_store(keys, "trustStore");
         // Nodes always verify each other.
-        let client_auth =
-            keys.remove("clientAuth").filter(|_| stem == CLIENTS.stem).map(|it| it.to_lowercase());
-        match (client_auth.as_deref(), store) {
-            _ if given.tls.contains(&authorities) => None,
-            (Some("none"), _) => None,
-            (Some("want"), _) => Some(format!(
-                "{prefix}clientAuth is refused: a port requires certificates of all clients (need) or of none (none)"
-            )),
-            (_, Some(Store { path, is_pem: true })) => {
-                self.values.insert(authorities, path);
-                None
-            }
-            (_, Some(Store { path, .. })) => Some(format!(
-                "{prefix}trustStore.location is a Java key store. Convert it, and add --{authorities} {stem}-ca.pem:\n    \
-                 keytool -list -rfc -keystore {path} > {stem}-ca.pem"
-            )),
-            (_, None) => Some(format!(
-                "{prefix}trustStore.location is missing: add --{authorities} with the CA of the callers"
-            )),
+        let client_auth = side.take(keys, "clientAuth").filter(|_| *side == CLIENTS);
+        let client_auth = client_auth.unwrap_or_default().to_lowercase();
+        let mut port = side.take_protocols(keys)?;
+        if let Some(store) = key_store.filter(|_| !given.tls.contains(&certificate)) {
+            self.values.insert(certificate, store.path.clone());
+            self.values.insert(key, store.path);
+            port.passwords.own = Some(store.password);
         }
+        if given.tls.contains(&authorities) || client_auth == "none" {
+            return Ok(port);
+        }
+        if client_auth == "want" {
+            return Err(format!(
+                "{prefix}clientAuth is refused: a port requires certificates of all clients (need) or of none (none)"
+            ));
+        }
+        let store = trust_store.ok_or_else(|| {
+            format!("{prefix}trustStore.location is missing: set it, or --{authorities}, to the CA of the callers")
+        })?;
+        self.values.insert(authorities, store.path);
+        port.passwords.authorities = Some(store.password);
+        Ok(port)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(lines: &str, flags: &[&'static str]) -> Result<ZooCfg, String> {
+        let lines = format!("secureClientPort=1 ssl.quorum.trustStore.location=/q {lines}");
+        let pairs = lines.split_whitespace().filter_map(|it| it.split_once('='));
+        let mut keys = pairs.map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+        let given = GivenFlags { tls: flags.into(), ..GivenFlags::default() };
+        let mut cfg = ZooCfg::default();
+        cfg.add_tls(&mut keys, true, &given).pop().map_or(Ok(cfg), Err)
     }
 
-    fn add_protocols(&mut self, keys: &mut Keys) {
-        let protocol = keys.remove("protocol");
-        if keys.remove("enabledProtocols").or(protocol).is_some_and(|it| it == "TLSv1.3") {
-            self.values.insert("tls-min-version", "TLS1.3".into());
-        }
-        self.values.extend(keys.remove("ciphersuites").map(|it| ("cipher-suites", it)));
+    #[test]
+    fn each_store_has_its_own_password_unless_a_flag_replaces_it() {
+        let lines = "ssl.keyStore.location=/k.jks ssl.keyStore.password=secret ssl.trustStore.location=/t \
+                     ssl.trustStore.password=unused ssl.trustStore.passwordPath=/p";
+        let cfg = translated(lines, &[]).unwrap();
+        assert_eq!(cfg.client_tls.passwords.own, Some(Password::Text("secret".into())));
+        assert_eq!(cfg.client_tls.passwords.authorities, Some(Password::File("/p".into())));
+        assert_eq!(cfg.peer_tls.passwords.authorities, Some(Password::Text(String::new())));
+        assert!(!format!("{cfg:?}").contains("secret"));
+        let cfg = translated(lines, &["cert-file", "trusted-ca-file"]).unwrap();
+        assert_eq!(cfg.client_tls.passwords, tls::Passwords::default());
+    }
+
+    #[test]
+    fn clients_are_verified_unless_the_file_says_otherwise() {
+        assert!(translated("", &[]).unwrap_err().contains("ssl.trustStore.location is missing"));
+        let cfg = translated("ssl.clientAuth=NONE ssl.quorum.clientAuth=none", &[]).unwrap();
+        assert_eq!(Vec::from_iter(cfg.values.into_keys()), ["peer-trusted-ca-file"]);
+    }
+
+    /// The suites of the clients replaced those of the peers, and suites of TLS 1.3 were refused.
+    #[test]
+    fn each_port_has_its_own_versions_and_suites() {
+        let lines = "ssl.clientAuth=none ssl.enabledProtocols=TLSv1.2 ssl.ciphersuites=A_WITH_B \
+                     ssl.quorum.ciphersuites=TLS_AES_256_GCM_SHA384";
+        let cfg = translated(lines, &[]).unwrap();
+        let text = |it: PortTls| format!("{}..{} {}", it.version_min, it.version_max, it.suites);
+        assert_eq!(text(cfg.client_tls), "..TLS1.2 A_WITH_B");
+        assert_eq!(text(cfg.peer_tls), "TLS1.3.. ");
+        assert!(translated("ssl.enabledProtocols=TLSv1.1", &[]).unwrap_err().contains("TLSv1.3"));
     }
 }

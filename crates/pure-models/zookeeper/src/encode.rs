@@ -102,5 +102,5 @@ variants! { Code {
     13 => NewConfigNoQuorum, 14 => ReconfigInProgress,
     101 => NoNode, 102 => NoAuth, 103 => BadVersion, 108 => NoChildrenForEphemerals, 110 => NodeExists, 111 => NotEmpty,
     112 => SessionExpired, 114 => InvalidAcl, 115 => AuthFailed, 118 => SessionMoved, 119 => NotReadOnly,
-    121 => NoWatcher, 123 => ReconfigDisabled, 125 => QuotaExceeded, 127 => Throttled,
+    121 => NoWatcher, 123 => ReconfigDisabled, 124 => SessionClosedRequireSaslAuth, 125 => QuotaExceeded, 127 => Throttled,
 } }

@@ -37,6 +37,8 @@ pub enum Code {
     NotReadOnly = -119,
     NoWatcher = -121,
     ReconfigDisabled = -123,
+    /// The client has not logged in as the node requires. Only its connection ends.
+    SessionClosedRequireSaslAuth = -124,
     /// A hard quota, the keyspace's quota or a disk is exhausted.
     QuotaExceeded = -125,
     /// The connection has its share of the node's watches, or its source has its share of the sessions.

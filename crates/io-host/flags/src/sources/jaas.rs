@@ -11,15 +11,39 @@ enum Token {
 
 const SIGNS: [char; 4] = ['{', '}', '=', ';'];
 
+/// The system properties that change what a file means.
+#[derive(Default)]
+pub(crate) struct Selection {
+    /// The section with the users, if that is not `Server`.
+    pub(crate) section: Option<String>,
+    /// It replaces the password of the user `super`, if the file has that user.
+    pub(crate) super_password: Option<String>,
+}
+
+/// Omits the password.
+impl std::fmt::Debug for Selection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Selection").field("section", &self.section).finish_non_exhaustive()
+    }
+}
+
 /// Returns the passwords by user. An error never quotes the file.
-pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+pub(crate) fn parse(text: &str, selection: &Selection) -> Result<BTreeMap<String, String>, String> {
     let tokens = tokens(text).ok_or("a string or a comment has no end")?;
-    let mut users = BTreeMap::new();
+    let wanted = selection.section.as_deref().unwrap_or("Server");
+    let mut users = BTreeMap::<String, String>::new();
     // The users of other sections, such as QuorumServer, are not clients.
     let mut is_for_clients = true;
     for window in tokens.windows(3) {
         match window {
-            [Token::Text(section), Token::Sign('{'), _] => is_for_clients = section == "Server",
+            [Token::Text(section), Token::Sign('{'), _] => is_for_clients = section == wanted,
+            [Token::Sign('{' | ';'), Token::Text(module), _]
+                if is_for_clients && module.ends_with(".Krb5LoginModule") =>
+            {
+                return Err(format!(
+                    "the section {wanted} asks for Kerberos, which is not supported; use DigestLoginModule or client certificates"
+                ));
+            }
             [Token::Text(key), Token::Sign('='), Token::Text(password)] if is_for_clients => {
                 let name = key.strip_prefix("user_");
                 users.extend(name.map(|name| (name.to_owned(), password.clone())));
@@ -27,8 +51,12 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
             _ => {}
         }
     }
-    if users.is_empty() {
-        return Err("the section Server has no entry user_NAME=\"PASSWORD\"".into());
+    // Java would expand it. Taken literally, it is a password that anybody can guess.
+    if users.values().any(|it| it.split_once("${").is_some_and(|parts| parts.1.contains('}'))) {
+        return Err("a password names a property with ${…}; write its value into the file".into());
+    }
+    if let Some(password) = &selection.super_password {
+        users.entry("super".into()).and_modify(|it| it.clone_from(password));
     }
     if users.values().any(String::is_empty) {
         return Err("the password of a user cannot be empty".into());
@@ -78,22 +106,32 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::parse;
+    use super::{Selection, parse};
 
     #[test]
     fn only_the_users_of_the_server_section_count() {
         let text = r#"QuorumServer { a.Module required user_peer="p"; };
             Server { a.Module required // user_old="o"
               user_ann = "a;\"//" /* user_gone="g" */ user_bob=b; };"#;
-        let users: Vec<_> = parse(text).unwrap().into_iter().collect();
+        let users: Vec<_> = parse(text, &Selection::default()).unwrap().into_iter().collect();
         let user = |name: &str, password: &str| (name.to_owned(), password.to_owned());
         assert_eq!(users, [user("ann", "a;\"//"), user("bob", "b")]);
     }
 
     #[test]
-    fn jaas_file_that_is_empty_or_unterminated_is_rejected() {
-        for text in ["", "Server { user_a=\"b", "user_a=b /*"] {
-            assert!(parse(text).is_err(), "{text}");
+    fn properties_select_the_section_and_the_password_of_super() {
+        let text =
+            "Server { a.Krb5LoginModule required; }; Own { a.Module required user_super=old; };";
+        let selection =
+            Selection { section: Some("Own".into()), super_password: Some("new".into()) };
+        assert_eq!(parse(text, &selection), Ok([("super".into(), "new".into())].into()));
+        assert!(parse(text, &Selection::default()).unwrap_err().contains("Kerberos"));
+    }
+
+    #[test]
+    fn an_unterminated_file_and_a_password_that_is_empty_or_a_property_are_rejected() {
+        for text in ["Server { user_a=\"b", "user_a=b /*", "user_a=''", "user_a='${secret}'"] {
+            assert!(parse(text, &Selection::default()).is_err(), "{text}");
         }
     }
 }

@@ -21,6 +21,14 @@ pub(super) struct ReplyHeader {
     pub(super) error: Option<Code>,
 }
 
+/// Appends the reply to a failed SASL login. Java's client reads a token whatever the error is, and reports the failure
+/// only if that is null; without one it would reconnect for ever.
+pub(super) fn without_token(out: &mut Vec<u8>, ReplyHeader { xid, zxid, error }: ReplyHeader) {
+    frame(out, |out| {
+        out.int(xid).long(zxid).int(error.map_or(0, |code| code as i32)).buffer(None);
+    });
+}
+
 /// Appends a reply. One with an error has no body.
 pub(super) fn reply(
     out: &mut Vec<u8>,

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
+use zookeeper::Scheme;
 
 /// The four-letter words that a node can answer.
 pub const WORDS: [&str; 15] = [
@@ -30,6 +31,10 @@ pub struct Settings {
     pub super_users: Vec<String>,
     /// The names and passwords of SASL users.
     pub sasl_users: BTreeMap<String, String>,
+    /// A connection is served only once it has an identity of one of these schemes, if there are any.
+    pub required_schemes: Vec<Scheme>,
+    /// Whether a connection outlives a failed SASL login, unless SASL is required.
+    pub allows_failed_sasl: bool,
     /// The four-letter words that are answered, of [`WORDS`].
     pub words: Vec<String>,
     /// The largest frame that a client may send, in bytes: `jute.maxbuffer`. At most [`base::limits::REQUEST_BYTES_MAX`].
@@ -45,6 +50,31 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Adds a required scheme. `None` if no login has this name.
+    pub fn require(&mut self, name: &str) -> Option<()> {
+        self.required_schemes.push(match name {
+            "sasl" => Scheme::Sasl,
+            "x509" => Scheme::X509,
+            "digest" => Scheme::Digest,
+            "ip" => Scheme::Ip,
+            _ => return None,
+        });
+        Some(())
+    }
+
+    /// Whether a client without credentials is refused. Every client has an address, and can invent a digest identity.
+    #[must_use]
+    pub fn requires_credentials(&self) -> bool {
+        !self.required_schemes.is_empty()
+            && self.required_schemes.iter().all(|it| matches!(it, Scheme::Sasl | Scheme::X509))
+    }
+
+    /// Whether SASL is among the required schemes.
+    #[must_use]
+    pub fn requires_sasl(&self) -> bool {
+        self.required_schemes.contains(&Scheme::Sasl)
+    }
+
     /// Whether a four-letter word is in the whitelist.
     #[must_use]
     pub fn answers(&self, word: &str) -> bool {
@@ -62,6 +92,8 @@ impl Default for Settings {
             super_digest: None,
             super_users: Vec::new(),
             sasl_users: BTreeMap::new(),
+            required_schemes: Vec::new(),
+            allows_failed_sasl: false,
             words: DEFAULT_WORDS.map(String::from).into(),
             max_buffer_bytes: (1 << 20) - 1,
             skips_acls: false,

@@ -37,13 +37,17 @@ fn call(
 }
 
 fn connection() -> Connection {
+    connection_with(Settings::default())
+}
+
+fn connection_with(settings: Settings) -> Connection {
     let peer = Peer {
         address: [127, 0, 0, 1].into(),
         subjects: Vec::new(),
         random: [[7; 16]; 2],
         needs_user: false,
     };
-    Connection::new(Arc::new(Settings::default()), peer)
+    Connection::new(Arc::new(settings), peer)
 }
 
 fn connect(session: i64) -> Vec<u8> {
@@ -243,4 +247,46 @@ fn sessions_are_throttled_per_ipv4_address_or_ipv6_network() {
         ["::ffff:10.0.0.1", "2001:db8::2"].map(source)
     );
     assert!(source("10.0.0.1") != source("10.0.0.2") && source("1::") != source("2::"));
+}
+
+fn session_that_needs(schemes: &str, mut settings: Settings, machine: &mut Machine) -> Connection {
+    for scheme in schemes.split_whitespace() {
+        settings.require(scheme).unwrap();
+    }
+    let mut connection = connection_with(settings);
+    call(&mut connection, machine, connect(0)).1.unwrap();
+    connection
+}
+
+#[test]
+fn any_request_before_a_required_login_ends_the_connection_and_tells_no_zxid() {
+    let mut machine = Machine::new(KeyspaceId(2));
+    for opcode in (-11..110).filter(|it| ![100, 102].contains(it)) {
+        let settings = Settings { skips_acls: true, ..Settings::default() };
+        let mut connection = session_that_needs("sasl x509", settings, &mut machine);
+        let digest = body(|out| _ = out.int(-4).int(100).int(0).string(b"digest").string(b"a:b"));
+        call(&mut connection, &mut machine, digest).1.unwrap();
+        let request = body(|out| _ = out.int(5).int(opcode).string(b"/").int(1));
+        let (reply, result) = call(&mut connection, &mut machine, request);
+        assert_eq!(reply.get(4..).unwrap(), body(|out| _ = out.int(5).long(0).int(-124)));
+        assert_eq!(result, Err(Disconnect::LOGIN_REQUIRED));
+        assert!(!connection.is_reading());
+    }
+}
+
+/// The reply had no token, so Java's client reconnected for ever and did not report the failure.
+#[test]
+fn a_failed_sasl_login_gets_a_null_token_and_the_error_of_the_settings() {
+    let mut machine = Machine::new(KeyspaceId(2));
+    for (schemes, allows_failed_sasl, error) in
+        [("", false, -115), ("", true, 0), ("x509", true, 0), ("sasl", true, -124)]
+    {
+        let settings = Settings { allows_failed_sasl, ..Settings::default() };
+        let mut connection = session_that_needs(schemes, settings, &mut machine);
+        let token = body(|out| _ = out.int(5).int(102).string(b"username=eve"));
+        call(&mut connection, &mut machine, token.clone()).1.unwrap();
+        let (reply, result) = call(&mut connection, &mut machine, token);
+        assert_eq!(reply.get(4..).unwrap(), body(|out| _ = out.int(5).long(0).int(error).int(-1)));
+        assert_eq!([result.is_ok(), connection.is_reading()], [error == 0; 2]);
+    }
 }

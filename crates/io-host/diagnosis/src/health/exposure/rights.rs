@@ -106,6 +106,7 @@ impl Circumstances<'_> {
             Kind::Socket => {}
             Kind::Peer => return AnonymousRights::uniform(Power::Everything),
             Kind::Metrics => rights.reads.push("metrics"),
+            Kind::Zookeeper if listener.requires_login => rights.reads.push("metrics"),
             _ if self.has_users.is_none() => return AnonymousRights::uniform(Power::Unknown),
             Kind::Zookeeper => self.add_zookeeper(&mut rights),
             Kind::Dns => {

@@ -107,9 +107,11 @@ pub(super) async fn serve(
         ended = client.run(&mut stream) => ended,
         () = origin.revoked() => return "its certificate was revoked",
     };
-    if let Some(audit) = service.dispatcher.gate.audit().filter(|_| why == Disconnect::AUTH_FAILED)
-    {
-        audit.unauthenticated("ZooKeeper authentication", origin.from, why.0);
+    if [Disconnect::AUTH_FAILED, Disconnect::LOGIN_REQUIRED].contains(&why) {
+        warn!(from = %origin.from, why = why.0, "refused a ZooKeeper client");
+        if let Some(audit) = service.dispatcher.gate.audit() {
+            audit.unauthenticated("ZooKeeper authentication", origin.from, why.0);
+        }
     }
     if why == Disconnect::FRAME_TOO_LARGE {
         warn!(

@@ -29,6 +29,10 @@ pub(super) enum Expected {
         result: Result<Vec<Bytes>, Code>,
         is_list: bool,
     },
+    /// The reply to a wrong SASL response. With an error, the connection ends after it.
+    FailedSasl {
+        error: Option<Code>,
+    },
     /// The connection ends after this reply.
     Last {
         error: Option<Code>,
@@ -40,7 +44,10 @@ impl Expected {
     pub(super) fn refusal(&self, why: RequestError) -> Result<Option<Code>, Disconnect> {
         Ok(match (why, self) {
             // A client must be able to log in, and to learn why that failed.
-            (RequestError::Forbidden(_), Self::Known { .. } | Self::Last { .. })
+            (
+                RequestError::Forbidden(_),
+                Self::Known { .. } | Self::FailedSasl { .. } | Self::Last { .. },
+            )
             | (RequestError::Forbidden(Forbidden::Denied), Self::Watches { .. }) => None,
             (RequestError::Forbidden(_), _) => Some(Code::NoAuth),
             (RequestError::Unavailable(Unavailable::NoSpace), _) => Some(Code::QuotaExceeded),
@@ -62,7 +69,7 @@ impl Expected {
             // After an error, a client may not send the rest of its watches.
             (_, Self::Watches { .. }) => failures.find(|it| *it != Code::NoAuth),
             (_, Self::Known { result: Err(code), .. }) => Some(*code),
-            (_, Self::Last { error }) => *error,
+            (_, Self::FailedSasl { error } | Self::Last { error }) => *error,
             _ => None,
         }
     }
@@ -82,6 +89,10 @@ impl Expected {
         let end = self.end(header.error);
         if matches!(self, Self::Watches { is_last: false }) && end.is_none() {
             return Ok(());
+        }
+        if matches!(self, Self::FailedSasl { .. }) {
+            reply::without_token(out, header);
+            return end.map_or(Ok(()), Err);
         }
         reply(out, header, |out| match self {
             Self::One { opcode } => outcomes.iter().for_each(|it| reply::outcome(out, *opcode, it)),
@@ -104,6 +115,8 @@ impl Expected {
         matches!(
             (error, self),
             (Some(Code::SessionExpired | Code::SessionMoved), _)
+                | (Some(Code::SessionClosedRequireSaslAuth), _)
+                | (_, Self::FailedSasl { .. })
                 | (_, Self::Watches { .. } | Self::Known { result: Ok(_), is_list: false })
         )
     }
@@ -113,7 +126,8 @@ impl Expected {
             (Some(Code::SessionExpired | Code::SessionMoved), _) => {
                 Disconnect("its session has ended or moved")
             }
-            (_, Self::Last { error: Some(Code::AuthFailed) }) => Disconnect::AUTH_FAILED,
+            (Some(Code::AuthFailed), _) => Disconnect::AUTH_FAILED,
+            (Some(Code::SessionClosedRequireSaslAuth), _) => Disconnect::LOGIN_REQUIRED,
             (_, Self::Last { error: Some(_) }) => Disconnect("an operation is unknown"),
             (_, Self::Last { error: None }) => Disconnect("the client has closed its session"),
             _ => return None,

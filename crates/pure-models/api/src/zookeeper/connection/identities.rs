@@ -22,7 +22,15 @@ const SUPER: Identity = Identity { scheme: Scheme::Super, id: Bytes::new() };
 pub(super) struct Identities {
     pub(super) all: Credentials,
     nonce: [u8; 16],
-    is_challenged: bool,
+    sasl: SaslStage,
+}
+
+#[derive(Debug)]
+enum SaslStage {
+    New,
+    Challenged,
+    /// A nonce is good for one response, also if the connection outlives a wrong one.
+    Answered,
 }
 
 impl Identities {
@@ -30,7 +38,7 @@ impl Identities {
         let address = Identity { scheme: Scheme::Ip, id: peer.address.to_string().into() };
         let all = [address].into_iter().chain(settings.skips_acls.then_some(SUPER)).collect();
         let [_, nonce] = peer.random;
-        let mut new = Self { all, nonce, is_challenged: false };
+        let mut new = Self { all, nonce, sasl: SaslStage::New };
         // A subject that is too long is no identity.
         for subject in peer.subjects.clone() {
             let _ = new.add(settings, Identity { scheme: Scheme::X509, id: subject.into() });
@@ -73,8 +81,13 @@ impl Identities {
         if self.has(Scheme::Sasl) {
             return Ok(String::new());
         }
-        if !core::mem::replace(&mut self.is_challenged, true) {
-            return Ok(auth::challenge(&nonce));
+        match self.sasl {
+            SaslStage::New => {
+                self.sasl = SaslStage::Challenged;
+                return Ok(auth::challenge(&nonce));
+            }
+            SaslStage::Challenged => self.sasl = SaslStage::Answered,
+            SaslStage::Answered => return Err(Code::AuthFailed),
         }
         let verified = auth::verify(settings, &nonce, token);
         let proof = Proof::Sasl { is_right: verified.is_some() };
@@ -91,6 +104,12 @@ impl Identities {
             [auth::name_of(it.scheme), user].map(Bytes::copy_from_slice)
         };
         self.all.iter().flat_map(pair).collect()
+    }
+
+    /// Whether the client may send anything but a login. A resumed session brings no identity with it.
+    pub(super) fn are_sufficient(&self, settings: &Settings) -> bool {
+        let required = &settings.required_schemes;
+        required.is_empty() || required.iter().any(|it| self.has(*it))
     }
 
     fn has(&self, scheme: Scheme) -> bool {

@@ -147,8 +147,11 @@ impl Connection {
         let header = input.int().and_then(|xid| Ok((xid, input.int()?)));
         let (xid, opcode) = header.map_err(|_| Disconnect("a frame has no header"))?;
         let decoded = match opcode {
-            PING => return Ok((Step::Ping, None)),
             AUTH | SASL => self.authenticate(opcode, &mut input, &mut login),
+            _ if !self.identities.are_sufficient(&self.settings) => {
+                Err(Code::SessionClosedRequireSaslAuth)
+            }
+            PING => return Ok((Step::Ping, None)),
             SET_WATCHES | SET_WATCHES2 => {
                 WatchList::decode(&mut input, opcode).map(|list| self.set_watches(xid, list))
             }
@@ -156,12 +159,12 @@ impl Connection {
             _ => self.request(opcode, &mut input, time_ms),
         };
         let (step, expected) = decoded.unwrap_or_else(|code| match code {
-            Code::Unimplemented | Code::AuthFailed => {
+            Code::Unimplemented | Code::AuthFailed | Code::SessionClosedRequireSaslAuth => {
                 (self.read(Vec::new()), Expected::Last { error: Some(code) })
             }
             _ => self.refuse(code),
         });
-        if matches!(expected, Expected::Last { .. }) {
+        if matches!(expected, Expected::Last { .. } | Expected::FailedSasl { error: Some(_) }) {
             self.phase = Phase::Ending;
         }
         self.pending.push_back((xid, expected));
@@ -233,11 +236,23 @@ impl Connection {
     ) -> Result<(Step, Expected), Code> {
         let mut strings = Vec::new();
         if opcode == SASL {
-            strings.push(self.identities.on_sasl(&self.settings, &input.string()?, login)?.into());
+            match self.identities.on_sasl(&self.settings, &input.string()?, login) {
+                Ok(token) => strings.push(token.into()),
+                Err(code) => return Ok(self.fail_sasl(code)),
+            }
         } else {
             *login = self.identities.on_auth(&self.settings, input)?;
         }
         Ok((self.read(Vec::new()), Expected::Known { result: Ok(strings), is_list: false }))
+    }
+
+    fn fail_sasl(&self, code: Code) -> (Step, Expected) {
+        let error = if self.settings.requires_sasl() {
+            Some(Code::SessionClosedRequireSaslAuth)
+        } else {
+            (!self.settings.allows_failed_sasl).then_some(code)
+        };
+        (self.read(Vec::new()), Expected::FailedSasl { error })
     }
 
     fn request(

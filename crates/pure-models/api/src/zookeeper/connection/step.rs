@@ -62,6 +62,8 @@ impl Disconnect {
 
     /// The client's credentials were refused.
     pub const AUTH_FAILED: Self = Self("authentication has failed");
+    /// The client has no identity of [`super::Settings::required_schemes`].
+    pub const LOGIN_REQUIRED: Self = Self("the required login is missing or has failed");
     /// The keyspace, or the client's address, has as many sessions as it may have.
     pub const TOO_MANY_SESSIONS: Self = Self("there are too many sessions");
     /// A request exceeds [`super::Settings::max_buffer_bytes`].

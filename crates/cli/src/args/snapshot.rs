@@ -156,6 +156,9 @@ pub(crate) struct RestoreArgs {
     /// Restore an incomplete backup; the missing shards start empty
     #[arg(long)]
     pub(crate) allow_missing_shards: bool,
+    /// Restore the backup of an encrypted cluster without a master key
+    #[arg(long)]
+    pub(crate) allow_plaintext: bool,
     /// Add this much to the revision, so that it exceeds every one that clients have seen; needs --mark-compacted
     #[arg(long, value_name = "REVISIONS", default_value = "0", hide_default_value = true, value_parser = value_parser!(u64).range(..1 << 61))]
     pub(crate) bump_revision: u64,

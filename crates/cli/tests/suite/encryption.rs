@@ -185,6 +185,33 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
     assert_eq!(checksums(&data), before);
 }
 
+/// The usual line of `etcdutl` has no key, and wrote plaintext onto the disk of an encrypted member.
+#[test]
+#[ignore = "long"]
+fn the_backup_of_an_encrypted_cluster_is_restored_only_with_a_key_or_consent() {
+    let key = KeyFile::new("encrypted-origin");
+    let cluster = Cluster::up_with("encrypted-origin", 1, &["--with", &key.setting()]);
+    at(&cluster, &["put", MARKER, MARKER]).ok();
+    for format in ["etcd", "trimaran"] {
+        let backup = key.0.with_file_name(format);
+        let data = backup.with_extension("data");
+        at(&cluster, &["snapshot", "save", text(&backup), "--format", format]).ok();
+        let restore =
+            |words: &[&str]| run(&[words, &[text(&backup), "--data-dir", text(&data)]].concat());
+        for refused in [restore(&["snapshot", "restore"]), restore(&["import"])] {
+            assert!(
+                refused.code == Some(1) && refused.err.contains("--allow-plaintext"),
+                "{refused:?}"
+            );
+        }
+        restore(&["snapshot", "restore", &key.flag()]).ok();
+        assert_eq!(files_with(&data, MARKER), "");
+        fs::remove_dir_all(&data).unwrap();
+        restore(&["snapshot", "restore", "--allow-plaintext"]).ok();
+        assert_ne!(files_with(&data, MARKER), "");
+    }
+}
+
 #[test]
 #[ignore = "long"]
 fn restore_and_rescue_write_no_plaintext() {

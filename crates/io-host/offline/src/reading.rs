@@ -81,6 +81,12 @@ pub enum BackupFault {
     /// The backup lacks these shards of the selected keyspaces.
     #[error("the backup lacks {} shards", .0.len())]
     Incomplete(Vec<ShardOf>),
+    /// The backup is from an encrypted cluster, and no master key was given.
+    #[error(
+        "nothing was restored: the backup is from a cluster that encrypts its data, and this would write it as plaintext\n  \
+         try: the --encryption-key-file or --encryption-key-command with which the member will start, or --allow-plaintext"
+    )]
+    NeedsKey,
     /// The master keys cannot be used.
     #[error("{0}")]
     Secret(#[from] SecretError),

@@ -73,6 +73,7 @@ pub(in crate::command) fn run(
         keyspace: context.keyspace.as_deref(),
         users: !args.without_users,
         allow_missing: args.allow_missing_shards,
+        allow_plaintext: args.allow_plaintext,
         allow_alone: purpose == Purpose::Restore
             || args.initial_cluster.is_some()
             || config.initial_cluster.len() > 1,

@@ -38,6 +38,8 @@ pub struct Head {
     pub keys: u64,
     /// No quorum confirmed that the state is current: writes after its newest revision may have been acknowledged.
     pub partial: bool,
+    /// The member that made it encrypts its files. It has a byte of its own, because release 0.1 refuses unknown flags.
+    pub from_encrypted: bool,
 }
 
 impl Head {
@@ -51,7 +53,7 @@ impl Head {
             self.partial.into(),
             self.service.map_or(0, |it| it as u8),
             self.protocol as u8,
-            0,
+            self.from_encrypted.into(),
         ]);
         out.put_u32(crc32c(&out));
         out.into()
@@ -72,7 +74,7 @@ impl Head {
         let log_time = reader.u64()?;
         let revision = Revision(reader.u64()?);
         let keys = reader.u64()?;
-        let [flags, service, protocol, _] = reader.u32()?.to_le_bytes();
+        let [flags, service, protocol, origin] = reader.u32()?.to_le_bytes();
         // A key takes at least a byte.
         if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()?
             || keys > base::limits::STATE_BYTES_MAX
@@ -84,6 +86,17 @@ impl Head {
         let protocol = ProtocolKind::from_u8(protocol).ok_or(unknown("protocol", protocol))?;
         let known = || ServiceKind::from_u8(service).ok_or(unknown("service", service));
         let service = (service != 0).then(known).transpose()?;
-        Ok(Self { cluster, keyspace, service, protocol, place, log_time, revision, keys, partial })
+        Ok(Self {
+            cluster,
+            keyspace,
+            service,
+            protocol,
+            place,
+            log_time,
+            revision,
+            keys,
+            partial,
+            from_encrypted: origin != 0,
+        })
     }
 }

@@ -15,6 +15,9 @@ use node::request::snapshot::Snapshot;
 
 /// Makes a file part by part, so that it never exists as a whole. The SHA-256 at its end is left to the caller.
 pub trait Encoder: Send {
+    /// Records in the file that its member encrypts its data. Call it at most once, before measuring.
+    fn mark_from_encrypted(&mut self);
+
     /// Measures one more part. After the last, returns the size of the whole file including the final SHA-256.
     fn measure(&mut self) -> Option<u64>;
 
@@ -61,8 +64,18 @@ impl Writing {
         let service = snapshot.service();
         let protocol = snapshot.protocol;
         let partial = snapshot.is_partial;
-        let head =
-            Head { cluster, keyspace, service, protocol, place, log_time, revision, keys, partial };
+        let head = Head {
+            cluster,
+            keyspace,
+            service,
+            protocol,
+            place,
+            log_time,
+            revision,
+            keys,
+            partial,
+            from_encrypted: false,
+        };
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
         let ahead_bytes = HEAD_BYTES as u64;
@@ -71,6 +84,10 @@ impl Writing {
 }
 
 impl Encoder for Writing {
+    fn mark_from_encrypted(&mut self) {
+        self.head.from_encrypted = true;
+    }
+
     fn measure(&mut self) -> Option<u64> {
         if let Some(bytes) = self.ahead.as_mut().and_then(Snapshot::skip_chunk) {
             self.ahead_bytes += (LISTED_BYTES + bytes) as u64;

@@ -1,8 +1,8 @@
 //! Encodes one shard and the users as a snapshot that etcd's tools check and restore.
 
 use super::schema::{
-    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTED, LEASES, META, ROLES,
-    STORAGE_VERSION, StoredLease, TERM, USERS, VERSIONS, revision_key,
+    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTED, FROM_ENCRYPTED, LEASES,
+    META, ROLES, STORAGE_VERSION, StoredLease, TERM, USERS, VERSIONS, revision_key,
 };
 use super::users::{role_records, user_records};
 use super::write::{Element, PageWriter};
@@ -89,6 +89,16 @@ impl EtcdExport {
 }
 
 impl Encoder for EtcdExport {
+    fn mark_from_encrypted(&mut self) {
+        for pass in [&mut self.ahead, &mut self.pass] {
+            let Some((META, meta)) = pass.buckets.pop_back() else {
+                unreachable!("`meta` is the last bucket");
+            };
+            let mark = Ok((FROM_ENCRYPTED.into(), [1].into()));
+            pass.buckets.push_back((META, Box::new(meta.chain([mark]))));
+        }
+    }
+
     fn measure(&mut self) -> Option<u64> {
         self.ahead.fill();
         self.ahead.pages.out.clear();

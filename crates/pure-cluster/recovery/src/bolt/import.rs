@@ -3,8 +3,9 @@
 use super::error::{BoltError, check};
 use super::read::{Database, ReadAt};
 use super::schema::{
-    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, COMPACTED, LEASES, MEMBERS, META, ROLES,
-    STORAGE_VERSION, StoredLease, StoredRole, StoredUser, USERS, VERSIONS, read_revision_key,
+    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, COMPACTED, FROM_ENCRYPTED, LEASES, MEMBERS, META,
+    ROLES, STORAGE_VERSION, StoredLease, StoredRole, StoredUser, USERS, VERSIONS,
+    read_revision_key,
 };
 use super::users::from_records;
 use alloc::format;
@@ -39,6 +40,8 @@ pub struct EtcdDatabase {
     pub applied: u64,
     /// Whether etcd had found that its members hold different data.
     pub is_reported_corrupt: bool,
+    /// Whether it comes from a member of Trimaran that encrypts its data.
+    pub from_encrypted: bool,
     /// The number of members of its cluster.
     pub members: usize,
     /// The version of its schema, such as `3.6.0`. Empty before etcd 3.6.
@@ -96,6 +99,7 @@ impl EtcdDatabase {
             META if key == APPLIED_INDEX => {
                 self.applied = value.first_chunk().copied().map_or(0, u64::from_be_bytes);
             }
+            META if key == FROM_ENCRYPTED => self.from_encrypted = true,
             META if key == STORAGE_VERSION => {
                 let start = value.get(..STORAGE_VERSION_BYTES_MAX).unwrap_or(&value);
                 self.storage_version = start.escape_ascii().to_string();

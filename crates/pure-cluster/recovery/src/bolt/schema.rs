@@ -27,6 +27,8 @@ pub(super) const APPLIED_INDEX: &str = "consistent_index";
 pub(super) const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 pub(super) const STORAGE_VERSION: &str = "storageVersion";
 pub(super) const TERM: &str = "term";
+/// Our own key, which etcd ignores: the member that made the file encrypts its data. It sorts after all others.
+pub(super) const FROM_ENCRYPTED: &str = "trimaranFromEncrypted";
 
 /// Follows the key of a version that is a deletion.
 const DELETION: u8 = b't';

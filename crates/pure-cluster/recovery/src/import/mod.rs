@@ -351,6 +351,7 @@ impl Importer {
             revision: state.revision(),
             keys: 0,
             partial: false,
+            from_encrypted: false,
         })?;
         let Some(open) = self.open.take() else { return Ok(()) };
         self.write(disk, state, open.replica)

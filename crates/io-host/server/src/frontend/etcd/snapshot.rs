@@ -158,12 +158,14 @@ fn stream(
     dispatcher: &Dispatcher,
     permit: OwnedSemaphorePermit,
     call: &Call,
-    encoder: Box<dyn Encoder>,
+    mut encoder: Box<dyn Encoder>,
     receipt: Receipt,
 ) -> mpsc::Receiver<BlobResult> {
     info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
-
+    if dispatcher.encryption().master_key != 0 {
+        encoder.mark_from_encrypted();
+    }
     task::spawn(serve(BackupWriter(Some(encoder)), blobs, dispatcher.clone(), receipt, permit));
     sent
 }

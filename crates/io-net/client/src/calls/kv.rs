@@ -16,8 +16,8 @@ use proto::etcdserverpb::{
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-/// The maximum response size. A range has no limit of its own.
-const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
+/// The maximum response size. A range has no limit of its own, and neither have the events of one revision.
+pub(super) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// A `RangeRequest` or a `TxnRequest` with the levels that it accepts. Its response also says how it was served.
 #[derive(Clone, Debug)]

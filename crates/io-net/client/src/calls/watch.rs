@@ -1,5 +1,6 @@
 //! Watches a range of keys and resumes on another member after a failure.
 
+use crate::calls::kv::RESPONSE_BYTES_MAX;
 use crate::client::Client;
 use crate::driver::{instant, now};
 use crate::error::{Code, Error};
@@ -91,8 +92,15 @@ impl WatchStream {
     }
 
     /// The first revision that the responses so far do not cover.
-    pub(crate) const fn next_revision(&self) -> i64 {
+    #[must_use]
+    pub const fn next_revision(&self) -> i64 {
         self.watch.cursor.next
+    }
+
+    /// Whether it has a stream at a member.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        self.open.is_some()
     }
 
     /// Requests a progress notification. The request is dropped if no stream is open.
@@ -149,7 +157,8 @@ async fn open(
         let create = RequestUnion::CreateRequest(request.clone());
         // The channel is new, so it cannot be full.
         let _ = requests.try_send(WatchRequest { request_union: Some(create) });
-        let responses = WatchClient::new(connection).watch(ReceiverStream::new(receiver)).await;
+        let mut stub = WatchClient::new(connection).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let responses = stub.watch(ReceiverStream::new(receiver)).await;
         Ok(Response::new((requests, responses.map_err(resumable)?.into_inner())))
     };
     let opened = client.run(plan, metadata, &call).await?;

@@ -54,6 +54,13 @@ pub(crate) enum RootCommand {
     ///
     /// A range includes KEY and excludes RANGE_END. Prints the number of deleted keys.
     Del(DelArgs),
+    /// Undo a mistake in a key or a range of keys
+    ///
+    /// Without --to-revision or --from-keyspace, lists the last revisions of the range. With them, shows what would
+    /// change, and --yes writes it. Keys that have changed after the mistake are skipped, so the command can be repeated.
+    ///
+    /// Exits with code 0 if the range is as it was, and with 5 if only skipped keys differ.
+    Revert(RevertArgs),
     /// Print changes to a key or a range of keys as they happen
     ///
     /// If COMMAND is given, it runs once for each event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE

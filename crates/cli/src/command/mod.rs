@@ -95,6 +95,7 @@ async fn dispatch(
         RootCommand::Put(args) => kv::put::run(args, context, stdin).await,
         RootCommand::Get(args) => kv::get::run(args, context).await,
         RootCommand::Del(args) => kv::del::run(args, context).await,
+        RootCommand::Revert(args) => kv::revert::run(args, context).await,
         RootCommand::Watch(args) => kv::watch::run(args, context, stdin).await,
         RootCommand::Txn(args) => kv::txn::run(args, context, stdin).await,
         RootCommand::Lease(command) => kv::lease::run(command, context).await,

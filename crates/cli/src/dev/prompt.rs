@@ -38,12 +38,12 @@ Network:
   heal                   End the partition and all delays
 
 Client commands (see COMMAND --help; `on NODE COMMAND` sends one to that node only):
-  put, get, del, watch, lease, compaction, status, doctor, events, endpoint, alarm,
+  put, get, del, revert, watch, lease, compaction, status, doctor, events, endpoint, alarm,
   member, move-leader, keyspace, shard, node, defrag, check, bench, service, version
 ";
 
 /// The client commands that the prompt accepts. Those that need stdin report an error themselves.
-const CLIENT_COMMANDS: &str = "put get del watch txn lease compaction alarm move-leader status doctor \
+const CLIENT_COMMANDS: &str = "put get del revert watch txn lease compaction alarm move-leader status doctor \
     endpoint member events keyspace node shard upgrade defrag check bench service version";
 
 const ON_USAGE: &str = "expected a node and a client command, for example: on n1 get greeting";

@@ -28,7 +28,7 @@ const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "sta
 /// The top-level commands, by heading.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run", &["dev", "server", "agent", "proxy"]),
-    ("Keys", &["put", "get", "del", "watch", "txn", "lease", "lock", "elect"]),
+    ("Keys", &["put", "get", "del", "revert", "watch", "txn", "lease", "lock", "elect"]),
     ("Service discovery", &["service"]),
     ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
     ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),

@@ -71,6 +71,7 @@ impl Format {
             | Root::Options(_) => &[],
             Root::Lock(args) if !args.command.is_empty() => &[],
             Root::User(UserCommand::Get(args)) if args.detail => &[Self::Table],
+            Root::Revert(_) => &[Self::Table, FIELDS, PROTOBUF],
             Root::Del(args) if args.each_shard => &[PROTOBUF],
             Root::Member(_)
             | Root::MoveLeader(_)

@@ -2,7 +2,7 @@
 
 pub(crate) mod key_range;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand, value_parser};
 use flags::Program;
 use flags::value;
 use key_range::RangeFlags;
@@ -92,6 +92,37 @@ pub(crate) struct DelArgs {
     /// Delete in each shard of the keyspace by itself, which is not atomic, and report each shard
     #[arg(long, conflicts_with = "prev_kv")]
     pub(crate) each_shard: bool,
+}
+
+/// `revert`.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("source").multiple(true)))]
+pub(crate) struct RevertArgs {
+    #[arg(hide = true, value_name = "KEY [RANGE_END]")]
+    pub(crate) words: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) reach: RangeFlags,
+    /// The last good revision
+    #[arg(long, value_name = "REVISION", group = "source", value_parser = value_parser!(i64).range(1..))]
+    pub(crate) to_revision: Option<i64>,
+    /// The last revision of the mistake [default: the first change of the range after --to-revision]
+    #[arg(long, value_name = "REVISION", requires = "source")]
+    pub(crate) through: Option<i64>,
+    /// Read the good keys from this keyspace, made by `keyspace restore --as`; without --through, only put back all missing keys
+    #[arg(long, value_name = "NAME", group = "source")]
+    pub(crate) from_keyspace: Option<String>,
+    /// Select only the keys of this shard, and use its revisions
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) shard: Option<usize>,
+    /// Write the changes
+    #[arg(long, requires = "source")]
+    pub(crate) yes: bool,
+    /// Number of revisions to list, for each shard
+    #[arg(long, value_name = "COUNT", default_value = "20", conflicts_with = "source", value_parser = value_parser!(u16).range(1..))]
+    pub(crate) limit: u16,
+    /// List only revisions that changed at least so many keys of the range
+    #[arg(long, value_name = "COUNT", default_value = "1", conflicts_with = "source")]
+    pub(crate) min_keys: u64,
 }
 
 /// `watch`.

@@ -54,7 +54,7 @@ fn line(out: &mut Vec<u8>, text: &[u8]) {
 }
 
 /// The raw bytes, or their escapes, such as `\x66\x6f\x6f`.
-fn bytes(text: &[u8], hex: bool) -> Vec<u8> {
+pub(in crate::print) fn bytes(text: &[u8], hex: bool) -> Vec<u8> {
     if !hex {
         return text.to_vec();
     }

@@ -11,7 +11,8 @@ const CALLS_MAX: usize = 64;
 
 impl Client {
     /// A client for each shard, in the order of their numbers. `default`, and etcd's only keyspace, have one.
-    pub(super) async fn shard_clients(&self) -> Result<Vec<Self>, Error> {
+    #[doc(hidden)]
+    pub async fn shard_clients(&self) -> Result<Vec<Self>, Error> {
         let listed = match self.send(ListKeyspacesRequest::default()).await {
             Err(error) if error.unimplemented() => return Ok(vec![self.clone()]),
             listed => listed?,

@@ -1,0 +1,224 @@
+//! `revert`: undoes a mistake in a range of keys, or lists the revisions of that range. `client_core` judges each key.
+
+mod history;
+mod scan;
+mod writer;
+
+use crate::args::RevertArgs;
+use crate::args::key_range::KeyRange;
+use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
+use crate::failure::Failure;
+use crate::output::{note, write};
+use crate::print::Printer;
+use client::Client;
+use client_core::Mistake;
+use diagnosis::size::counted;
+use history::read_failure;
+use scan::{RangeAt, RangeScan};
+use std::time::{Duration, Instant};
+use writer::RevertWriter;
+
+/// The revision of a response that combines several shards (docs/reference/sharding.md).
+const REVISION_OF_SEVERAL: i64 = 1 << 62;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The part of the range that one shard has, as it is now.
+struct ShardRange {
+    /// `None` if that is the whole range.
+    number: Option<usize>,
+    range: RangeAt,
+}
+
+pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<(), Failure> {
+    let printer = context.printer()?;
+    let shards = shards(args, &context.client).await?;
+    if args.to_revision.is_none() && args.from_keyspace.is_none() {
+        return list(args, &shards, printer).await;
+    }
+    if shards.len() > 1 && args.to_revision.or(args.through).is_some() {
+        return Err(Failure::arguments(
+            "the range is in several shards, and each has its own revisions\n  \
+             try: without a revision to list them, then --shard NUMBER for each shard",
+        ));
+    }
+    let sources = match &args.from_keyspace {
+        Some(name) => Some(restored_shards(args, name, context).await?),
+        None => None,
+    };
+    let mut writer = RevertWriter::new(&context.client, printer, args.yes);
+    let mut is_history_complete = true;
+    for (now, source) in shards.iter().zip(sources.as_ref().unwrap_or(&shards)) {
+        let before = before_mistake(args, &source.range)?;
+        let mut mistake = Mistake::new(last_revision(args, &now.range).await?);
+        let has_history =
+            mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
+        if is_history_complete && !has_history {
+            note!(
+                "Warning: it is unknown when the missing keys were deleted. Those that were deleted on purpose come back too."
+            );
+        }
+        is_history_complete &= has_history;
+        if let Err(failure) = compare(before, now.range.clone(), &mistake, &mut writer).await {
+            if args.yes {
+                note!(
+                    "The revert is incomplete, after {}.",
+                    counted(writer.counts.reverted, "key")
+                );
+            }
+            return Err(failure);
+        }
+    }
+    let counts = writer.counts;
+    write(printer.revert_summary(counts, args.yes))?;
+    if let [only] = &shards[..]
+        && counts.changed_later > 0
+    {
+        note!(
+            "If later changes belong to the mistake, give its last revision as --through. The newest was {}.",
+            only.range.revision
+        );
+    }
+    if !args.yes && counts.reverted > 0 {
+        return Err(Failure::error("nothing was changed\n  try: the same command with --yes"));
+    }
+    if counts.left() > 0 {
+        let left = counted(counts.left(), "key");
+        return Err(Failure::interrupted(format!(
+            "the range still differs in {left}, listed above"
+        )));
+    }
+    Ok(())
+}
+
+/// The selected shards of a client's keyspace.
+async fn shards(args: &RevertArgs, client: &Client) -> Result<Vec<ShardRange>, Failure> {
+    let KeyRange { key, end } = KeyRange::of(&args.words, args.reach, "revert")?;
+    let whole = RangeAt { client: client.clone(), key: key.into(), end: end.into(), revision: 0 };
+    if args.shard.is_none() {
+        let range = whole.clone().newest().await?;
+        if range.revision != REVISION_OF_SEVERAL {
+            return Ok(vec![ShardRange { number: None, range }]);
+        }
+    }
+    let mut shards = Vec::new();
+    for (number, client) in client.shard_clients().await?.into_iter().enumerate() {
+        if args.shard.is_none_or(|only| only == number) {
+            let range = RangeAt { client, ..whole.clone() }.newest().await?;
+            shards.push(ShardRange { number: Some(number), range });
+        }
+    }
+    if shards.is_empty() {
+        return Err(Failure::arguments("the keyspace has no such shard\n  try: trimaran shard ls"));
+    }
+    Ok(shards)
+}
+
+/// The same shards of `--from-keyspace`.
+async fn restored_shards(
+    args: &RevertArgs,
+    name: &str,
+    context: &ClientContext,
+) -> Result<Vec<ShardRange>, Failure> {
+    let listed = match context.client.send(CURRENT_KEYSPACES).await {
+        // etcd ignores the name of a keyspace, so the range would be compared with itself.
+        Err(error) if error.unimplemented() => {
+            return Err(Failure::feature("--from-keyspace needs Trimaran: etcd has no keyspaces"));
+        }
+        listed => listed?,
+    };
+    if listed.current == name {
+        return Err(Failure::arguments(format!(
+            "{name} is the keyspace that is to be changed\n  try: --from-keyspace with the name after `keyspace restore --as`"
+        )));
+    }
+    let shards = shards(args, &context.client.in_keyspace(name)?).await?;
+    let sharded =
+        |name: &str| listed.keyspaces.iter().find(|it| it.name == name && it.shards.len() > 1);
+    match (sharded(name), sharded(&listed.current)) {
+        (None, None) => Ok(shards),
+        (Some(from), Some(to))
+            if from.shards.len() == to.shards.len() && from.partition == to.partition =>
+        {
+            Ok(shards)
+        }
+        _ => Err(Failure::error(format!(
+            "{name} and {0} are divided differently\n  try: `trimaran keyspace set {name}` with the --shards and --partition of {0}",
+            listed.current
+        ))),
+    }
+}
+
+async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Result<(), Failure> {
+    write(printer.revisions_head(shards.iter().any(|it| it.number.is_some())))?;
+    for shard in shards {
+        let recent = history::recent(&shard.range, args.limit.into(), args.min_keys).await?;
+        for summary in &recent.revisions {
+            write(printer.revision(shard.number, summary))?;
+        }
+        if let Some(compacted) = recent.compacted {
+            let of = shard.number.map(|it| format!(" of shard {it}")).unwrap_or_default();
+            note!(
+                "The history{of} is compacted up to revision {compacted}. Earlier changes need --from-keyspace."
+            );
+        }
+    }
+    Ok(())
+}
+
+fn before_mistake(args: &RevertArgs, source: &RangeAt) -> Result<RangeAt, Failure> {
+    let newest = source.revision;
+    let revision = args.to_revision.unwrap_or(newest);
+    if revision > newest {
+        let of = args.from_keyspace.as_deref().unwrap_or("the keyspace");
+        return Err(Failure::arguments(format!(
+            "--to-revision {revision} is in the future: the newest revision of {of} is {newest}"
+        )));
+    }
+    Ok(RangeAt { revision, ..source.clone() })
+}
+
+/// The last revision of the mistake, or 0 if that is unknown. Later writes never move it, so the plan, the revert and
+/// each repetition undo the same changes.
+async fn last_revision(args: &RevertArgs, now: &RangeAt) -> Result<i64, Failure> {
+    let start = args.to_revision.unwrap_or(0);
+    let through = match args.through {
+        Some(through) if through <= start || through > now.revision => {
+            return Err(Failure::arguments(format!(
+                "--through must be above {start}, and at most the newest revision, {}",
+                now.revision
+            )));
+        }
+        Some(through) => through,
+        None if args.from_keyspace.is_some() => return Ok(0),
+        None => history::first_change(start, now).await?,
+    };
+    note!("Changes after revision {through} are kept.");
+    Ok(through)
+}
+
+/// Passes each key that differs to the writer.
+async fn compare(
+    before: RangeAt,
+    now: RangeAt,
+    mistake: &Mistake,
+    writer: &mut RevertWriter<'_>,
+) -> Result<(), Failure> {
+    let mut before = RangeScan::new(before);
+    let mut now = RangeScan::new(now);
+    let mut compared = 0_u64;
+    let mut reported_at = Instant::now();
+    loop {
+        let next =
+            [before.peek().await.map_err(read_failure)?, now.peek().await.map_err(read_failure)?];
+        let Some(key) = next.into_iter().flatten().min() else { return writer.flush().await };
+        if let Some(revert) = mistake.judge(before.take(&key).as_ref(), now.take(&key).as_ref()) {
+            writer.add(revert).await?;
+        }
+        compared += 1;
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            reported_at = Instant::now();
+            note!("{} compared", counted(compared, "key"));
+        }
+    }
+}

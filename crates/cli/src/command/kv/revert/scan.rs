@@ -1,0 +1,83 @@
+//! Reads a range as it was at one revision, pair by pair and in bounded memory.
+
+use bytes::Bytes;
+use client::mvccpb::KeyValue;
+use client::wire::RangeRequest;
+use client::{Client, Error};
+use std::collections::VecDeque;
+
+/// Keys that are listed at a time. For each page a server counts the whole rest of the range, so pages must be few.
+const KEYS_MAX: i64 = 10_000;
+
+/// Values that are read at a time. A range cannot be limited by bytes, and each value may have 1.5 MiB.
+const VALUES_MAX: usize = 32;
+
+/// A range of keys in one shard, at one revision.
+#[derive(Clone)]
+pub(super) struct RangeAt {
+    pub(super) client: Client,
+    pub(super) key: Bytes,
+    pub(super) end: Bytes,
+    pub(super) revision: i64,
+}
+
+impl RangeAt {
+    pub(super) fn request(&self) -> RangeRequest {
+        let key = self.key.clone();
+        let range_end = self.end.clone();
+        RangeRequest { key, range_end, revision: self.revision, ..RangeRequest::default() }
+    }
+
+    /// The same range at the newest revision.
+    pub(super) async fn newest(self) -> Result<Self, Error> {
+        let request = RangeRequest { count_only: true, revision: 0, ..self.request() };
+        let revision = self.client.send(request).await?.header.unwrap_or_default().revision;
+        Ok(Self { revision, ..self })
+    }
+}
+
+/// The pairs of a range, in the order of their keys.
+pub(super) struct RangeScan {
+    /// The part whose keys are not listed yet, if `has_more`.
+    rest: RangeAt,
+    has_more: bool,
+    keys: VecDeque<Bytes>,
+    pairs: VecDeque<KeyValue>,
+}
+
+impl RangeScan {
+    pub(super) const fn new(range: RangeAt) -> Self {
+        Self { rest: range, has_more: true, keys: VecDeque::new(), pairs: VecDeque::new() }
+    }
+
+    /// The key of the next pair.
+    pub(super) async fn peek(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.keys.is_empty() && self.has_more {
+            let request = RangeRequest { keys_only: true, limit: KEYS_MAX, ..self.rest.request() };
+            let page = self.rest.client.send(request).await?;
+            self.has_more = page.more;
+            self.keys = page.kvs.into_iter().map(|pair| pair.key).collect();
+            if let Some(last) = self.keys.back() {
+                self.rest.key = successor(last);
+            }
+        }
+        if self.pairs.is_empty()
+            && let Some(key) = self.keys.pop_front()
+        {
+            let last = self.keys.drain(..self.keys.len().min(VALUES_MAX - 1)).next_back();
+            let range_end = last.as_deref().map(successor).unwrap_or_default();
+            let request = RangeRequest { key, range_end, ..self.rest.request() };
+            self.pairs = self.rest.client.send(request).await?.kvs.into();
+        }
+        Ok(self.pairs.front().map(|pair| pair.key.clone()))
+    }
+
+    /// Takes the pair that [`Self::peek`] has seen, if it has this key.
+    pub(super) fn take(&mut self, key: &[u8]) -> Option<KeyValue> {
+        if self.pairs.front()?.key == key { self.pairs.pop_front() } else { None }
+    }
+}
+
+fn successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}

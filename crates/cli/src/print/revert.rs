@@ -1,0 +1,111 @@
+//! Formats the output of `revert`, line by line, because there may be millions of keys.
+
+use super::etcdctl::fields::quoted;
+use super::etcdctl::simple;
+use super::format::{Lines, Printer};
+use super::object::Object;
+use bytes::Bytes;
+use client::wire::PutRequest;
+use client_core::KeyOutcome;
+use diagnosis::size::counted;
+
+/// What one revision did to a range.
+#[derive(Default)]
+pub(crate) struct RevisionSummary {
+    pub(crate) revision: i64,
+    pub(crate) created: u64,
+    pub(crate) updated: u64,
+    pub(crate) deleted: u64,
+    pub(crate) first_key: Bytes,
+}
+
+/// The keys that a revert has reported.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RevertCounts {
+    pub(crate) reverted: u64,
+    pub(crate) changed_later: u64,
+    refused: u64,
+}
+
+impl RevertCounts {
+    pub(crate) const fn add(&mut self, outcome: KeyOutcome) {
+        match outcome {
+            KeyOutcome::Restore | KeyOutcome::Replace | KeyOutcome::Delete => self.reverted += 1,
+            KeyOutcome::WrittenLater | KeyOutcome::DeletedLater => self.changed_later += 1,
+            KeyOutcome::LeaseGone | KeyOutcome::TooLarge => self.refused += 1,
+        }
+    }
+
+    /// The keys that do not become as they were.
+    pub(crate) const fn left(self) -> u64 {
+        self.changed_later + self.refused
+    }
+}
+
+impl Printer {
+    pub(crate) fn revisions_head(self, has_shards: bool) -> String {
+        if self.format == Lines::Json {
+            return String::new();
+        }
+        let shard = if has_shards { "SHARD  " } else { "" };
+        format!(
+            "{shard}REVISION     CREATED  UPDATED  DELETED  TO UNDO IT                 FIRST KEY\n"
+        )
+    }
+
+    pub(crate) fn revision(self, shard: Option<usize>, summary: &RevisionSummary) -> Vec<u8> {
+        let RevisionSummary { revision, created, updated, deleted, ref first_key } = *summary;
+        if self.format == Lines::Json {
+            return Object::default()
+                .with("shard", shard)
+                .with("revision", revision)
+                .with("created", created)
+                .with("updated", updated)
+                .with("deleted", deleted)
+                .with("first_key", first_key)
+                .line();
+        }
+        let shard = shard.map(|it| format!("{it:<7}")).unwrap_or_default();
+        let before = revision - 1;
+        let key = self.key_text(first_key);
+        format!("{shard}{revision:<12} {created:<8} {updated:<8} {deleted:<8} --to-revision {before:<12} {key}\n").into()
+    }
+
+    pub(crate) fn reverted_key(self, former: &PutRequest, outcome: KeyOutcome) -> Vec<u8> {
+        let name = match outcome {
+            KeyOutcome::Restore => "restore",
+            KeyOutcome::Replace => "replace",
+            KeyOutcome::Delete => "delete",
+            KeyOutcome::WrittenLater => "skip:written-later",
+            KeyOutcome::DeletedLater => "skip:deleted-later",
+            KeyOutcome::LeaseGone => "skip:lease-gone",
+            KeyOutcome::TooLarge => "skip:too-large",
+        };
+        if self.format == Lines::Json {
+            let object = Object::default().with("action", name).with("key", &former.key);
+            return object.omit_empty("lease", former.lease).line();
+        }
+        let key = self.key_text(&former.key);
+        match former.lease {
+            0 => format!("{name} {key}\n").into(),
+            lease => format!("{name} {key} (lease {lease:016x})\n").into(),
+        }
+    }
+
+    pub(crate) fn revert_summary(self, counts: RevertCounts, is_applied: bool) -> Vec<u8> {
+        if self.format == Lines::Json {
+            let object = Object::default().with("applied", is_applied);
+            return object.with("reverted", counts.reverted).with("skipped", counts.left()).line();
+        }
+        let verb = if is_applied { "reverted" } else { "to revert" };
+        format!("{} {verb}, {} skipped\n", counted(counts.reverted, "key"), counts.left()).into()
+    }
+
+    fn key_text(self, key: &[u8]) -> String {
+        if self.hex {
+            String::from_utf8_lossy(&simple::bytes(key, true)).into()
+        } else {
+            quoted(key)
+        }
+    }
+}

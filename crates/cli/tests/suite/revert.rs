@@ -1,0 +1,238 @@
+//! `trimaran revert`.
+
+use crate::harness::proxy::proxy;
+use crate::harness::{Output, PATIENCE, Running, command, directory, ports, run, text, wait_until};
+use crate::secure::alone;
+use client::Client;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use tokio::runtime::Runtime;
+
+struct Store {
+    _server: Running,
+    at: String,
+    dir: PathBuf,
+}
+
+impl Store {
+    fn start(name: &str, flags: &[&str]) -> Self {
+        let dir = directory(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        let (server, at) = alone(&dir, name, flags);
+        Self { _server: server, at, dir }.ready()
+    }
+
+    fn ready(self) -> Self {
+        wait_until("it serves", || self.call("get k").code == Some(0));
+        self
+    }
+
+    fn call(&self, line: &str) -> Output {
+        let first = ["--endpoints", &self.at, "--command-timeout=60s"];
+        run(&Vec::from_iter(first.into_iter().chain(line.split(' '))))
+    }
+
+    /// Runs the commands between semicolons.
+    fn script(&self, lines: &str) {
+        for line in lines.split("; ") {
+            self.call(line).ok();
+        }
+    }
+
+    /// Checks the exit code and a part of the output.
+    #[track_caller]
+    fn expect(&self, line: &str, code: i32, part: &str) {
+        let output = self.call(line);
+        let has_part = output.out.contains(part) || output.err.contains(part);
+        assert!(output.code == Some(code) && has_part, "{line}: {output:?}");
+    }
+
+    fn pairs(&self) -> String {
+        self.call("get k --prefix").ok().trim().replace('\n', " ")
+    }
+
+    fn lease(&self) -> String {
+        self.call("lease grant 3600").ok().split(' ').nth(1).unwrap().to_owned()
+    }
+
+    fn client(&self) -> Client {
+        Client::builder([&self.at]).timeout(PATIENCE).build().unwrap()
+    }
+}
+
+fn keeps_later_changes(store: &Store) {
+    store.script("put ka 1; put kb 1; put kc 1; put kd 1; put other 1; del k --prefix");
+    store.script("put kb 2; put kc 2; del kc; put ke 2; put other 2");
+    let listed = store.call("revert k --prefix --min-keys 2 -w json").ok();
+    assert_eq!(
+        serde_json::from_str::<Value>(&listed).unwrap(),
+        json!({"shard": null, "revision": 7, "created": 0, "updated": 0, "deleted": 4, "first_key": "a2E="})
+    );
+    store.expect("revert k --prefix --to-revision 5", 1, "skip:deleted-later \"kc\"");
+    assert_eq!(store.pairs(), "kb 2 ke 2");
+    store.expect("revert k --prefix --to-revision 5 --yes", 5, "2 keys reverted, 3 skipped");
+    assert_eq!(store.pairs(), "ka 1 kb 2 kd 1 ke 2");
+    store.script("del ka");
+    store.expect("revert k --prefix --to-revision 5 --yes", 5, "0 keys reverted, 4 skipped");
+    for count in ["4 keys reverted", "0 keys reverted"] {
+        store.expect("revert k --prefix --to-revision 5 --through 14 --yes", 0, count);
+    }
+    assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
+    store.expect("revert k --prefix --to-revision 99", 128, "in the future");
+    store.expect("revert k --prefix --to-revision 5 --through 99", 128, "at most the newest");
+    store.expect("revert k --prefix --yes", 1, "--to-revision");
+    store.script("compaction 7");
+    for revision in [5, 6] {
+        store.expect(&format!("revert k --prefix --to-revision {revision}"), 1, "--from-keyspace");
+    }
+    store.expect("revert k --prefix", 0, "compacted up to revision 7");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_revert_and_its_repetition_keep_what_changed_after_the_mistake() {
+    keeps_later_changes(&Store::start("revert-later", &[]));
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_revert_works_with_etcd() {
+    let dir = directory("revert-etcd");
+    let [at, peer] = ports().map(|port| format!("http://127.0.0.1:{port}"));
+    let mut etcd =
+        Command::new(std::env::var_os("TRIMARAN_ETCD").expect("TRIMARAN_ETCD names etcd"));
+    etcd.args(["--data-dir", text(&dir), "--listen-peer-urls", &peer]).stderr(Stdio::null());
+    etcd.args(["--listen-client-urls", &at, "--advertise-client-urls", &at]);
+    let store = Store { _server: Running::start(etcd), at, dir }.ready();
+    keeps_later_changes(&store);
+    store.expect("revert k --prefix --from-keyspace before", 4, "etcd has no keyspaces");
+}
+
+#[test]
+fn a_key_gets_its_lease_again_or_is_named() {
+    let store = Store::start("revert-leases", &[]);
+    let live = store.lease();
+    let gone = store.lease();
+    store.script(&format!(
+        "put ka 1 --lease {live}; put kb 1 --lease {gone}; del k --prefix; lease revoke {gone}"
+    ));
+    store.expect("revert k --prefix --to-revision 3", 1, "skip:lease-gone \"kb\"");
+    store.expect("revert k --prefix --to-revision 3 --yes", 5, "1 key reverted, 1 skipped");
+    store.expect(&format!("lease timetolive {live} --keys"), 0, "[ka]");
+}
+
+#[test]
+fn a_revert_fits_into_the_limits_of_the_server() {
+    let store = Store::start("revert-limits", &["--max-txn-ops=3", "--max-request-bytes=4000"]);
+    Runtime::new().unwrap().block_on(async {
+        let client = store.client();
+        for number in 0..9 {
+            client.put([b'k', 0xff, number], [number; 2_500]).await.unwrap();
+        }
+        client.put("k".repeat(2_500), "").await.unwrap();
+    });
+    store.script("del k --prefix");
+    store.expect("revert k --prefix --to-revision 11", 1, r#"restore "k\xff\x00""#);
+    store.expect("revert k --prefix --to-revision 11 --yes", 5, "9 keys reverted, 1 skipped");
+    store.expect("revert k --prefix --to-revision 11 --yes", 5, "skip:too-large");
+}
+
+/// The command waits while nobody reads its output, so the test can act in the middle of it.
+#[test]
+#[ignore = "long"]
+fn a_large_revert_goes_on_after_a_kill_and_keeps_a_concurrent_write() {
+    let store = Store::start("revert-large", &[]);
+    let key = |number: usize| format!("k{number:0500}");
+    Runtime::new().unwrap().block_on(async {
+        let client = store.client();
+        for first in (0..10_100).step_by(100) {
+            let mut txn = client.txn();
+            for number in first..first + 100 {
+                txn = txn.then(client.put(key(number), "old"));
+            }
+            txn.await.unwrap();
+        }
+    });
+    store.script("del k --prefix");
+    store.expect("revert k --prefix --limit 1 -w json", 0, "\"deleted\":10100");
+    let start = |line: &str| {
+        let mut program = command();
+        program.args(["--endpoints", &store.at, "--command-timeout=60s"]).args(line.split(' '));
+        let mut running = Running::start(program);
+        assert_ne!(running.line(), "", "{line}");
+        running
+    };
+    // A response of more than 4 MiB used to end a watch.
+    drop(start("watch k --prefix --rev 103"));
+    drop(start("revert k --prefix --to-revision 102 --yes"));
+    let mut again = start("revert k --prefix --to-revision 102 --yes");
+    store.script(&format!("put {} new", key(10_050)));
+    again.until("reverted, 1 skipped");
+    assert_eq!(again.wait(), Some(5));
+    assert_eq!(store.pairs().matches("old").count(), 10_099);
+}
+
+#[test]
+#[ignore = "long"]
+fn compacted_keys_come_from_a_restored_keyspace() {
+    let store = Store::start("revert-restored", &[]);
+    let backup = store.dir.join("backup").display().to_string();
+    store.script(&format!("put ka 1; put kb 1; put kc 1; snapshot save {backup}"));
+    store.script("del ka; put kb bad; put kc 2; compaction 7");
+    store.script(&format!("keyspace restore default --from {backup} --as before"));
+    store.expect("revert k --prefix --from-keyspace before --yes", 5, "on purpose come back");
+    assert_eq!(store.pairs(), "ka 1 kb bad kc 2");
+    store.expect("revert k --prefix --from-keyspace before --through 6 --yes", 5, "replace");
+    assert_eq!(store.pairs(), "ka 1 kb 1 kc 2");
+    store.script("keyspace create other --shards 2");
+    store.expect("revert k --prefix --from-keyspace other", 1, "divided differently");
+    store.expect("revert k --prefix --from-keyspace default", 128, "is to be changed");
+    store.expect("revert k --prefix --from-keyspace missing", 1, "keyspace ls");
+}
+
+#[test]
+#[ignore = "long"]
+fn shards_are_reverted_one_by_one_through_a_proxy() {
+    let mut store = Store::start("revert-shards", &[]);
+    store.script("keyspace create orders --shards 3 --partition /");
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", store.at), "--keyspace=orders".into()]);
+    store.at = url;
+    for number in 0..8 {
+        store.script(&format!("put k{number}/a 1; put k{number}/b 1"));
+    }
+    let before = store.pairs();
+    store.expect("revert k --prefix --to-revision 2", 128, "--shard NUMBER");
+    store.expect("revert k --prefix --shard 3", 128, "no such shard");
+    for range in ["k --prefix", "k1/ --prefix", "k2/a"] {
+        store.script(&format!("del {range} --each-shard"));
+        for line in store.call(&format!("revert {range} --limit 1 -w json")).ok().lines() {
+            let last: Value = serde_json::from_str(line).unwrap();
+            let shard =
+                last["shard"].as_u64().map(|it| format!(" --shard {it}")).unwrap_or_default();
+            let revision = last["revision"].as_u64().unwrap() - 1;
+            store.script(&format!("revert {range}{shard} --to-revision {revision} --yes"));
+        }
+        assert_eq!(store.pairs(), before, "{range}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_revert_needs_only_the_rights_to_its_range() {
+    let store = Store::start("revert-users", &[]);
+    store.script("put ka 1; put kb 1; del k --prefix; user add root:pw; user grant-role root root");
+    for right in ["read", "readwrite"] {
+        store
+            .script(&format!("role add {right}; role grant-permission {right} {right} k --prefix"));
+        store.script(&format!("user add {right}:pw; user grant-role {right} {right}"));
+    }
+    store.script("auth enable");
+    store.expect("revert k --prefix --to-revision 3 --user read:pw", 1, "2 keys to revert");
+    store.expect("revert k --prefix --to-revision 3 --user read:pw --yes", 1, "permission denied");
+    store.expect(
+        "revert k --prefix --to-revision 3 --user readwrite:pw --yes",
+        0,
+        "2 keys reverted",
+    );
+}

@@ -153,8 +153,8 @@ fn report_unread(
         }
     }
     for path in &shell.incomplete {
-        let why = "it includes a script that cannot be found, so properties may be missing";
-        notices.warn(path.to_string_lossy(), why, "write the path of that script out");
+        let why = "it includes code that is absent or computed, so properties may be missing";
+        notices.warn(path.to_string_lossy(), why, "include it as `. /FULL/PATH`");
     }
     for (name, words) in &shell.variables {
         if names.split_whitespace().any(|it| it == name) || name.starts_with("CLIENT_") {

@@ -24,7 +24,7 @@ pub(super) struct Shell {
     pub(super) variables: BTreeMap<String, String>,
     /// The words of commands and of conditional assignments, by their script.
     pub(super) unfollowed: BTreeMap<PathBuf, String>,
-    /// The scripts that include one that cannot be found.
+    /// The scripts that include code that cannot be found.
     pub(super) incomplete: BTreeSet<PathBuf>,
     visited: BTreeSet<PathBuf>,
     /// The number of open conditions, loops and functions.
@@ -105,12 +105,21 @@ impl Shell {
         let outer_blocks = self.blocks;
         self.blocks += usize::from(is_guarded);
         match rest.as_slice() {
-            ["." | "source", name]
+            ["." | "source", name, ..]
                 if name.contains(UNKNOWN) || self.blocks == 0 && !Path::new(name).exists() =>
             {
                 self.incomplete.insert(path.into());
             }
-            ["." | "source", name] => self.source(Path::new(name))?,
+            ["." | "source", name, ..] => self.source(Path::new(name))?,
+            // Such as `export $(cat FILE)`.
+            ["eval", code, ..] | [code] if code.starts_with(UNKNOWN) => {
+                self.incomplete.insert(path.into());
+                self.skip(&rest.join(" "), path);
+            }
+            [name, "in", ..] if words.iter().any(|it| it == "for") => {
+                self.variables.insert((*name).into(), UNKNOWN.into());
+                self.skip(&rest.join(" "), path);
+            }
             ["unset", names @ ..] if self.blocks == 0 => {
                 self.variables.retain(|name, _| !names.contains(&name.as_str()));
             }

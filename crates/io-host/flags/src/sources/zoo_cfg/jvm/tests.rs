@@ -58,6 +58,7 @@ fn assignments_are_followed_as_a_shell_would() {
         "JVMFLAGS=${JVMFLAGS:-\" -Djute.maxbuffer=7\"}\nJVMFLAGS+=' -Xloggc:'$(date +%s).log",
         "if [ -z \"$A\" ]; then JVMFLAGS=-Da=b; fi\nf() { true; }\nJVMFLAGS=-Djute.maxbuffer=7",
         "CLIENT_JVMFLAGS=-Djute.maxbuffer=1\n. \"$ZOOCFGDIR/more\"",
+        ". $ZOOCFGDIR/more 2>/dev/null",
     ] {
         let more = "source $ZOOCFGDIR/more\nSERVER_JVMFLAGS='-Djute.maxbuffer=7'";
         let cfg = started(Program::ZkServer, &[], &[("environment", script), ("more", more)]);
@@ -129,4 +130,12 @@ fn only_a_line_for_java_is_changed() {
     assert!(!is_java_line(&words(&format!("--endpoints=a put {MAIN_CLASS} f"))));
     let of_etcd = words("-name a --advertise-client-urls b");
     assert_eq!(with_jvm_options(&of_etcd), of_etcd);
+}
+
+#[test]
+fn included_code_that_is_not_read_gets_a_warning() {
+    for script in ["for f in /a/*; do . $f; done", "export $(cat f)", "eval \"$(cat f)\""] {
+        let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
+        assert_eq!(cfg.notices.warnings.len(), 1, "{script}");
+    }
 }

@@ -157,6 +157,10 @@ fn report_unread(
         notices.warn(path.to_string_lossy(), why, "include it as `. /FULL/PATH`");
     }
     for (name, words) in &shell.variables {
+        if name.starts_with("TRIMARAN_") && !shell.inherited.contains_key(name) {
+            let why = "a script sets it, and scripts are read only for ZooKeeper's settings";
+            notices.warn(name.clone(), why, "set it in the environment of the service");
+        }
         if names.split_whitespace().any(|it| it == name) || name.starts_with("CLIENT_") {
             continue;
         }

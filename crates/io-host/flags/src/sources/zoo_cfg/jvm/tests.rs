@@ -139,3 +139,9 @@ fn included_code_that_is_not_read_gets_a_warning() {
         assert_eq!(cfg.notices.warnings.len(), 1, "{script}");
     }
 }
+
+#[test]
+fn our_own_variable_in_a_script_gets_a_warning() {
+    let cfg = started(Program::ZkServer, &[], &[("java.env", "export TRIMARAN_AUDIT_LOG=a")]);
+    assert_eq!(cfg.notices.warnings[0].setting, "TRIMARAN_AUDIT_LOG");
+}

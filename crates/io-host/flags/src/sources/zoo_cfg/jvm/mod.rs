@@ -197,6 +197,7 @@ fn property(option: &str) -> Option<(String, String)> {
     let key = match name.strip_prefix("-Dzookeeper.") {
         // ZooKeeper reads these only from its file.
         Some(key) if key.starts_with("server.") || key.starts_with("quorum.auth.") => name,
+        Some("dynamicConfigFile") => name,
         Some(key) => key,
         None if name.starts_with("-D") => {
             name.strip_prefix("-D").filter(|it| UNPREFIXED.contains(it)).unwrap_or(name)

@@ -91,6 +91,7 @@ fn options_that_are_lost_get_a_warning() {
         "@f",
         "-javaagent:a.jar=1",
         "-DskipACL=yes",
+        "-Dzookeeper.dynamicConfigFile=f",
         "-Dlog4j.configuration=f",
         &nested,
     ] {

@@ -133,3 +133,12 @@ fn the_probe_reaches_a_node_that_has_only_a_secure_port() {
     call("start").ok();
     wait_until("the probe passes", || call("status").code == Some(0));
 }
+
+#[test]
+fn the_environment_of_debian_names_the_configuration() {
+    let site = Installation::new("links-debian");
+    let script = site.home.join("conf/environment");
+    fs::write(&script, "ZOOCFG=/no/other.cfg").expect("a file");
+    std::os::unix::fs::symlink(script, site.home.join("bin/zkEnv.sh")).expect("a link");
+    assert!(site.zk_server("status").err.contains("/no/other.cfg"));
+}

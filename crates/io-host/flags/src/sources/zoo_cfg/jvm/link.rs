@@ -138,10 +138,15 @@ impl<'a> ZooKeeperLink<'a> {
         // Debian's `/etc/zookeeper` has the files one level deeper.
         let usual = ["../conf", "../etc/zookeeper/conf", "../etc/zookeeper"];
         let found = usual.iter().map(|it| self.bin_dir.join(it)).find(|it| it.is_dir());
-        let dir = given.or(found).unwrap_or_else(|| "/etc/zookeeper/conf".into());
+        let dir = given.clone().or(found).unwrap_or_else(|| "/etc/zookeeper/conf".into());
         let mut shell = Shell::new(self.environment);
         shell.inherit("ZOOCFGDIR", &dir.to_string_lossy());
         shell.inherit("ZOOBINDIR", &self.bin_dir.to_string_lossy());
+        // Debian's `zkEnv.sh` is a link to its `environment`, which names the file.
+        let script = self.bin_dir.join("zkEnv.sh");
+        if given.is_none() && script.read_link().is_ok_and(|it| it.ends_with("environment")) {
+            shell.source(&script)?;
+        }
         shell.source(&dir.join("zookeeper-env.sh"))?;
         let final_dir = path_in(&shell, "ZOOCFGDIR")?.unwrap_or_default();
         self.file = match self.take(|it| !it.starts_with('-')) {

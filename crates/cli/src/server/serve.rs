@@ -160,9 +160,19 @@ fn failure(error: ServerError) -> Failure {
             "\n  try: an address of this machine (see `ip address`)".to_owned()
         }
         ServerError::Listen { port: Some(port), why, .. } if why.kind() == ErrorKind::AddrInUse => {
+            // A node with a zoo.cfg has these two ports although its owner has never named them.
+            let setting = match port {
+                2379 => {
+                    " with --listen-client-urls or TRIMARAN_LISTEN_CLIENT_URLS=http://localhost:PORT"
+                }
+                2380 => {
+                    " with --listen-peer-urls or TRIMARAN_LISTEN_PEER_URLS=http://localhost:PORT"
+                }
+                _ => "",
+            };
             format!(
-                "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \
-             --listen-client-urls and --listen-peer-urls"
+                "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or give this node \
+                 another port{setting}"
             )
         }
         ServerError::Directory(data_dir::DirectoryError::InUse(_)) => {

@@ -142,3 +142,10 @@ fn the_environment_of_debian_names_the_configuration() {
     std::os::unix::fs::symlink(script, site.home.join("bin/zkEnv.sh")).expect("a link");
     assert!(site.zk_server("status").err.contains("/no/other.cfg"));
 }
+
+#[test]
+fn an_exposed_port_is_refused_with_remedies_that_need_no_flags() {
+    let site = Installation::new("links-exposed");
+    site.configure("clientPort", "clientPortAddress=0.0.0.0");
+    assert!(site.zk_server("start-foreground").err.contains("clientPortAddress=127.0.0.1"));
+}

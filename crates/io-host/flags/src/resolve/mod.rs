@@ -176,7 +176,8 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     config.key_source = key_source(settings)?;
 
     if !settings.is_set("insecure")? {
-        check_exposure(&config)?;
+        let remedy = if settings.zoo_cfg.path.is_some() { ZOO_CFG_REMEDY } else { "" };
+        check_exposure(&config).map_err(|why| why + remedy)?;
     }
     let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
     let expected = format!("one of {}", names.join(", "));
@@ -224,6 +225,11 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
     };
     Ok(())
 }
+
+/// The remedies for an exposed listener in ZooKeeper's terms, because its start line is often fixed in an image.
+const ZOO_CFG_REMEDY: &str = "\n  or, without flags: TRIMARAN_INSECURE=true in the environment of the service, not in \
+    ZooKeeper's scripts; or in its configuration clientPortAddress=127.0.0.1, secureClientPort for remote clients, and \
+    sslQuorum=true for an ensemble (docs/zookeeper/security.md)";
 
 /// Rejects listeners beyond loopback that authenticate no caller.
 fn check_exposure(config: &ServerConfig) -> Result<(), String> {

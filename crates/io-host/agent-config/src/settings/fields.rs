@@ -44,14 +44,31 @@ const FURTHER_TARGET: Treatment = Treatment::Warned {
 /// Notes and removes what is not obeyed.
 pub(super) fn review(config: &mut Config) {
     avoid_servers_id(config);
-    for definitions in [&mut config.services, &mut config.checks] {
-        let mut ids = BTreeSet::new();
-        for definition in definitions {
-            let place = definition.place();
-            if id_of(definition).is_some_and(|id| !ids.insert(id.to_owned())) {
-                config.notices.add(format!("{place}: `id`"), REPEATED);
+    note_repeated_ids(config);
+    for definition in config.services.iter_mut().chain(&mut config.checks) {
+        let place = definition.place();
+        review_nested(&mut definition.json, &place, &mut config.notices);
+    }
+}
+
+/// The checks of all services and of the node share their ids.
+fn note_repeated_ids(config: &mut Config) {
+    let mut service_ids = BTreeSet::new();
+    let mut check_ids = BTreeSet::new();
+    for service in &config.services {
+        if id_of(service).is_some_and(|id| !service_ids.insert(id)) {
+            config.notices.add(format!("{}: `id`", service.place()), REPEATED);
+        }
+        let listed = service.json.get("checks").and_then(Json::as_array);
+        for check in listed.into_iter().flatten().chain(service.json.get("check")) {
+            if text_of(check, "id").is_some_and(|id| !check_ids.insert(id)) {
+                config.notices.add(format!("{}: `check.id`", service.place()), REPEATED);
             }
-            review_nested(&mut definition.json, &place, &mut config.notices);
+        }
+    }
+    for check in &config.checks {
+        if id_of(check).is_some_and(|id| !check_ids.insert(id)) {
+            config.notices.add(format!("{}: `id`", check.place()), REPEATED);
         }
     }
 }
@@ -82,8 +99,11 @@ fn avoid_servers_id(config: &mut Config) {
 }
 
 fn id_of(definition: &Definition) -> Option<&str> {
-    let text = |key: &str| definition.json.get(key)?.as_str().filter(|it| !it.is_empty());
-    text("id").or_else(|| text("name"))
+    text_of(&definition.json, "id").or_else(|| text_of(&definition.json, "name"))
+}
+
+fn text_of<'a>(object: &'a Json, key: &str) -> Option<&'a str> {
+    object.get(key)?.as_str().filter(|it| !it.is_empty())
 }
 
 /// Reviews a definition, or a list of them, with the checks in it. The parsers have bounded the depth.

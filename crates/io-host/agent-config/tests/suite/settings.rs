@@ -78,6 +78,11 @@ fn a_setting_that_its_owner_may_rely_on_is_warned_of_once() {
         (r#"server = true serf_lan = "10.0.0.1""#, "serf_lan"),
         ("verify_incoming = true verify_incoming_https = false", "verify_incoming_https"),
         (r#"service { name = "a" } service { id = "a" }"#, "a.hcl:1: `id`"),
+        (r#"service { check { id = "c" } } check { name = "c" }"#, "a.hcl:1: `id`"),
+        (
+            r#"service { check { id = "c" } } service { checks = [{ id = "c" }] }"#,
+            "a.hcl:1: `check.id`",
+        ),
         (r#"service { check { tcp = "a:1" http = "http://a" } }"#, "a.hcl:1: `tcp`"),
     ] {
         let warnings = hcl(text).unwrap().notices.warnings;

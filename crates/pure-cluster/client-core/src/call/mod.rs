@@ -415,6 +415,10 @@ impl<L: Link, E: AttemptError> Call<L, E> {
         let is_unreachable = self.applied_at.is_none() && self.round.has_reached_nobody();
         match self.error.take() {
             Some(error) if !is_unreachable => self.conclude(error),
+            _ if self.round.has_no_members() => CallFailure::Unreachable {
+                tried: "no server is known".into(),
+                has_tls_failure: false,
+            },
             _ => CallFailure::Unreachable {
                 tried: self.round.failures.unreachable.join("; "),
                 has_tls_failure: self.round.failures.has_tls_failure,

@@ -200,6 +200,11 @@ impl<L: Link> Round<L> {
         self.in_flight().iter().take_while(move |it| it.key != key)
     }
 
+    /// Whether there was nobody to try, as at an agent that has not joined yet.
+    pub(super) const fn has_no_members(&self) -> bool {
+        self.is_complete && self.targets.is_empty()
+    }
+
     /// Whether every member was tried, and none got the call.
     pub(super) const fn has_reached_nobody(&self) -> bool {
         self.is_complete && self.failures.unreachable.len() == self.targets.len()

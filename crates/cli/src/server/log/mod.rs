@@ -63,6 +63,9 @@ pub(super) fn start(
     let outputs = if outputs.is_empty() { &[LogOutput::Stderr] } else { outputs };
     let log = Log::open(level, outputs, format)?;
     log.dispatch.clone().init();
+    if outputs != [LogOutput::Stderr] {
+        log.record_panics();
+    }
     let has_syslog = outputs.iter().any(|it| matches!(it, LogOutput::Syslog { .. }));
     if has_syslog && !Path::new(syslog::SOCKET).exists() {
         tracing::warn!(
@@ -148,6 +151,20 @@ impl Log {
             false => registry.with(lines.event_format(JsonLines)).into(),
         };
         Ok(Self { outputs, dispatch, filter })
+    }
+
+    /// The usual message of a panic goes only to standard error, which units often discard.
+    fn record_panics(&self) {
+        let outputs = self.outputs.clone();
+        let usual = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            usual(panic);
+            tracing::error!(error = panic.to_string(), "a thread has panicked");
+            // The process may abort next.
+            for output in &outputs {
+                output.sink.flush();
+            }
+        }));
     }
 
     pub(super) fn set_level(&self, level: &str) -> Result<(), String> {
@@ -304,7 +321,20 @@ impl Visit for EventFields {
 
 #[cfg(test)]
 mod tests {
-    use super::filter;
+    use super::{Log, LogOutput, filter};
+
+    #[test]
+    fn a_panic_reaches_the_log_file() {
+        let path = std::env::temp_dir().join(format!("trimaran-panic-{}", std::process::id()));
+        let output = LogOutput::File { path: path.clone(), rotation: None };
+        let log = Log::open("error", &[output], None).unwrap();
+        let _scope = tracing::dispatcher::set_default(&log.dispatch);
+        log.record_panics();
+        assert!(std::panic::catch_unwind(|| panic!("a broken invariant")).is_err());
+        drop(log);
+        assert!(std::fs::read_to_string(&path).unwrap().contains("a broken invariant"));
+        std::fs::remove_file(&path).unwrap();
+    }
 
     #[test]
     fn unknown_log_level_is_rejected() {

@@ -36,7 +36,6 @@ fn jwt_accepts_a_private_key_in_each_openssl_format() {
     for (name, method, make) in [
         ("sec1", "ES256", "ecparam -genkey -name prime256v1 -out sec1.key"),
         ("p384", "ES384", "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384 -out p384.key"),
-        ("p521", "ES512", "ecparam -genkey -name secp521r1 -out p521.key"),
         ("pkcs1", "RS256", "genrsa -traditional -out pkcs1.key 2048"),
         ("pkcs8", "PS512", "genpkey -algorithm RSA -out pkcs8.key"),
         ("ed", "EdDSA", "genpkey -algorithm ED25519 -out ed.key"),
@@ -44,7 +43,7 @@ fn jwt_accepts_a_private_key_in_each_openssl_format() {
     ] {
         openssl(&dir, make);
         let mut options = vec![format!("priv-key={name}.key,sign-method={method}")];
-        if ["sec1", "p521", "pkcs1", "ed"].contains(&name) {
+        if ["sec1", "pkcs1"].contains(&name) {
             // etcd's documentation gives a certificate as the public key.
             openssl(&dir, &format!("req -x509 -key {name}.key -subj /CN=jwt -out {name}.crt"));
             options.push(format!("pub-key={name}.crt,priv-key={name}.key,sign-method={method}"));
@@ -75,8 +74,8 @@ fn public_empty_or_mismatched_jwt_keys_fail_startup() {
         ("priv-key=empty,sign-method=HS512", "is empty or public"),
         ("priv-key=a.key,pub-key=b.pub,sign-method=ES256", "does not belong to priv-key"),
         ("priv-key=a.key,sign-method=ES384", "ec_paramgen_curve:P-384"),
-        ("pub-key=a.pub,sign-method=ES512", "holds no public key for ES512"),
         ("priv-key=a.key,sign-method=RS256", "openssl genpkey -algorithm RSA"),
+        ("priv-key=a.key,sign-method=ES512", "ES512 is not supported; use one of"),
         ("priv-key=a.key,sign-method=none", "use one of RS256"),
     ] {
         let (mut server, at) = alone(&dir, "node", &[&jwt(&dir, options)]);

@@ -98,3 +98,12 @@ pub(crate) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Se
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    /// Measuring the jitter took most of the CPU of each command over TLS.
+    #[test]
+    fn aws_lc_is_built_without_jitter_entropy() {
+        assert!(aws_lc_rs::try_fips_cpu_jitter_entropy().is_err(), "see .cargo/config.toml");
+    }
+}

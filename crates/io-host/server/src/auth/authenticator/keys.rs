@@ -1,61 +1,53 @@
 //! Reads the keys that sign and verify JSON Web Tokens, in the forms that OpenSSL writes.
 
-use super::jwt::{JwtKeys, SigningKey, VerifyingKey};
-use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{
-    self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, ParsedPublicKey,
-    RsaKeyPair, RsaParameters, RsaSignatureEncoding,
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
 };
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, crypto};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use std::path::Path;
-use x509_parser::pem::Pem;
 
 const METHODS: &str =
-    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA, HS256, HS384 and HS512";
+    "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 and HS512";
 
 const NEW_SECRET: &str = "`openssl rand -hex 32 > FILE` makes one";
 
-/// A method that has a private and a public key.
-#[derive(Clone, Copy)]
-enum PairMethod {
-    Rsa(&'static RsaSignatureEncoding, &'static RsaParameters),
-    /// With OpenSSL's name of the curve.
-    Ecdsa(&'static EcdsaSigningAlgorithm, &'static str),
-    Ed25519,
+/// Any message serves to try a key.
+const PROBE: &[u8] = b"probe";
+
+/// The operator's keys.
+pub(in crate::auth) struct JwtKeys {
+    /// `None` on a node that only verifies tokens.
+    pub(in crate::auth) sign: Option<EncodingKey>,
+    pub(in crate::auth) verify: DecodingKey,
+    pub(in crate::auth) algorithm: Algorithm,
 }
 
 impl JwtKeys {
     /// Reads the keys and checks that they fit the method and each other, so that a mistake stops the start and not
     /// the first login.
-    pub(super) fn read(
+    pub(in crate::auth) fn read(
         method: &str,
         private: Option<&Path>,
         public: Option<&Path>,
     ) -> Result<Self, String> {
-        use PairMethod::{Ecdsa, Ed25519, Rsa};
-        let shared = |algorithm| Ok(Self::of_secret(method, algorithm, &secret(method, private)?));
-        let kind = match method {
-            "RS256" => Rsa(&signature::RSA_PKCS1_SHA256, &signature::RSA_PKCS1_2048_8192_SHA256),
-            "RS384" => Rsa(&signature::RSA_PKCS1_SHA384, &signature::RSA_PKCS1_2048_8192_SHA384),
-            "RS512" => Rsa(&signature::RSA_PKCS1_SHA512, &signature::RSA_PKCS1_2048_8192_SHA512),
-            "PS256" => Rsa(&signature::RSA_PSS_SHA256, &signature::RSA_PSS_2048_8192_SHA256),
-            "PS384" => Rsa(&signature::RSA_PSS_SHA384, &signature::RSA_PSS_2048_8192_SHA384),
-            "PS512" => Rsa(&signature::RSA_PSS_SHA512, &signature::RSA_PSS_2048_8192_SHA512),
-            "ES256" => Ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, "P-256"),
-            "ES384" => Ecdsa(&signature::ECDSA_P384_SHA384_FIXED_SIGNING, "P-384"),
-            "ES512" => Ecdsa(&signature::ECDSA_P521_SHA512_FIXED_SIGNING, "P-521"),
-            "EdDSA" => Ed25519,
-            "HS256" => return shared(hmac::HMAC_SHA256),
-            "HS384" => return shared(hmac::HMAC_SHA384),
-            "HS512" => return shared(hmac::HMAC_SHA512),
-            _ => {
-                return Err(format!("sign-method {method} is not supported; use one of {METHODS}"));
-            }
-        };
-        let pair = private.map(|path| key_pair(method, kind, path)).transpose()?;
+        let algorithm: Algorithm = method
+            .parse()
+            .map_err(|_| format!("sign-method {method} is not supported; use one of {METHODS}"))?;
+        if algorithm.family() == AlgorithmFamily::Hmac {
+            let secret = secret(method, private)?;
+            let sign = EncodingKey::from_secret(&secret);
+            let verify = DecodingKey::from_secret(&secret);
+            return Ok(Self { sign: Some(sign), verify, algorithm });
+        }
+        let pair = private.map(|path| key_pair(method, algorithm, path)).transpose()?;
+        let (sign, derived) = pair.unzip();
         let Some(path) = public else {
-            return pair.ok_or(format!("{method} needs priv-key=FILE, pub-key=FILE or both"));
+            let verify =
+                derived.ok_or(format!("{method} needs priv-key=FILE, pub-key=FILE or both"))?;
+            return Ok(Self { sign, verify, algorithm });
         };
         let wrong = |what: &str| {
             let path = path.display();
@@ -63,13 +55,12 @@ impl JwtKeys {
                 "pub-key {path} {what}; `openssl pkey -in PRIVATE-KEY -pubout` writes the right one"
             )
         };
-        let verify = public_key(kind, &read(path)?)
+        let verify = public_key(algorithm, &read(path)?)
             .ok_or_else(|| wrong(&format!("holds no public key for {method} in PEM")))?;
-        let keys = Self { method: method.into(), sign: pair.and_then(|it| it.sign), verify };
-        if keys.encode(&()).is_some_and(|token| keys.decode::<()>(token.as_bytes()).is_none()) {
+        if sign.as_ref().is_some_and(|sign| !fit(sign, &verify, algorithm)) {
             return Err(wrong("does not belong to priv-key"));
         }
-        Ok(keys)
+        Ok(Self { sign, verify, algorithm })
     }
 }
 
@@ -94,12 +85,21 @@ fn secret(method: &str, private: Option<&Path>) -> Result<Vec<u8>, String> {
 }
 
 /// A private key and the public key that follows from it.
-fn key_pair(method: &str, kind: PairMethod, path: &Path) -> Result<JwtKeys, String> {
-    parse_pair(method, kind, &read(path)?).ok_or_else(|| {
-        let kind = match kind {
-            PairMethod::Rsa(..) => "RSA -pkeyopt rsa_keygen_bits:2048".into(),
-            PairMethod::Ecdsa(_, curve) => format!("EC -pkeyopt ec_paramgen_curve:{curve}"),
-            PairMethod::Ed25519 => "ED25519".into(),
+fn key_pair(
+    method: &str,
+    algorithm: Algorithm,
+    path: &Path,
+) -> Result<(EncodingKey, DecodingKey), String> {
+    let derive = |sign: EncodingKey| {
+        let verify = DecodingKey::from_jwk(&Jwk::from_encoding_key(&sign, algorithm).ok()?).ok()?;
+        fit(&sign, &verify, algorithm).then_some((sign, verify))
+    };
+    private_key(algorithm, &read(path)?).and_then(derive).ok_or_else(|| {
+        let kind = match algorithm {
+            Algorithm::ES256 => "EC -pkeyopt ec_paramgen_curve:P-256",
+            Algorithm::ES384 => "EC -pkeyopt ec_paramgen_curve:P-384",
+            Algorithm::EdDSA => "ED25519",
+            _ => "RSA -pkeyopt rsa_keygen_bits:2048",
         };
         format!(
             "priv-key {} holds no unencrypted private key for {method} in PEM; \
@@ -109,50 +109,30 @@ fn key_pair(method: &str, kind: PairMethod, path: &Path) -> Result<JwtKeys, Stri
     })
 }
 
-fn parse_pair(method: &str, kind: PairMethod, pem: &[u8]) -> Option<JwtKeys> {
-    let key = PrivateKeyDer::from_pem_slice(&unindented(pem)).ok()?;
-    let der = key.secret_der();
-    let verify;
-    let sign = match kind {
-        PairMethod::Rsa(padding, _) => {
-            let pair = RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der)).ok()?;
-            verify = verifying_key(kind, pair.public_key().as_ref())?;
-            SigningKey::Rsa(pair, padding)
-        }
-        PairMethod::Ecdsa(curve, _) => {
-            let pair = EcdsaKeyPair::from_private_key_der(curve, der).ok()?;
-            verify = verifying_key(kind, pair.public_key().as_ref())?;
-            SigningKey::Ecdsa(pair)
-        }
-        PairMethod::Ed25519 => {
-            let pair = Ed25519KeyPair::from_pkcs8(der).ok()?;
-            verify = verifying_key(kind, pair.public_key().as_ref())?;
-            SigningKey::Ed25519(pair)
-        }
+fn private_key(algorithm: Algorithm, pem: &[u8]) -> Option<EncodingKey> {
+    let curve = match algorithm {
+        Algorithm::ES256 => &ECDSA_P256_SHA256_FIXED_SIGNING,
+        Algorithm::ES384 => &ECDSA_P384_SHA384_FIXED_SIGNING,
+        Algorithm::EdDSA => return EncodingKey::from_ed_pem(pem).ok(),
+        _ => return EncodingKey::from_rsa_pem(pem).ok(),
     };
-    Some(JwtKeys { method: method.into(), sign: Some(sign), verify })
+    // `openssl ecparam -genkey` writes SEC 1 after a block of parameters; the library reads only PKCS #8.
+    let der = PrivateKeyDer::from_pem_slice(pem).ok()?;
+    let pair = EcdsaKeyPair::from_private_key_der(curve, der.secret_der()).ok()?;
+    Some(EncodingKey::from_ec_der(pair.to_pkcs8v1().ok()?.as_ref()))
 }
 
-fn public_key(kind: PairMethod, pem: &[u8]) -> Option<VerifyingKey> {
-    let block = Pem::iter_from_buffer(&unindented(pem)).next()?.ok()?;
-    match block.parse_x509() {
-        Ok(certificate) => verifying_key(kind, certificate.public_key().raw),
-        Err(_) => verifying_key(kind, &block.contents),
+fn public_key(algorithm: Algorithm, pem: &[u8]) -> Option<DecodingKey> {
+    match algorithm.family() {
+        AlgorithmFamily::Ec => DecodingKey::from_ec_pem(pem).ok(),
+        AlgorithmFamily::Ed => DecodingKey::from_ed_pem(pem).ok(),
+        _ => DecodingKey::from_rsa_pem(pem).ok(),
     }
 }
 
-fn verifying_key(kind: PairMethod, bytes: &[u8]) -> Option<VerifyingKey> {
-    let key = match kind {
-        PairMethod::Rsa(_, parameters) => ParsedPublicKey::new(parameters, bytes),
-        PairMethod::Ecdsa(curve, _) => ParsedPublicKey::new(&**curve, bytes),
-        PairMethod::Ed25519 => ParsedPublicKey::new(&signature::ED25519, bytes),
-    };
-    key.ok().map(VerifyingKey::Public)
-}
-
-/// Templates often indent a key, which release 0.1 accepts.
-fn unindented(pem: &[u8]) -> Vec<u8> {
-    Vec::from_iter(pem.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii)).join(&b'\n')
+fn fit(sign: &EncodingKey, verify: &DecodingKey, algorithm: Algorithm) -> bool {
+    let signature = crypto::sign(PROBE, sign, algorithm);
+    signature.and_then(|it| crypto::verify(&it, PROBE, verify, algorithm)).unwrap_or(false)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {

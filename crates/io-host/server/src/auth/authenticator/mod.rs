@@ -1,7 +1,6 @@
 //! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
 //! may do.
 
-mod jwt;
 mod keys;
 pub(crate) mod logins;
 
@@ -11,12 +10,12 @@ use crate::os::clock;
 use crate::os::clock::{Moment, PeerClocks};
 use crate::transport::identity::Origin;
 use api::etcd::error::{Code, Status};
-use aws_lc_rs::hmac::HMAC_SHA256;
 use base::{ClusterId, NodeId};
 use bytes::Bytes;
 use config::TokenKind;
 use http::{HeaderMap, HeaderValue};
-use jwt::JwtKeys;
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
+use keys::JwtKeys;
 use metadata::protection::Protection;
 use metadata::users::Identity;
 use node::event::Caller;
@@ -265,35 +264,51 @@ impl Authenticator {
             trimaran: Some(Issue { node: format!("{:x}", self.me.0), at: now_ms / 1_000 }),
         };
         let made = match &self.keys {
-            None => self.cluster_keys().ok_or(Status::NO_LEADER)?.encode(&claims),
-            Some(keys) if keys.sign.is_some() => keys.encode(&claims),
+            None => {
+                let secret = self.secret().ok_or(Status::NO_LEADER)?;
+                encode(&Header::default(), &claims, &EncodingKey::from_secret(&secret))
+            }
+            Some(JwtKeys { sign: Some(key), algorithm, .. }) => {
+                encode(&Header::new(*algorithm), &claims, key)
+            }
             Some(_) => {
                 // The text is etcd's.
                 let text = "auth: token signing attempted with verify-only key".into();
                 return Err(Status { code: Code::Unknown, cause: Cause::LoginFailed, text });
             }
         };
-        made.ok_or_else(|| Status::new(Code::Internal, "the token cannot be signed"))
+        made.map_err(|_| Status::new(Code::Internal, "the token cannot be signed"))
     }
 
     fn verify(&self, token: &[u8]) -> Option<Claims> {
-        let claims: Claims = match &self.keys {
-            None => self.cluster_keys()?.decode(token)?,
-            Some(keys) => keys.decode(token)?,
+        let validation = |algorithm| {
+            let mut validation = Validation::new(algorithm);
+            // Expiry is checked only in `of_token`.
+            validation.validate_exp = false;
+            validation.validate_aud = false;
+            validation
         };
+        let token = match &self.keys {
+            None => {
+                let key = DecodingKey::from_secret(&self.secret()?);
+                decode(token, &key, &validation(Algorithm::HS256))
+            }
+            Some(keys) => decode(token, &keys.verify, &validation(keys.algorithm)),
+        };
+        let claims: Claims = token.ok()?.claims;
         claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
     }
 
-    /// The keys from the cluster's secret. A cluster restored from a backup has none at first.
-    fn cluster_keys(&self) -> Option<JwtKeys> {
+    /// The signing secret. A cluster restored from a backup has none at first.
+    fn secret(&self) -> Option<Vec<u8>> {
         let AuthState { identity, .. } = &*self.state.read();
         let secret = [&identity.secret[..], &self.cluster.0.to_le_bytes()].concat();
-        (!identity.secret.is_empty()).then(|| JwtKeys::of_secret("HS256", HMAC_SHA256, &secret))
+        (!identity.secret.is_empty()).then_some(secret)
     }
 
     /// Whether tokens cannot be signed before the cluster has a secret.
     pub(in crate::auth) fn lacks_secret(&self) -> bool {
-        self.keys.is_none() && self.state.read().identity.secret.is_empty()
+        self.keys.is_none() && self.secret().is_none()
     }
 }
 
@@ -355,7 +370,9 @@ mod tests {
     #[test]
     fn jwt_is_rejected_by_another_cluster_with_the_same_keys() {
         let [here, elsewhere] = [1, 2].map(|cluster| {
-            let keys = Some(JwtKeys::of_secret("HS256", HMAC_SHA256, b"k"));
+            let sign = Some(EncodingKey::from_secret(b"k"));
+            let verify = DecodingKey::from_secret(b"k");
+            let keys = Some(JwtKeys { sign, verify, algorithm: Algorithm::HS256 });
             Authenticator { keys, ..authenticator(cluster, HOUR) }
         });
         let token = headers(&here.token("ann", 7).expect("a token"));

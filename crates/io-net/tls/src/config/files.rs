@@ -1,7 +1,9 @@
 //! Reads certificates, keys and certificate revocation lists (CRLs) from files.
 
 use crate::certificate::revocations::RevocationLists;
-use crate::config::store::{Password, Passwords, Store};
+use crate::config::password::{Password, Passwords};
+#[cfg(feature = "pkcs12")]
+use crate::config::store::Store;
 use crate::error::Error;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -104,6 +106,7 @@ impl Files {
         let (Some(files), Some((chain, key))) = (&self.own, &contents.own) else {
             return Ok(None);
         };
+        #[cfg(feature = "pkcs12")]
         if let Some(store) = Store::of(&files.certificate, chain, contents.own_password.as_deref())
         {
             let entry = store.key()?;
@@ -134,6 +137,9 @@ impl Files {
         let (Some(path), Some(text)) = (&self.authorities, &contents.authorities) else {
             return Ok(None);
         };
+        #[cfg(not(feature = "pkcs12"))]
+        let all = certificates(path, text)?;
+        #[cfg(feature = "pkcs12")]
         let all = match Store::of(path, text, contents.authorities_password.as_deref()) {
             Some(store) => store.trusted()?,
             None => certificates(path, text)?,

@@ -3,5 +3,6 @@
 mod authorities;
 mod chains;
 mod handshakes;
+#[cfg(feature = "pkcs12")]
 mod stores;
 mod subjects;

@@ -154,7 +154,7 @@ impl PeerAcceptor {
         let PeerConnections { options, identity, starter, .. } = &*self.peers;
         admission::check_kind(peer, &options.tls).map_err(HandshakeError::Certificate)?;
         if let Some(starter) = starter {
-            let is_certified = peer.is_some() && !options.tls.is_unverified;
+            let is_certified = peer.is_some();
             if !is_certified && self.peers.member(hello.node).is_none() {
                 starter.machine().check_stranger(hello).map_err(HandshakeError::Refused)?;
             }

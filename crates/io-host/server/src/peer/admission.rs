@@ -96,8 +96,8 @@ fn check_with(
     tls: &PeerTls,
     covers_host: impl FnOnce(&Peer) -> bool,
 ) -> Result<(), String> {
-    // Without TLS there is no certificate.
-    let Some(peer) = peer.filter(|_| !tls.is_unverified) else { return Ok(()) };
+    // Without TLS, and with generated certificates, there is no identity.
+    let Some(peer) = peer else { return Ok(()) };
     let PeerNames { common_names, hosts } = &tls.names;
     if common_names.is_empty() && hosts.is_empty() {
         if !peer.is_for_servers() {

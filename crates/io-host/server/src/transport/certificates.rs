@@ -24,8 +24,6 @@ pub(crate) struct PeerTls {
     /// For dialling, if that takes another certificate.
     pub(crate) dialling: Option<Arc<Security>>,
     pub(crate) names: PeerNames,
-    /// Whether certificates are self-signed, and so say nothing.
-    pub(crate) is_unverified: bool,
     /// The settings of the client port, if it verifies certificates.
     pub(crate) clients: Option<Arc<Security>>,
 }
@@ -52,10 +50,6 @@ impl TlsContexts {
             security,
             dialling: read("peers", config.peer_client_tls.clone())?,
             names: config.peer_names.clone(),
-            is_unverified: config
-                .peer_tls
-                .as_ref()
-                .is_some_and(|it| it.role == Role::UnverifiedPeer),
             clients: client.clone().filter(|it| !it.authorities().is_empty()),
         };
         Ok(Self {

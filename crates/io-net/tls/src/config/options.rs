@@ -73,6 +73,8 @@ pub(crate) struct Loaded {
     /// Whether open connections end while the revocation list is unusable. Those between nodes stay, or one bad file
     /// on all nodes would stop replication.
     pub(crate) closes_unchecked: bool,
+    /// Whether it dials with [`Unverified`].
+    pub(crate) is_unverified: bool,
 }
 
 impl Options {
@@ -99,12 +101,12 @@ impl Options {
             }
             Role::Client { .. } => None,
         };
+        let is_unverified =
+            matches!(self.role, Role::Client { verify: false } | Role::UnverifiedPeer);
         let dials = match self.role {
             Role::Server { .. } => None,
-            Role::Client { verify: false } | Role::UnverifiedPeer => {
-                Some(Arc::new(Unverified) as Arc<dyn ServerCertVerifier>)
-            }
-            Role::Peer | Role::Client { .. } => {
+            _ if is_unverified => Some(Arc::new(Unverified) as Arc<dyn ServerCertVerifier>),
+            _ => {
                 let why =
                     "this machine has no trusted authorities; name a file of them with --cacert";
                 Some(self.verifier(&trust, why)? as Arc<dyn ServerCertVerifier>)
@@ -119,6 +121,7 @@ impl Options {
             trust,
             own_chain: own_chain.filter_map(|it| Certificate::read(it)).collect(),
             closes_unchecked: self.role != Role::Peer,
+            is_unverified,
         })
     }
 

@@ -45,8 +45,7 @@ pub fn rehearse(dials: &Security, accepts: &Security, host: &str) -> Result<Rehe
         transfer(&mut server, &mut client).map_err(Refused::Server)?;
     }
     let peer = |connection: &Connection, verifier: &Security| {
-        let chain = connection.peer_certificates()?.to_vec();
-        Some(Peer { chain, loaded: verifier.loaded.subscribe() })
+        Peer::of(connection, verifier.loaded.subscribe())
     };
     match client.is_handshaking() || server.is_handshaking() {
         true => Err(Refused::Server("the handshake does not end".into())),

@@ -3,6 +3,7 @@
 use crate::certificate::{self, Certificate};
 use crate::config::options::Loaded;
 use crate::error::explained;
+use rustls::CommonState;
 use rustls::pki_types::CertificateDer;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -18,7 +19,7 @@ use tokio_rustls::TlsStream;
 pub enum Stream {
     /// Without TLS.
     Plain(TcpStream),
-    /// With TLS, and the peer's identity if it presented a certificate.
+    /// With TLS, and the peer's identity if its certificate was verified.
     Secure(Box<TlsStream<TcpStream>>, Option<Peer>),
 }
 
@@ -35,8 +36,7 @@ impl Stream {
         stream: TlsStream<TcpStream>,
         loaded: watch::Receiver<Arc<Loaded>>,
     ) -> Self {
-        let chain = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
-        let peer = chain.map(|chain| Peer { chain, loaded });
+        let peer = Peer::of(stream.get_ref().1, loaded);
         Self::Secure(Box::new(stream), peer)
     }
 
@@ -49,7 +49,7 @@ impl Stream {
         }
     }
 
-    /// The peer's identity, if it presented a certificate.
+    /// The peer's identity, if its certificate was verified.
     #[must_use]
     pub const fn peer(&self) -> Option<&Peer> {
         match self {
@@ -73,6 +73,17 @@ impl Stream {
 }
 
 impl Peer {
+    /// `None` without verification: the other side can then show anybody's certificate, even without its key.
+    pub(crate) fn of(
+        connection: &CommonState,
+        loaded: watch::Receiver<Arc<Loaded>>,
+    ) -> Option<Self> {
+        if loaded.borrow().is_unverified {
+            return None;
+        }
+        Some(Self { chain: connection.peer_certificates()?.to_vec(), loaded })
+    }
+
     /// The peer's parsed certificate.
     #[must_use]
     pub fn certificate(&self) -> Option<Certificate> {

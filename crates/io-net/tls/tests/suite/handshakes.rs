@@ -510,3 +510,17 @@ async fn a_client_without_verification_accepts_a_certificate_of_version_1() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_unverified_certificate_is_no_identity() {
+    let home = Home::new("unverified-identity");
+    let _ = home.node("node", LOCAL, YEAR);
+    let server = security(&home.options("node", Role::UnverifiedPeer));
+    for role in [Role::UnverifiedPeer, Role::Client { verify: false }] {
+        let client = security(&home.options("node", role));
+        let (near, far) = meet(&client, &server, LOCAL).await;
+        assert!(near.unwrap().peer().is_none());
+        assert!(far.unwrap().peer().is_none());
+        assert!(tls::rehearse(&client, &server, LOCAL).unwrap().server.is_none());
+    }
+}

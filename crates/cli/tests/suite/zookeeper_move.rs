@@ -328,6 +328,22 @@ fn a_start_completes_a_move_that_ended_after_any_step() {
     }
 }
 
+/// The files moved, so whoever followed the text of the old fence got a ZooKeeper with an empty tree.
+#[test]
+#[ignore = "long"]
+fn files_stay_while_the_fence_of_release_0_1_cannot_be_replaced() {
+    let machine = Machine::new("zookeeper-old-fence");
+    machine.run(IMPORT);
+    machine.write(FENCE, "Trimaran");
+    // This obstacle has the effect of a full disk.
+    machine.write("logs/version-2/.fence.new/obstacle", "");
+    drop(machine.start());
+    assert!(machine.has(LOG) && machine.has("data/version-2/snapshot.15"));
+    machine.remove_all("logs/version-2/.fence.new");
+    drop(machine.start());
+    machine.assert_moved();
+}
+
 #[test]
 fn files_that_cannot_leave_version_2_move_into_a_subdirectory() {
     let machine = Machine::new("zookeeper-inside");

@@ -53,6 +53,8 @@ fn vacate(
         }
         return own.leave_notes();
     }
+    // The fence of release 0.1 says that deleting it is the way back, which is true only while the files are there.
+    own.fence()?;
     for directory in own.set_aside(BEFORE_TRIMARAN)? {
         info!(directory = %directory.display(), "moved ZooKeeper's files aside");
     }

@@ -110,6 +110,8 @@ fn translate(
         || given.peer_url.as_ref().is_some_and(|it| it.starts_with("https://"));
     let servers = servers(&mut keys, if is_secure { "https" } else { "http" })?;
     let number: u64 = match myid(&dir) {
+        // Debian's package has a sentence in the file, which ZooKeeper 3.4 reads only in an ensemble.
+        Some(text) if servers.is_empty() => text.trim().parse().unwrap_or(1),
         None if servers.len() <= 1 => servers.first().map_or(1, |it| it.number),
         text => text.and_then(|it| it.trim().parse().ok()).ok_or_else(|| {
             format!("{} must hold the N of this node's server.N", dir.join("myid").display())

@@ -146,3 +146,9 @@ fn myid_must_exist_and_match_a_server_entry() {
     assert!(parsed(text, None).unwrap_err().contains("myid must hold"));
     assert!(parsed(text, Some("3")).unwrap_err().contains("server.3 is missing"));
 }
+
+#[test]
+fn a_file_without_servers_needs_no_number_in_myid() {
+    assert_values(&parsed("clientPort=1", Some("replace this")).unwrap(), &[("name", "zk1")]);
+    assert_values(&parsed("clientPort=1", Some("2")).unwrap(), &[("name", "zk2")]);
+}

@@ -4,7 +4,7 @@ use super::Launch;
 use crate::program::Program;
 use crate::sources::zoo_cfg::ZooCfg;
 use crate::sources::zoo_cfg::properties::Keys;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// The files that ZooKeeper finds beside its configuration.
 const FILES: [&str; 3] = ["log4j.properties", "log4j2.yaml", "logback.xml"];
@@ -24,11 +24,13 @@ impl ZooCfg {
         let remedy = "set --log-outputs and --log-level (TRIMARAN_LOG_OUTPUTS, TRIMARAN_LOG_LEVEL)";
         let is_stand_in = launch.program != Program::Trimaran || launch.is_java();
         let mut outputs = String::from(if is_stand_in { "stdout" } else { "stderr" });
-        let mut file = PathBuf::from(text("log.dir").unwrap_or("."));
-        file.push(text("log.file").unwrap_or("zookeeper.log"));
+        let dir = Path::new(text("log.dir").unwrap_or("."));
+        let file = dir.join(text("log.file").unwrap_or("zookeeper.log"));
         if has_file {
+            let access =
+                if dir.exists() { data_dir::can_append(&file) } else { data_dir::can_create(dir) };
             // ZooKeeper starts without its log file too.
-            if let Err(why) = data_dir::can_append(&file) {
+            if let Err(why) = access {
                 let why = format!("{} cannot be written: {why}", file.display());
                 self.notices.warn("root.logger", &why, remedy);
             } else {

@@ -102,11 +102,12 @@ fn options_that_are_lost_get_a_warning() {
 
 #[test]
 fn the_root_logger_selects_the_level_and_the_file() {
-    let script = "ZOO_LOG_DIR=$ZOOCFGDIR\nZOO_LOG4J_PROP=WARN,ROLLINGFILE";
+    let script = "ZOO_LOG_DIR=$ZOOCFGDIR/new\nZOO_LOG4J_PROP=WARN,ROLLINGFILE";
     let cfg = started(Program::ZkServer, &[], &[("environment", script)]);
     assert_eq!(cfg.values["log-level"], "warn");
     assert!(cfg.values["log-outputs"].ends_with("/zookeeper.log"));
-    let cfg = started(Program::ZkServer, &[], &[("environment", &script.replace('$', "/no/"))]);
+    let cfg =
+        started(Program::ZkServer, &[], &[("environment", &script.replace('$', "/dev/null/"))]);
     assert_eq!(cfg.notices.warnings[0].setting, "root.logger");
 }
 

@@ -7,7 +7,14 @@ use crate::sources::zoo_cfg::properties::Keys;
 use std::path::Path;
 
 /// The files that ZooKeeper finds beside its configuration.
-const FILES: [&str; 3] = ["log4j.properties", "log4j2.yaml", "logback.xml"];
+const FILES: [&str; 6] = [
+    "log4j.properties",
+    "log4j.xml",
+    "log4j2.properties",
+    "log4j2.xml",
+    "log4j2.yaml",
+    "logback.xml",
+];
 
 impl ZooCfg {
     /// `has_outputs` says that `--log-outputs` is given, which settles where the log goes.

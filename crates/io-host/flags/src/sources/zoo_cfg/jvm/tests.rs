@@ -147,3 +147,9 @@ fn our_own_variable_in_a_script_gets_a_warning() {
     let cfg = started(Program::ZkServer, &[], &[("java.env", "export TRIMARAN_AUDIT_LOG=a")]);
     assert_eq!(cfg.notices.warnings[0].setting, "TRIMARAN_AUDIT_LOG");
 }
+
+#[test]
+fn the_logging_configuration_of_druid_gets_a_warning() {
+    let cfg = started(Program::ZkServer, &[], &[("log4j2.xml", "")]);
+    assert_eq!(cfg.notices.warnings[0].setting, "log4j2.xml");
+}

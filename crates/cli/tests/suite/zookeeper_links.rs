@@ -149,3 +149,17 @@ fn an_exposed_port_is_refused_with_remedies_that_need_no_flags() {
     site.configure("clientPort", "clientPortAddress=0.0.0.0");
     assert!(site.zk_server("start-foreground").err.contains("clientPortAddress=127.0.0.1"));
 }
+
+/// The probes of Kubernetes' tutorial failed, and nothing said why.
+#[test]
+fn an_installation_of_3_4_is_told_to_list_its_words() {
+    let site = Installation::new("links-words");
+    let link = site.home.join("bin/zkServer.sh");
+    let is_warned =
+        || run(&["doctor", "--", text(&link), "start-foreground"]).out.contains("4lw.commands");
+    assert!(!is_warned());
+    fs::write(site.home.join("zookeeper-3.4.10.jar"), "").expect("a file");
+    assert!(is_warned());
+    site.configure("clientPort", "4lw.commands.whitelist=ruok");
+    assert!(!is_warned());
+}

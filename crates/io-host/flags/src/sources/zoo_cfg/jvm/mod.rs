@@ -31,6 +31,8 @@ const UNPREFIXED: [&str; 3] = ["jute.maxbuffer", "readonlymode.enabled", JAAS];
 /// Without one of these, anonymous clients get in.
 const LOGIN_SWITCHES: [&str; 2] = ["sessionRequireClientSASLAuth", "enforce.auth.enabled"];
 
+const WORDS: &str = "4lw.commands.whitelist";
+
 const REMEDY: &str =
     "write it in the configuration file, without -D and `zookeeper.`, or remove it";
 
@@ -115,11 +117,26 @@ impl Launch<'_> {
                 report_unfollowed(&key, &value, "a script", &mut notices);
             }
         }
+        let bin_dir = self.args.zookeeper_bin_dir.as_deref();
+        if !keys.contains_key(WORDS) && bin_dir.is_some_and(is_of_version_3_4) {
+            let why = "without it ZooKeeper 3.4 answers probes such as `ruok`, and this server only `srvr`";
+            let remedy = format!(
+                "list the words in use, as in SERVER_JVMFLAGS=-Dzookeeper.{WORDS}=ruok,mntr,stat"
+            );
+            notices.warn(WORDS, why, &remedy);
+        }
         report_unread(&shell, &names, &mut notices, |key, value| {
             explicit.contains_key(key) || keys.get(key).is_some_and(|it| it == value)
         });
         Ok(notices)
     }
+}
+
+/// Whether the script in `bin_dir` would have found the jar of ZooKeeper 3.4.
+fn is_of_version_3_4(bin_dir: &Path) -> bool {
+    let listings = ["..", "../share/zookeeper"].map(|it| bin_dir.join(it).read_dir());
+    let mut entries = listings.into_iter().flatten().flatten().flatten();
+    entries.any(|it| it.file_name().to_string_lossy().starts_with("zookeeper-3.4."))
 }
 
 /// The properties that the start scripts make of single variables.

@@ -79,6 +79,7 @@ pub(crate) fn run<R>(
     // Those who run etcd parse every line of its output.
     let has_banner = program == Program::Trimaran && !log.outputs.contains(&LogOutput::Stdout);
     let banner = if has_banner { banner::of(&config) } else { String::new() };
+    let has_log_file = log.outputs.iter().any(|it| matches!(it, LogOutput::File { .. }));
     let log = log::start(&log.level, &log.outputs, log.format.as_deref())?;
     config.notices.log();
     flags::log_warnings(&config);
@@ -87,13 +88,14 @@ pub(crate) fn run<R>(
         auto_tls::prepare(&config, validity)?;
         serve::serve(config, join, &banner, &[], || reload(&args, &log))
     };
-    start().inspect_err(log_fatal)
+    start().inspect_err(|failure| log_fatal(failure, has_log_file))
 }
 
 /// Start scripts for etcd wait for a fatal line. Some then delete the data directory, so a refused flag and a
 /// directory of another store, which are found before the log starts, get none.
-fn log_fatal(failure: &Failure) {
-    if Program::current() == Program::Etcd {
+fn log_fatal(failure: &Failure, has_log_file: bool) {
+    // Init scripts that name a log file discard standard error.
+    if has_log_file || Program::current() == Program::Etcd {
         let words = failure.words();
         let error = words.trim_start_matches("Error: ");
         tracing::error!(name: log::FATAL, error, "the node has failed");

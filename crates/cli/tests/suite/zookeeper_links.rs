@@ -163,3 +163,14 @@ fn an_installation_of_3_4_is_told_to_list_its_words() {
     site.configure("clientPort", "4lw.commands.whitelist=ruok");
     assert!(!is_warned());
 }
+
+#[test]
+fn the_log_file_says_why_the_node_has_failed() {
+    let site = Installation::new("links-fatal");
+    let _taken = std::net::TcpListener::bind(("127.0.0.1", site.port)).expect("a free port");
+    let mut link = site.link("zkServer.sh");
+    link.env("ZOO_LOG_DIR", &site.home).env("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE");
+    assert_ne!(output(link, &["start-foreground"]).code, Some(0));
+    let log = fs::read_to_string(site.home.join("zookeeper.log")).expect("a log");
+    assert!(log.contains("the node has failed"), "{log}");
+}

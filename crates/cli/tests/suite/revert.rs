@@ -117,6 +117,7 @@ fn a_key_gets_its_lease_again_or_is_named() {
     store.script(&format!(
         "put ka 1 --lease {live}; put kb 1 --lease {gone}; del k --prefix; lease revoke {gone}"
     ));
+    store.expect("revert k --prefix --to-revision 4", 0, "nothing has changed this range");
     store.expect("revert k --prefix --to-revision 3", 1, "skip:lease-gone \"kb\"");
     store.expect("revert k --prefix --to-revision 3 --yes", 5, "1 key reverted, 1 skipped");
     store.expect(&format!("lease timetolive {live} --keys"), 0, "[ka]");
@@ -181,6 +182,7 @@ fn compacted_keys_come_from_a_restored_keyspace() {
     store.script(&format!("put ka 1; put kb 1; put kc 1; snapshot save {backup}"));
     store.script("del ka; put kb bad; put kc 2; compaction 7");
     store.script(&format!("keyspace restore default --from {backup} --as before"));
+    store.expect("revert k --prefix --from-keyspace before --to-revision 2", 1, "in place of");
     store.expect("revert k --prefix --from-keyspace before --yes", 5, "on purpose come back");
     assert_eq!(store.pairs(), "ka 1 kb bad kc 2");
     store.expect("revert k --prefix --from-keyspace before --through 6 --yes", 5, "replace");

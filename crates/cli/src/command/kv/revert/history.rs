@@ -2,6 +2,7 @@
 
 use super::scan::RangeAt;
 use crate::failure::Failure;
+use crate::output::note;
 use crate::print::revert::RevisionSummary;
 use bytes::Bytes;
 use client::mvccpb::KeyValue;
@@ -83,10 +84,15 @@ pub(super) async fn first_change(revision: i64, range: &RangeAt) -> Result<i64, 
     {
         first = changes.first().map(|it| it.mod_revision);
     }
-    match history.compacted {
-        Some(oldest) => Err(read_failure(Error::Compacted { oldest })),
-        None => Ok(first.unwrap_or(range.revision)),
+    if let Some(oldest) = history.compacted {
+        return Err(read_failure(Error::Compacted { oldest }));
     }
+    if first.is_none() {
+        note!(
+            "Warning: nothing has changed this range after revision {revision}. Check --prefix, and give the revision before the mistake."
+        );
+    }
+    Ok(first.unwrap_or(range.revision))
 }
 
 /// Tells `mistake` of the deletions after it. Returns whether the history still had all of them.
@@ -163,8 +169,8 @@ pub(super) fn read_failure(error: Error) -> Failure {
     match error {
         Error::Compacted { .. } | Error::Rejected { code: client::Code::OutOfRange, .. } => {
             Failure::error(format!(
-                "{error}\n  try: `trimaran keyspace restore KEYSPACE --from BACKUP --as before`, then revert with \
-                 --from-keyspace before"
+                "{error}\n  try: `trimaran keyspace restore KEYSPACE --from BACKUP --as before`, with --to-revision if the \
+                 backup was saved after the mistake. Then revert with --from-keyspace before in place of --to-revision"
             ))
         }
         error => error.into(),

@@ -32,7 +32,8 @@ static REFUSED: &[Rule] = &[
     refuse("dns_config.allow_stale", "DNS may answer from older data", "bound its age at clients with `dns_config.max_stale`")
         .only(Scope::DNS).unless(&["true"]),
     refuse("watches", "an agent runs no watches", "run `consul watch` as a service of its own"),
-    refuse("retry_join_wan start_join_wan primary_gateways", NO_FEDERATION, ONE_CLUSTER).only(Scope::SERVER),
+    refuse("retry_join_wan start_join_wan primary_gateways", NO_FEDERATION, ONE_CLUSTER)
+        .only(Scope::SERVER).unless(&["127.0.0.1", "localhost"]),
     refuse("primary_datacenter acl_datacenter", NO_FEDERATION, ONE_CLUSTER).only(Scope::SECONDARY),
     refuse("auto_encrypt.tls auto_config.enabled auto_config.authorization.enabled", NO_ISSUER, OWN_FILES),
     refuse("tls.defaults.ca_path tls.https.ca_path tls.internal_rpc.ca_path",

@@ -42,19 +42,9 @@ impl Input {
         is_off(&self.node)
     }
 
-    /// Whether the value is empty or equals one of these, as a word, a number or a duration.
+    /// Whether the value, or each item of a list, is empty or equals one of these, as a word, a number or a duration.
     pub(super) fn is_one_of(&self, accepted: &[&str]) -> bool {
-        let text = match &self.node.value {
-            Value::Bool(value) => value.to_string(),
-            Value::Number(number) => number.to_string(),
-            Value::Text(text) => text.clone(),
-            Value::Null | Value::List(_) | Value::Object(_) => return false,
-        };
-        let duration = parse_duration(&text);
-        let equals = |it: &&str| {
-            it.eq_ignore_ascii_case(&text) || (duration.is_some() && parse_duration(it) == duration)
-        };
-        text.is_empty() || accepted.iter().any(equals)
+        self.node.items().iter().all(|it| is_one_of(it, accepted))
     }
 
     pub(super) fn boolean(&self) -> Parsed<bool> {
@@ -268,6 +258,20 @@ impl Input {
 
 fn is_label(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|it| it.is_ascii_alphanumeric() || it == '-' || it == '_')
+}
+
+fn is_one_of(node: &Node, accepted: &[&str]) -> bool {
+    let text = match &node.value {
+        Value::Bool(value) => value.to_string(),
+        Value::Number(number) => number.to_string(),
+        Value::Text(text) => text.clone(),
+        Value::Null | Value::List(_) | Value::Object(_) => return false,
+    };
+    let duration = parse_duration(&text);
+    let equals = |it: &&str| {
+        it.eq_ignore_ascii_case(&text) || (duration.is_some() && parse_duration(it) == duration)
+    };
+    text.is_empty() || accepted.iter().any(equals)
 }
 
 fn is_off(node: &Node) -> bool {

@@ -110,10 +110,21 @@ fn a_setting_is_refused_only_where_it_has_an_effect_in_consul() {
     assert!(Sources::embedded([&directory.0]).load().is_err());
 }
 
+/// Bitnami's image sets this by default.
+#[test]
+fn a_server_that_joins_only_itself_over_the_wan_asks_for_no_federation() {
+    assert_eq!(hcl(r#"server = true retry_join_wan = ["127.0.0.1"]"#).err(), None);
+    for others in [r#"["127.0.0.1", "a"]"#, r#"["127.0.0.1:9302"]"#] {
+        let error = hcl(&format!("server = true retry_join_wan = {others}")).unwrap_err();
+        assert!(error.contains("no federation"), "{error}");
+    }
+}
+
 #[test]
 fn a_setting_is_refused_only_if_it_asks_for_something() {
     for (setting, harmless, refused) in [
         ("recursors = @", "[]", "[\"1.1.1.1\"]"),
+        ("retry_join_wan = @", "[]", "[\"a\"] server = true"),
         ("watches = @", "[]", "[{ type = \"nodes\" }]"),
         ("auto_encrypt { tls = @ }", "false", "true"),
         ("dns_config { allow_stale = @ }", "true", "false"),

@@ -31,7 +31,7 @@ static REFUSED: &[Rule] = &[
     refuse("alt_domain", "DNS serves one domain", "`domain`").only(Scope::DNS),
     refuse("dns_config.allow_stale", "DNS may answer from older data", "bound its age at clients with `dns_config.max_stale`")
         .only(Scope::DNS).unless(&["true"]),
-    refuse("watches", "an agent runs no watches", "run `consul watch` as a service of its own"),
+    refuse("watches", "an agent runs no watches", "run `watch` of Consul's own program as a service"),
     refuse("retry_join_wan start_join_wan primary_gateways", NO_FEDERATION, ONE_CLUSTER)
         .only(Scope::SERVER).unless(&["127.0.0.1", "localhost"]),
     refuse("primary_datacenter acl_datacenter", NO_FEDERATION, ONE_CLUSTER).only(Scope::SECONDARY),

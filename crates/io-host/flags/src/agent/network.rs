@@ -45,14 +45,39 @@ impl Network {
                 .map_err(|why| why.replace("--advertise-address", "-advertise"))?,
         };
         let tls = &config.tls;
-        Ok(Self {
+        let mut network = Self {
             bind,
             own: SocketAddr::new(own, client_port),
             join,
             is_secure: [tls.verify_outgoing, tls.internal_rpc.verify_incoming]
                 .contains(&Some(true)),
             peer_port: port("server", config.ports.server, SERVER_PORT)?,
-        })
+        };
+        if bind.is_unspecified() {
+            let private = || agent_config::default_advertise_address().ok();
+            network.replace_loopback(config.advertise_addr.or_else(private));
+        }
+        Ok(network)
+    }
+
+    /// A server that listens on all addresses finds only itself at its port on loopback. Such an entry of `retry_join`
+    /// is no further server, and does not show at which address others reach this one.
+    fn replace_loopback(&mut self, reachable: Option<IpAddr>) {
+        let port = self.own.port();
+        if self.own.ip().is_loopback()
+            && self.join.iter().all(|it| it.ends_with(&format!(":{port}")))
+            && let Some(address) = reachable.filter(|it| !it.is_unspecified())
+        {
+            self.own.set_ip(address);
+        }
+        for entry in &mut self.join {
+            if entry
+                .parse::<SocketAddr>()
+                .is_ok_and(|it| it.ip().is_loopback() && it.port() == port)
+            {
+                *entry = self.own.to_string();
+            }
+        }
     }
 
     pub(super) fn peer_url(&self, host: IpAddr) -> String {
@@ -138,4 +163,31 @@ fn file(path: &Option<PathBuf>, setting: &str) -> Result<String, String> {
 
 fn url(is_secure: bool, address: SocketAddr) -> String {
     format!("{}://{address}", if is_secure { "https" } else { "http" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Network;
+    use agent_config::Config;
+
+    #[test]
+    fn a_server_that_joins_itself_over_loopback_advertises_a_reachable_address() {
+        let joining = |entry: &str| {
+            let config = Config {
+                join: vec![entry.into()],
+                advertise_addr: "127.0.0.1".parse().ok(),
+                ..Config::default()
+            };
+            let mut network = Network::of(&config).unwrap();
+            assert!(network.own.ip().is_loopback());
+            network.replace_loopback("10.0.0.1".parse().ok());
+            network
+        };
+        let alone = joining("127.0.0.1");
+        assert_eq!(alone.own.to_string(), "10.0.0.1:8301");
+        assert_eq!(alone.join, ["10.0.0.1:8301"]);
+        let beside_another = joining("127.0.0.1:9301");
+        assert!(beside_another.own.ip().is_loopback());
+        assert_eq!(beside_another.join, ["127.0.0.1:9301"]);
+    }
 }

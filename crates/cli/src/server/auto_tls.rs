@@ -2,10 +2,11 @@
 
 use crate::failure::Failure;
 use crate::os::key_file;
-use config::{Listen, ServerConfig};
+use config::{Address, Listen, ServerConfig};
 use flags::AUTO_DIR;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, absolute};
 use tls::issue::{self, Days};
 use tls::{Certificate, KeyPair, Options, Role, Security, Target};
 
@@ -23,11 +24,22 @@ pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> 
 }
 
 /// The configuration without the TLS settings whose certificates [`prepare`] would create. Their other files must load.
+/// Unix sockets in the folders that it would create are left out too.
 pub(super) fn without_pending(config: &ServerConfig) -> Result<ServerConfig, Failure> {
     let mut rest = config.clone();
     for (tls, hosts) in [&mut rest.client_tls, &mut rest.peer_tls].into_iter().zip(hosts_of(config))
     {
         let taken = tls.take_if(|it| pending(config, it, &hosts).is_some());
+        if taken.is_some() {
+            for all in [
+                &mut rest.listen_client,
+                &mut rest.listen_http,
+                &mut rest.listen_metrics,
+                &mut rest.consul.listen,
+            ] {
+                all.retain(|it| !awaits_folder(&it.address, &config.data_dir));
+            }
+        }
         if let Some(mut options) = taken.filter(|it| it.files.authorities.is_some()) {
             options.files.own = None;
             options.role = Role::Client { verify: true };
@@ -35,6 +47,14 @@ pub(super) fn without_pending(config: &ServerConfig) -> Result<ServerConfig, Fai
         }
     }
     Ok(rest)
+}
+
+/// Whether this is a Unix socket whose folder comes with the data directory.
+fn awaits_folder(address: &Address, data_dir: &Path) -> bool {
+    let Address::Unix(socket) = address else { return false };
+    let Ok(socket) = absolute(socket) else { return false };
+    let Ok(data_dir) = absolute(data_dir) else { return false };
+    socket.parent().is_some_and(|folder| !folder.exists() && data_dir.starts_with(folder))
 }
 
 /// The files that must be created for these settings.

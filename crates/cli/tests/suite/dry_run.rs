@@ -131,6 +131,7 @@ fn the_dry_run_accepts_what_the_start_accepts() {
         "--auto-tls --trusted-ca-file ca.crt --peer-auto-tls --audit-log ./data/audit.log",
         "--cert-file n1.crt --key-file n1.key --log-outputs stderr,node.log --enable-log-rotation",
         "--discovery https://discovery.example --force --listen-client-urls unix://socket:0",
+        "--data-dir fresh --auto-tls --listen-client-urls https://127.0.0.1:0,unix://fresh/socket",
         "--data-dir new/deep/data --encryption-key-file key",
         "--data-dir zk/trimaran --zookeeper-config zoo.cfg",
     ] {

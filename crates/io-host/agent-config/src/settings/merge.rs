@@ -107,10 +107,14 @@ impl Merger {
     pub(crate) fn finish(mut self, base: Config) -> Result<Config, Error> {
         let mut draft = Draft::new(base);
         let assignments = in_force(std::mem::take(&mut self.assignments));
+        let has_syslog = assignments
+            .iter()
+            .any(|it| it.key == "enable_syslog" && matches!(it.input.boolean(), Ok(Some(true))));
         for Assignment { key, input } in &assignments {
             if self.problems.len() < PROBLEMS_MAX
                 && let Some(apply) = setter(key)
                 && let Err(problem) = apply(&mut draft, input)
+                && (has_syslog || *key != "syslog_facility")
             {
                 self.report(problem);
             }

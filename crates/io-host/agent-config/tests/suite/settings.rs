@@ -110,6 +110,13 @@ fn a_setting_is_refused_only_where_it_has_an_effect_in_consul() {
     assert!(Sources::embedded([&directory.0]).load().is_err());
 }
 
+#[test]
+fn the_facility_matters_only_with_syslog() {
+    assert_eq!(hcl(r#"syslog_facility = "none""#).err(), None);
+    let error = hcl(r#"syslog_facility = "none" enable_syslog = true"#).unwrap_err();
+    assert!(error.contains("syslog_facility"), "{error}");
+}
+
 /// Bitnami's image sets this by default.
 #[test]
 fn a_server_that_joins_only_itself_over_the_wan_asks_for_no_federation() {

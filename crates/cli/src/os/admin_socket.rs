@@ -4,10 +4,11 @@ use diagnosis::address::address_of;
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
+use ingress::network::is_own_address;
 use rustix::process::geteuid;
 use server::admin_socket::{self, NodeDescription, Preamble};
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -195,7 +196,7 @@ impl<'a> LocalEndpoint<'a> {
         let address = address_of(name);
         let host = if address.starts_with(':') { "localhost" } else { "" };
         let addresses = Target::new(&format!("{host}{address}")).addresses().await.ok()?;
-        addresses.iter().all(is_own_address).then_some(Self { name, addresses })
+        addresses.iter().all(|it| is_own_address(it.ip())).then_some(Self { name, addresses })
     }
 
     /// The kernel completes a connection by itself, but only a program that serves the port closes it.
@@ -214,18 +215,6 @@ impl<'a> LocalEndpoint<'a> {
         };
         listeners.iter().any(|listener| self.addresses.iter().any(|it| serves(listener, it)))
     }
-}
-
-/// Asks the routing table, and sends nothing. That the address can be bound would prove nothing under `ip_nonlocal_bind`.
-fn is_own_address(address: &SocketAddr) -> bool {
-    let source = || {
-        let any =
-            if address.is_ipv4() { IpAddr::from([0_u8; 4]) } else { IpAddr::from([0_u8; 16]) };
-        let socket = UdpSocket::bind((any, 0))?;
-        socket.connect(address)?;
-        socket.local_addr()
-    };
-    address.ip().is_loopback() || source().is_ok_and(|it| it.ip() == address.ip())
 }
 
 impl LocalNode {

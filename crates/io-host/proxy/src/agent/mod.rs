@@ -251,8 +251,18 @@ impl HostAgent {
                 // Hashes are compared, so that the time tells nothing about the token.
                 let recovery = Secret::of(&self.link.tokens.lock().recovery);
                 let is_recovery = !secret.is_empty() && Secret::of(&secret) == recovery;
-                if !is_recovery && !permit.await?.writes(Resource::Agent, &self.node) {
-                    return Err(Refusal::Denied.into());
+                if !is_recovery {
+                    let permit = permit.await?;
+                    if !permit.writes(Resource::Agent, &self.node) {
+                        return Err(Refusal::Denied.into());
+                    }
+                    // The named server gets the agent's tokens. Without ACLs, a permit has no token.
+                    let has_own_token =
+                        permit.token().is_some() && !matches!(secret.as_str(), "" | "anonymous");
+                    if context.is_remote && !has_own_token && matches!(control, Control::Join(_)) {
+                        let why = "Permission denied: a join from another host needs an ACL token";
+                        return Err(Reply::error(403, why));
+                    }
                 }
                 self.control(control).await.map_or_else(Reply::done, |why| Reply::error(500, why))
             }

@@ -222,3 +222,51 @@ async fn compare(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use client::mvccpb::KeyValue;
+    use client::wire::compare::TargetUnion;
+    use client::wire::request_op::Request;
+    use client::wire::{DeleteRangeRequest, PutRequest};
+    use client_core::{KeyOutcome, KeyRevert, Mistake};
+
+    fn written(value: &'static str, mod_revision: i64) -> KeyValue {
+        KeyValue {
+            key: "k".into(),
+            value: value.into(),
+            mod_revision,
+            lease: 7,
+            ..KeyValue::default()
+        }
+    }
+
+    #[test]
+    fn only_the_changes_of_the_mistake_are_undone() {
+        let mut mistake = Mistake::new(5);
+        let good = written("good", 2);
+        let outcome = |now| mistake.judge(Some(&good), Some(&now)).map(|it| it.outcome);
+        assert_eq!(outcome(written("good", 6)), None);
+        assert_eq!(outcome(written("bad", 5)), Some(KeyOutcome::Replace));
+        assert_eq!(outcome(KeyValue { lease: 0, ..written("good", 5) }), Some(KeyOutcome::Replace));
+        assert_eq!(outcome(written("new", 6)), Some(KeyOutcome::WrittenLater));
+        assert!(mistake.maybe_note_deletion(b"k"));
+        assert_eq!(mistake.judge(Some(&good), None).unwrap().outcome, KeyOutcome::DeletedLater);
+    }
+
+    #[test]
+    fn each_write_requires_the_revision_that_was_judged() {
+        let mistake = Mistake::new(5);
+        let deleted = mistake.judge(Some(&written("good", 2)), None).unwrap();
+        let created = mistake.judge(None, Some(&written("bad", 4))).unwrap();
+        let txn = KeyRevert::transaction(&[deleted, created]);
+        let guards: Vec<_> = txn.compare.into_iter().filter_map(|it| it.target_union).collect();
+        assert_eq!(guards, [0, 4].map(TargetUnion::ModRevision));
+        let put =
+            PutRequest { key: "k".into(), value: "good".into(), lease: 7, ..PutRequest::default() };
+        let delete = DeleteRangeRequest { key: "k".into(), ..DeleteRangeRequest::default() };
+        let writes: Vec<_> = txn.success.into_iter().filter_map(|it| it.request).collect();
+        assert_eq!(writes, [Request::RequestPut(put), Request::RequestDeleteRange(delete)]);
+        assert!(txn.failure.is_empty());
+    }
+}

@@ -401,6 +401,20 @@ fn with_a_full_data_directory_nothing_is_registered_and_a_service_can_still_be_r
 }
 
 #[test]
+fn a_join_from_another_host_is_refused_without_acls() {
+    let server = Server::start("agent-remote-join", &[]);
+    let agent = Agent::up("agent-remote-join", &server.at);
+    for query in ["", "?token=invented"] {
+        let join = format!("PUT /v1/agent/join/127.0.0.1:1{query}");
+        assert_refused(
+            &agent.call_with("trimaran-via: 1\r\n", &join, ""),
+            403,
+            "needs an ACL token",
+        );
+    }
+}
+
+#[test]
 fn a_check_reaches_loopback_unless_its_registration_was_forwarded() {
     let server = Server::start("agent-loopback", &[]);
     let mut agent = Agent::up("agent-loopback", &server.at);

@@ -34,6 +34,7 @@ pub(super) fn without_pending(config: &ServerConfig) -> Result<ServerConfig, Fai
             for all in [
                 &mut rest.listen_client,
                 &mut rest.listen_http,
+                &mut rest.listen_peer,
                 &mut rest.listen_metrics,
                 &mut rest.consul.listen,
             ] {

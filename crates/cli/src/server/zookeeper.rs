@@ -110,7 +110,9 @@ fn running(pid_file: &Path) -> Result<Option<Process>, Failure> {
     };
     let Ok(pid) = text.trim().parse() else { return Ok(None) };
     let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let is_server = line.contains("--own-session") || line.contains("QuorumPeerMain");
+    let is_server = ["--own-session", "QuorumPeerMain", "ZooKeeperServerMain"]
+        .iter()
+        .any(|it| line.contains(it));
     Ok(Process::of(pid).filter(|_| is_server))
 }
 

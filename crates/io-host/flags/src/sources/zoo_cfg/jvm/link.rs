@@ -11,18 +11,23 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 pub(super) const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+pub(super) const STANDALONE_CLASS: &str = "org.apache.zookeeper.server.ZooKeeperServerMain";
 
 /// Java's options whose value is the next word.
 const WITH_VALUE: [&str; 6] =
     ["-cp", "-classpath", "--class-path", "--add-opens", "--add-exports", "--add-modules"];
 
+pub(super) fn is_main_class(word: &str) -> bool {
+    word == MAIN_CLASS || word == STANDALONE_CLASS
+}
+
 /// Whether `words` are those with which Java starts ZooKeeper.
 pub fn is_java_line(words: &[OsString]) -> bool {
     let is_java_word = |word: &str| {
-        let starts = ["-D", "-X", "-server", "-ea", "-javaagent", "-verbose", MAIN_CLASS];
-        starts.iter().chain(&WITH_VALUE).any(|it| word.starts_with(it))
+        let starts = ["-D", "-X", "-server", "-ea", "-javaagent", "-agent", "-verbose"];
+        is_main_class(word) || starts.iter().chain(&WITH_VALUE).any(|it| word.starts_with(it))
     };
-    words.iter().any(|it| it == MAIN_CLASS)
+    words.iter().any(|it| is_main_class(&it.to_string_lossy()))
         && words.first().is_some_and(|it| is_java_word(&it.to_string_lossy()))
 }
 
@@ -33,10 +38,10 @@ pub fn with_jvm_options(words: &[OsString]) -> Vec<OsString> {
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
-        let starts = ["-X", "-server", "-javaagent:", "-verbose:", "--add-"];
+        let starts = ["-X", "-server", "-javaagent:", "-agent", "-verbose:", "--add-"];
         if WITH_VALUE.contains(&&*text) {
             words.next();
-        } else if text == MAIN_CLASS {
+        } else if is_main_class(&text) {
             is_before_class = false;
             result.extend([format!("--jvm-option={text}").into(), "--zookeeper-config".into()]);
         } else if is_before_class && !text.starts_with("--")

@@ -46,7 +46,7 @@ pub(crate) struct Launch<'a> {
 impl Launch<'_> {
     /// Whether this is a command line for Java. Its script has put all options on it.
     fn is_java(&self) -> bool {
-        self.args.jvm_option.iter().any(|it| it == link::MAIN_CLASS)
+        self.args.jvm_option.iter().any(|it| link::is_main_class(it))
     }
 
     /// A link does not read the variables of another script: they may be meant for a broker on the same machine.
@@ -95,6 +95,12 @@ impl Launch<'_> {
             shell.source(&dir.join("zkEnv.sh"))?;
         }
         let mut notices = Notices::default();
+        if self.args.jvm_option.iter().any(|it| it == link::STANDALONE_CLASS)
+            && keys.keys().filter(|it| it.starts_with("server.")).count() > 1
+        {
+            let why = "it runs alone, but the file lists an ensemble";
+            notices.refuse("ZooKeeperServerMain", why, "remove the server.N lines");
+        }
         let names = self.variables();
         // Debian's script empties `JAVA_OPTS`, which must not undo what a unit has set.
         for variables in [&shell.inherited, &shell.variables] {

@@ -130,6 +130,11 @@ fn the_configuration_is_found_as_by_the_script() {
 fn only_a_line_for_java_is_changed() {
     assert!(is_java_line(&words(&format!("-cp a {MAIN_CLASS} f"))));
     assert!(!is_java_line(&words(&format!("--endpoints=a put {MAIN_CLASS} f"))));
+    for option in ["-agentlib:jdwp=a", "-javaagent:a.jar=1"] {
+        let line = words(&format!("{option} {} f", link::STANDALONE_CLASS));
+        assert!(is_java_line(&line));
+        assert!(with_jvm_options(&line).ends_with(&words("--zookeeper-config f")));
+    }
     let of_etcd = words("-name a --advertise-client-urls b");
     assert_eq!(with_jvm_options(&of_etcd), of_etcd);
 }

@@ -29,6 +29,8 @@ pub(super) struct Shell {
     visited: BTreeSet<PathBuf>,
     /// The number of open conditions, loops and functions.
     blocks: usize,
+    /// The value of `blocks` outside the function that is being defined.
+    function_at: Option<usize>,
 }
 
 impl Shell {
@@ -91,18 +93,24 @@ impl Shell {
     fn command(&mut self, words: &[String], path: &Path, is_guarded: bool) -> Result<(), String> {
         let mut rest = Vec::new();
         for word in words {
+            if word == "function" || word.contains("()") && !word.contains(['=', ' ']) {
+                self.function_at.get_or_insert(self.blocks);
+            }
             match word.as_str() {
                 _ if word.ends_with('{') && !word.contains('=') => self.blocks += 1,
                 _ if !rest.is_empty() => rest.push(word.as_str()),
                 "if" | "case" | "for" | "while" | "until" => self.blocks += 1,
-                "fi" | "esac" | "done" | "}" => self.blocks = self.blocks.saturating_sub(1),
+                "fi" | "esac" | "done" | "}" => {
+                    self.blocks = self.blocks.saturating_sub(1);
+                    self.function_at = self.function_at.filter(|it| *it < self.blocks);
+                }
                 "then" | "else" | "do" | "export" | "readonly" => {}
                 // The pattern of a `case`, or the name of a function.
                 _ if word.ends_with(')') && !word.contains('=') => {}
                 _ => rest.push(word.as_str()),
             }
         }
-        let outer_blocks = self.blocks;
+        let mut outer_blocks = self.blocks;
         self.blocks += usize::from(is_guarded);
         match rest.as_slice() {
             ["." | "source", name, ..]
@@ -123,6 +131,17 @@ impl Shell {
             ["unset", names @ ..] if self.blocks == 0 => {
                 self.variables.retain(|name, _| !names.contains(&name.as_str()));
             }
+            ["unset", names @ ..] => {
+                for name in names {
+                    if self.get(name).is_some() {
+                        self.assign(name, "", path);
+                    }
+                }
+            }
+            // The rest of the script becomes conditional.
+            ["return", ..] if self.function_at.is_none() => outer_blocks += 1,
+            // A ZooKeeper that runs has passed every conditional `exit`, such as that in its own `zkEnv.sh`.
+            ["exit", ..] if self.blocks == 0 => outer_blocks += 1,
             _ if rest.iter().all(|it| it.contains('=') && !it.starts_with('-')) => {
                 for (name, value) in rest.iter().filter_map(|it| it.split_once('=')) {
                     self.assign(name, value, path);
@@ -146,8 +165,27 @@ impl Shell {
             let has_options = is_options(value) || self.get(name).is_some_and(is_options);
             if !has_options && !self.inherited.contains_key(name) {
                 self.variables.insert(name.into(), UNKNOWN.into());
+            } else if name == target {
+                self.mark_dropped(name, value);
             }
         }
+    }
+
+    /// Makes the properties unknown that a script has put in a variable, and that its conditional new `value` lacks.
+    fn mark_dropped(&mut self, name: &str, value: &str) {
+        let Some(options) = self.variables.get_mut(name) else { return };
+        let inherited = self.inherited.get(name).map_or("", String::as_str);
+        let kept: BTreeSet<&str> =
+            value.split_whitespace().chain(inherited.split_whitespace()).collect();
+        let mut marked = String::new();
+        for piece in options.split_inclusive(char::is_whitespace) {
+            if piece.contains("-D") && !kept.contains(piece.trim_end()) {
+                marked += &piece.replacen('=', &format!("={UNKNOWN}"), 1);
+            } else {
+                marked += piece;
+            }
+        }
+        *options = marked;
     }
 
     fn skip(&mut self, words: &str, path: &Path) {

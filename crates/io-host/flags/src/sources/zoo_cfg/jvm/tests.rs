@@ -58,6 +58,8 @@ fn assignments_are_followed_as_a_shell_would() {
         "JVMFLAGS=${JVMFLAGS:-\" -Djute.maxbuffer=7\"}\nJVMFLAGS+=' -Xloggc:'$(date +%s).log",
         "if [ -z \"$A\" ]; then JVMFLAGS=-Da=b; fi\nf() { true; }\nJVMFLAGS=-Djute.maxbuffer=7",
         "CLIENT_JVMFLAGS=-Djute.maxbuffer=1\n. \"$ZOOCFGDIR/more\"",
+        "f() { return; }; true || exit 1; JVMFLAGS=-Djute.maxbuffer=7",
+        "JVMFLAGS=-Djute.maxbuffer=7; true && JVMFLAGS=\"$JVMFLAGS -Xmx1g\"",
         ". $ZOOCFGDIR/more 2>/dev/null",
     ] {
         let more = "source $ZOOCFGDIR/more\nSERVER_JVMFLAGS='-Djute.maxbuffer=7'";
@@ -76,6 +78,11 @@ fn a_property_that_only_a_shell_could_compute_is_refused() {
         "N=1; true && N=7; JVMFLAGS=-Djute.maxbuffer=$N",
         "JVMFLAGS=-Djute.maxbuffer=$((3 + 4))",
         "JVMFLAGS=`echo -Djute.maxbuffer=7`",
+        "if true; then return; fi; JVMFLAGS=-Djute.maxbuffer=7",
+        "f() { true; }; true && return 0; JVMFLAGS=-Djute.maxbuffer=7",
+        "exit; JVMFLAGS=-Djute.maxbuffer=7",
+        "JVMFLAGS=-Djute.maxbuffer=7; true && JVMFLAGS=-Xmx1g",
+        "JVMFLAGS=-Djute.maxbuffer=7; true && unset JVMFLAGS",
         "declare -x JVMFLAGS=-Djute.maxbuffer=7",
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);

@@ -488,3 +488,13 @@ fn an_import_names_all_znodes_that_it_refuses() {
         machine.refuses(IMPORT, part);
     }
 }
+
+#[test]
+fn the_empty_snapshot_needs_no_import() {
+    let machine = Machine::new("zookeeper-blank");
+    machine.empty();
+    machine.write("data/version-2/snapshot.0", golden("snapshot.15"));
+    machine.refuses_start("has not been imported");
+    machine.write("data/version-2/snapshot.0", golden("snapshot.0"));
+    drop(machine.start());
+}

@@ -16,6 +16,9 @@ pub const EPOCHS: [&str; 2] = ["acceptedEpoch", "currentEpoch"];
 /// The high bits of a zxid are its epoch.
 pub const EPOCH_SHIFT: u32 = 32;
 
+/// A snapshot with only ZooKeeper's own znodes has up to 478 bytes.
+const EMPTY_SNAPSHOT_BYTES_MAX: u64 = 512;
+
 pub(crate) const VERSION_2: &str = "version-2";
 
 /// The directories that hold the files themselves. They may be the same, and need not exist.
@@ -87,6 +90,15 @@ impl Directories {
             }
         }
         Ok(false)
+    }
+
+    /// Whether they have no file of ZooKeeper but the empty `snapshot.0`.
+    pub fn is_blank(&self) -> Result<bool, DirectoryError> {
+        let is_empty = |file: &PathBuf| {
+            file.ends_with("snapshot.0")
+                && file.metadata().is_ok_and(|it| it.len() <= EMPTY_SNAPSHOT_BYTES_MAX)
+        };
+        Ok(files_of(&self.snapshots)?.iter().chain(&files_of(&self.logs)?).all(is_empty))
     }
 
     /// The first of the directories that has any file of ZooKeeper.

@@ -107,7 +107,9 @@ fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), Dire
              or, to start empty, or to get the tree from servers that run Trimaran already: move these files away"
         )
     };
-    if let Some(directory) = files.first_used()? {
+    if let Some(directory) = files.first_used()?
+        && !files.is_blank()?
+    {
         return Err(unfit(directory, why("")));
     }
     match files.kept().last() {

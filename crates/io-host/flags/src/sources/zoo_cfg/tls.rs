@@ -3,6 +3,11 @@
 use super::properties::{Keys, take_with_prefix};
 use super::{GivenFlags, PortTls, ZooCfg};
 use tls::Password;
+use treatment::Notices;
+
+/// A port with TLS 1.3 offers all of these.
+const SUITES_OF_13: [&str; 3] =
+    ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
 /// The keys and flags of one kind of connection.
 #[derive(PartialEq, Eq)]
@@ -49,7 +54,7 @@ impl Side {
         Some(Store { path: take("location")?, password })
     }
 
-    fn take_protocols(&self, keys: &mut Keys) -> Result<PortTls, String> {
+    fn take_protocols(&self, keys: &mut Keys, notices: &mut Notices) -> Result<PortTls, String> {
         let protocol = self.take(keys, "protocol");
         let suites = self.take(keys, "ciphersuites").unwrap_or_default();
         let versions = match self.take(keys, "enabledProtocols") {
@@ -67,6 +72,15 @@ impl Side {
                 "{}enabledProtocols is refused: it needs TLSv1.3, or TLSv1.2 with one of its cipher suites",
                 self.prefix
             ));
+        }
+        if !has_13 && *self == PEERS {
+            let why = "nodes may always use TLS 1.3 with each other";
+            notices.warn("ssl.quorum.enabledProtocols", why, "add TLSv1.3");
+        }
+        if has_13 && !suites.is_empty() && !SUITES_OF_13.iter().all(|it| suites.contains(it)) {
+            let why = "the cipher suites of TLS 1.3 cannot be restricted";
+            let remedy = format!("also list {}", SUITES_OF_13.join(","));
+            notices.warn(format!("{}ciphersuites", self.prefix), why, &remedy);
         }
         let mut port = PortTls::default();
         if has_12 {
@@ -122,7 +136,7 @@ impl ZooCfg {
         // Nodes always verify each other.
         let client_auth = side.take(keys, "clientAuth").filter(|_| *side == CLIENTS);
         let client_auth = client_auth.unwrap_or_default().to_lowercase();
-        let mut port = side.take_protocols(keys)?;
+        let mut port = side.take_protocols(keys, &mut self.notices)?;
         if let Some(store) = key_store.filter(|_| !given.tls.contains(&certificate)) {
             self.values.insert(certificate, store.path.clone());
             self.values.insert(key, store.path);
@@ -187,6 +201,10 @@ mod tests {
         let text = |it: PortTls| format!("{}..{} {}", it.version_min, it.version_max, it.suites);
         assert_eq!(text(cfg.client_tls), "..TLS1.2 A_WITH_B");
         assert_eq!(text(cfg.peer_tls), "TLS1.3.. ");
+        assert_eq!(cfg.notices.warnings[0].setting, "ssl.quorum.ciphersuites");
+        let cfg =
+            translated("ssl.clientAuth=none ssl.quorum.enabledProtocols=TLSv1.2", &[]).unwrap();
+        assert_eq!(cfg.notices.warnings[0].setting, "ssl.quorum.enabledProtocols");
         assert!(translated("ssl.enabledProtocols=TLSv1.1", &[]).unwrap_err().contains("TLSv1.3"));
     }
 }

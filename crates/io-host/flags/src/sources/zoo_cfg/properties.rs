@@ -54,7 +54,7 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
 pub(super) fn parse(text: &str) -> Keys {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
     let mut keys = Keys::new();
-    for line in unescape(&Vec::from_iter(lines).join("\n")).lines() {
+    for line in unescape(&Vec::from_iter(lines).join("\n")) {
         let (key, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
         let value = rest.trim_start().strip_prefix(['=', ':']).unwrap_or(rest);
         if !key.is_empty() {
@@ -64,18 +64,38 @@ pub(super) fn parse(text: &str) -> Keys {
     keys
 }
 
-/// Joins continued lines, and removes the backslashes that Java writes before signs.
-fn unescape(text: &str) -> String {
-    let mut plain = String::new();
+/// Splits a text into lines, joins the continued ones, and decodes Java's escapes.
+fn unescape(text: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut units: Vec<u16> = Vec::new();
     let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        if letter == '\\' {
-            plain.extend(letters.next().filter(|it| *it != '\n'));
-        } else {
-            plain.push(letter);
+    while let Some(mut letter) = letters.next() {
+        if letter == '\n' {
+            lines.push(String::from_utf16_lossy(&std::mem::take(&mut units)));
+            continue;
         }
+        if letter == '\\' {
+            letter = match letters.next() {
+                None | Some('\n') => continue,
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('f') => '\x0c',
+                Some(other) => other,
+            };
+            if letter == 'u'
+                && let Some((digits, rest)) = letters.as_str().split_at_checked(4)
+                && let Ok(unit) = u16::from_str_radix(digits, 16)
+            {
+                units.push(unit);
+                letters = rest.chars();
+                continue;
+            }
+        }
+        units.extend_from_slice(letter.encode_utf16(&mut [0; 2]));
     }
-    plain
+    lines.push(String::from_utf16_lossy(&units));
+    lines
 }
 
 /// Drops the keys without a value. Fails for one whose default protects less.

@@ -155,6 +155,6 @@ fn a_file_without_servers_needs_no_number_in_myid() {
 
 #[test]
 fn escapes_are_decoded_as_by_java() {
-    let keys = super::properties::parse(r"a=\u00e9\uD83D\uDE00\\u0041\t\u000ab=c");
+    let keys = properties::parse(r"a=\u00e9\uD83D\uDE00\\u0041\t\u000ab=c");
     assert_eq!(keys["a"], "\u{e9}\u{1f600}\\u0041\t\nb=c");
 }

@@ -26,7 +26,6 @@ use std::path::Path;
 
 /// A node whose start has had no effect yet.
 struct PreparedNode {
-    args: ServerArgs,
     resolved: Resolved,
     log: LogSettings,
     /// Whether its files and addresses can be used. A start reports a failure here only once it has a log.
@@ -34,10 +33,8 @@ struct PreparedNode {
 }
 
 /// Does all of a start that has no effect. A dry run ends after this.
-fn prepare(program: Program, words: &[OsString]) -> Result<PreparedNode, Failure> {
-    flags::refuse_etcd_command(words).map_err(Failure::feature)?;
-    let args = parse(words)?;
-    let settings = Settings::for_program(program, &args, &env::ProcessEnv);
+fn prepare(program: Program, args: &ServerArgs) -> Result<PreparedNode, Failure> {
+    let settings = Settings::for_program(program, args, &env::ProcessEnv);
     let mut settings = settings.map_err(Failure::arguments)?;
     let files = Embedded::read(&mut settings).map_err(Failure::error)?;
     let notices = settings.notices();
@@ -53,10 +50,11 @@ fn prepare(program: Program, words: &[OsString]) -> Result<PreparedNode, Failure
     let log = LogSettings::resolve(&settings, &mut config.notices).map_err(Failure::arguments)?;
     log::check(&log.level, &log.outputs, log.format.as_deref())?;
     let verdict = check_node(config);
-    Ok(PreparedNode { args, resolved, log, verdict })
+    Ok(PreparedNode { resolved, log, verdict })
 }
 
 fn parse(words: &[OsString]) -> Result<ServerArgs, Failure> {
+    flags::refuse_etcd_command(words).map_err(Failure::feature)?;
     help::parse(&flags::with_two_dashes(&flags::with_jvm_options(words)))
 }
 
@@ -66,7 +64,9 @@ pub(crate) fn run<R>(
     start_relay: impl FnOnce(&Path, &str) -> Result<R, Failure>,
 ) -> Result<(), Failure> {
     let program = Program::current();
-    let PreparedNode { args, resolved, log, verdict } = prepare(program, words)?;
+    let args = parse(words)?;
+    let PreparedNode { resolved, log, verdict } =
+        prepare(program, &args).inspect_err(|why| log_refusal(program, &args, why))?;
     let Resolved { config, join, validity } = resolved;
     if args.own_session {
         // It fails only if the process already leads a session, which is fine.
@@ -89,6 +89,16 @@ pub(crate) fn run<R>(
         serve::serve(config, join, &banner, &[], || reload(&args, &log))
     };
     start().inspect_err(|failure| log_fatal(failure, has_log_file))
+}
+
+/// Writes to the log files of a node with a `zoo.cfg`, because Debian's init script discards standard error.
+fn log_refusal(program: Program, args: &ServerArgs, failure: &Failure) {
+    if let Some(settings) = Settings::for_zookeeper_log(program, args, &env::ProcessEnv)
+        && let Ok(mut log) = LogSettings::resolve(&settings, &mut treatment::Notices::default())
+    {
+        log.outputs.retain(|it| matches!(it, LogOutput::File { .. }));
+        log::write_failure(log.outputs, log.format.as_deref(), failure, "node");
+    }
 }
 
 /// Start scripts for etcd wait for a fatal line. Some then delete the data directory, so a refused flag and a

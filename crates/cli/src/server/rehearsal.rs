@@ -93,7 +93,7 @@ fn try_node(
     words: &[OsString],
     client: Option<&Security>,
 ) -> Result<StartLineFacts, Failure> {
-    match prepare(program, words) {
+    match parse(words).and_then(|args| prepare(program, &args)) {
         Ok(PreparedNode { resolved, verdict: Ok(()), .. }) => Ok(of_node(&resolved.config, client)),
         Ok(PreparedNode { resolved, verdict: Err(failure), .. }) => {
             Ok(StartLineFacts { notices: Some(resolved.config.notices), ..failed(failure)? })

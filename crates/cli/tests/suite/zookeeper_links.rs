@@ -174,3 +174,17 @@ fn the_log_file_says_why_the_node_has_failed() {
     let log = fs::read_to_string(site.home.join("zookeeper.log")).expect("a log");
     assert!(log.contains("the node has failed"), "{log}");
 }
+
+#[test]
+fn the_log_file_says_why_the_start_was_refused() {
+    let site = Installation::new("links-logged-refusal");
+    for key in ["clientPortAddress", "authProvider.1", "sslQuorum"] {
+        site.configure("clientPort", &format!("{key}=0.0.0.0"));
+        let mut link = site.link("zkServer.sh");
+        let dir = site.home.join(key);
+        link.env("ZOO_LOG_DIR", &dir).env("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE");
+        assert_ne!(output(link, &["start-foreground"]).code, Some(0));
+        let log = fs::read_to_string(dir.join("zookeeper.log")).expect("a log");
+        assert!(log.contains(key), "{log}");
+    }
+}

@@ -81,11 +81,21 @@ pub(super) fn start(
 pub(super) fn report_failure(sources: &Sources, failure: &Failure) {
     let config = sources.salvage();
     let format = log_format(&config, Program::current() == Program::Consul);
+    write_failure(log_outputs(&config), format, failure, "agent");
+}
+
+/// Writes the failure of an agent or a node to `outputs`, except standard error, which gets it anyway.
+pub(super) fn write_failure(
+    outputs: Vec<LogOutput>,
+    format: Option<&str>,
+    failure: &Failure,
+    role: &str,
+) {
     // One of the outputs may be what has failed, so each is opened alone.
-    for output in log_outputs(&config).into_iter().filter(|it| *it != LogOutput::Stderr) {
+    for output in outputs.into_iter().filter(|it| *it != LogOutput::Stderr) {
         if let Ok(log) = Log::open("error", &[output], format) {
             let _scope = tracing::dispatcher::set_default(&log.dispatch);
-            tracing::error!(error = failure.text(), "the agent has failed");
+            tracing::error!(error = failure.text(), "the {role} has failed");
         }
     }
 }

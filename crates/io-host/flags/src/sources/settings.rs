@@ -87,6 +87,33 @@ impl<'a> Settings<'a> {
         Self::read(program, args, environment, false)
     }
 
+    /// Enough to find the log of a node with a `zoo.cfg`, even an invalid one. `None` for any other node.
+    pub fn for_zookeeper_log(
+        program: Program,
+        args: &'a ServerArgs,
+        environment: &'a dyn Environment,
+    ) -> Option<Self> {
+        let plain = Self::without_files(program, args, environment);
+        let path = plain.of("zookeeper-config")?;
+        let launch = Launch { program, args: &args.jvm, environment };
+        Some(Self { zoo_cfg: zoo_cfg::read_logging(path.as_ref(), &launch), ..plain })
+    }
+
+    fn without_files(
+        program: Program,
+        args: &'a ServerArgs,
+        environment: &'a dyn Environment,
+    ) -> Self {
+        Self {
+            program,
+            environment,
+            args,
+            file: None,
+            zoo_cfg: ZooCfg::default(),
+            of_consul: BTreeMap::new(),
+        }
+    }
+
     /// `is_offline` is for a command that makes a data directory.
     pub(crate) fn read(
         program: Program,
@@ -94,14 +121,7 @@ impl<'a> Settings<'a> {
         environment: &'a dyn Environment,
         is_offline: bool,
     ) -> Result<Self, String> {
-        let plain = Self {
-            program,
-            environment,
-            args,
-            file: None,
-            zoo_cfg: ZooCfg::default(),
-            of_consul: BTreeMap::new(),
-        };
+        let plain = Self::without_files(program, args, environment);
         let file = plain.of("config-file").map(|path| file::read(&path)).transpose()?;
         let mut settings = Self { file, ..plain };
         if let Some(path) = settings.of("zookeeper-config") {

@@ -84,6 +84,15 @@ pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Resu
     Ok(cfg)
 }
 
+/// Reads only the settings of the log, as far as it can, for a start that has been refused.
+pub(crate) fn read_logging(path: &Path, launch: &Launch<'_>) -> ZooCfg {
+    let mut keys = properties::read(path).unwrap_or_default();
+    let _ = launch.add_properties(path, &mut keys);
+    let mut cfg = ZooCfg::default();
+    cfg.add_logging(&keys, launch, false);
+    cfg
+}
+
 /// Reads only the `server.N` lines, for a node that runs.
 pub fn read_servers(path: &Path, scheme: &str) -> Result<Vec<ListedServer>, String> {
     let mut keys = properties::read(path)?;

@@ -254,7 +254,7 @@ async fn a_login_at_a_hung_member_holds_up_no_call_at_another() {
     let refusal = "etcdserver: authentication failed, invalid user ID or password";
     let healthy = Member::new(move |_, _| Then::Refuse(3, refusal)).await;
     let builder = Client::builder([&hung.address, &healthy.address]).user("user", "password");
-    let client = builder.timeout(10 * PATIENT).build().expect("a client");
+    let client = builder.timeout(10 * PATIENT).connect_timeout(TIMEOUT).build().expect("a client");
     let patient = client.clone();
     let _waiting = tokio::spawn(async move { patient.send(RangeRequest::default()).await });
     has_begun.notified().await;

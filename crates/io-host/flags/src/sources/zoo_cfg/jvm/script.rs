@@ -119,8 +119,11 @@ impl Shell {
                 self.incomplete.insert(path.into());
             }
             ["." | "source", name, ..] => self.source(Path::new(name))?,
-            // Such as `export $(cat FILE)`.
-            ["eval", code, ..] | [code] if code.starts_with(UNKNOWN) => {
+            // Such as `export $(cat FILE)`, but not `case $(uname)` or `if $cygwin`.
+            ["eval", code, ..] | [code]
+                if code.starts_with(UNKNOWN)
+                    && words.iter().any(|it| it == "eval" || it == "export") =>
+            {
                 self.incomplete.insert(path.into());
                 self.skip(&rest.join(" "), path);
             }

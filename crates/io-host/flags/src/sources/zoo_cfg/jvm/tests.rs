@@ -165,3 +165,11 @@ fn the_logging_configuration_of_druid_gets_a_warning() {
     let cfg = started(Program::ZkServer, &[], &[("log4j2.xml", "")]);
     assert_eq!(cfg.notices.warnings[0].setting, "log4j2.xml");
 }
+
+/// ZooKeeper's own `zkEnv.sh` has such a condition.
+#[test]
+fn a_computed_condition_is_no_included_code() {
+    let script = "is_old=$(probe)\nif $is_old; then LIBS=a; fi";
+    let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
+    assert!(cfg.notices.warnings.is_empty());
+}

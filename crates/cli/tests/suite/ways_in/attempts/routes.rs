@@ -114,6 +114,7 @@ const ROUTES: &[Routes] = &[
         PUT /v1/agent/check/deregister/service:local
         PUT /v1/agent/service/deregister/local
         PUT /v1/agent/token/default {"Token":""}
+        PUT /v1/agent/join/127.0.0.1:9 or join
         PUT /v1/agent/reload
         PUT /v1/acl/bootstrap
         PUT /v1/agent/leave"#,

@@ -97,6 +97,8 @@ fn has_passed(attempt: &Attempt, reply: &Reply) -> bool {
     match reply.outcome {
         Outcome::Served => true,
         Outcome::Refused => false,
+        // A probe that says "unhealthy", as during an election or after a restore, has been served.
+        Outcome::Failed if attempt.class == Class::Probe && text.starts_with("503") => true,
         // That error comes before the check of rights.
         Outcome::Failed if text.contains("no leader") => false,
         Outcome::Failed => attempt.late_error.is_some_and(|it| text.contains(it)),

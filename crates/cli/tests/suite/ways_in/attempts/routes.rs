@@ -8,8 +8,7 @@ struct Routes(Api, Class, &'static str);
 
 const ROUTES: &[Routes] = &[
     Routes(Api::Pages, Probe, "GET /metrics"),
-    // An agent is unhealthy for a moment after a restore.
-    Routes(Api::Pages, Probe, "GET /health or heartbeat"),
+    Routes(Api::Pages, Probe, "GET /health"),
     Routes(Api::MemberPages, Probe, "GET /version \n GET /livez \n GET /readyz"),
     Routes(Api::MemberPages, Harmless, "POST /problems"),
     Routes(Api::Gateway, Administration, "POST /v3beta/auth/user/list {}"),

@@ -29,7 +29,7 @@ pub use copy::{CopyAttempt, CopySearch};
 pub use discovery::identity::IdentitySurvey;
 pub use discovery::{Credentials, Discovery, DiscoveryAction, DiscoveryEvent, Interest};
 pub use lease::{LeaseValidity, Renewal, RenewalAction, RenewalEvent};
-pub use login::{Login, Relogin};
+pub use login::{Login, LoginAction, LoginTurn, Relogin};
 pub use members::balancer::ExtraAttempts;
 pub use members::cache::{DEFAULT_KEYSPACE, DISCOVERY_INTERVAL};
 pub use members::listing::{MemberListing, MemberProbe, ProbeAnswer};

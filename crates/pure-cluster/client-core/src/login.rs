@@ -3,6 +3,8 @@
 //! A member checks few passwords a second, and the watches of a thousand shards resume together. Each token therefore
 //! has a generation, and only a refusal of the newest one leads to a login.
 
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
 use core::time::Duration;
 use proto::cause::{Cause, RetryAdvice};
 
@@ -14,7 +16,7 @@ const REFUSALS_MAX: u32 = 4;
 
 /// The auth token that the calls of a client share.
 ///
-/// The driver runs one login at a time at each member. An attempt never waits for a login at another member: if that one
+/// One login runs at a time at each member. An attempt never waits for a login at another member: if that one
 /// hung, the attempt would time out, and its healthy member would be blamed.
 #[derive(Debug)]
 pub struct Login<T> {
@@ -22,7 +24,24 @@ pub struct Login<T> {
     /// Counts the successful logins.
     generation: u64,
     state: LoginState,
+    /// The URLs of the members at which a login runs, while its [`LoginTurn`] exists.
+    running: Vec<Weak<str>>,
 }
+
+/// What an attempt does once it has a connection.
+#[derive(Debug)]
+pub enum LoginAction {
+    /// Send the request with the token, and report a refusal with this generation.
+    Send(u64),
+    /// Log in, record the result, and then drop the turn.
+    LogIn(LoginTurn),
+    /// Ask again when a turn has been dropped.
+    Wait,
+}
+
+/// The right to log in at one member. It ends when it is dropped, so a cancelled attempt blocks no other.
+#[derive(Debug)]
+pub struct LoginTurn(Arc<str>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LoginState {
@@ -46,12 +65,12 @@ impl<T> Login<T> {
     /// For a user with a password.
     #[must_use]
     pub const fn with_password() -> Self {
-        Self { token: None, generation: 0, state: LoginState::Due }
+        Self { token: None, generation: 0, state: LoginState::Due, running: Vec::new() }
     }
 
     /// For a client that cannot log in.
     pub const fn without_password(token: Option<T>) -> Self {
-        Self { token, generation: 0, state: LoginState::NoPassword }
+        Self { token, generation: 0, state: LoginState::NoPassword, running: Vec::new() }
     }
 
     /// The token to send.
@@ -64,9 +83,32 @@ impl<T> Login<T> {
         (self.state != LoginState::Due).then_some(self.generation)
     }
 
+    /// Decides how an attempt at the member with this URL goes on.
+    ///
+    /// A unary request that has not been refused yet `may_use_former_token` while another attempt replaces it: a login
+    /// at a member that hangs must hold up only the calls that were refused.
+    pub fn on_connected(&mut self, url: &str, may_use_former_token: bool) -> LoginAction {
+        if let Some(generation) = self.generation() {
+            return LoginAction::Send(generation);
+        }
+        self.running.retain(|turn| turn.strong_count() > 0);
+        if may_use_former_token && self.token.is_some() && !self.running.is_empty() {
+            // No login has this generation, so a refusal leads to no further one.
+            return LoginAction::Send(0);
+        }
+        if self.running.iter().any(|turn| turn.upgrade().as_deref() == Some(url)) {
+            return LoginAction::Wait;
+        }
+        let turn = LoginTurn(url.into());
+        self.running.push(Arc::downgrade(&turn.0));
+        LoginAction::LogIn(turn)
+    }
+
     /// Records a login, which gives no token while authentication is disabled. Returns the new generation.
     pub fn on_logged_in(&mut self, token: Option<T>) -> u64 {
-        *self = Self { token, generation: self.generation + 1, state: LoginState::Done };
+        self.token = token;
+        self.generation += 1;
+        self.state = LoginState::Done;
         self.generation
     }
 
@@ -124,6 +166,20 @@ mod tests {
         let new = login.on_logged_in(Some("new"));
         assert!(Relogin::default().on_error(Cause::InvalidToken, old, &mut login).is_some());
         assert_eq!(login.generation(), Some(new));
+    }
+
+    #[test]
+    fn a_login_holds_up_only_refused_calls_at_its_member() {
+        let mut login = Login::with_password();
+        let old = login.on_logged_in(Some(()));
+        Relogin::default().on_error(Cause::InvalidToken, old, &mut login);
+        let hung = login.on_connected("a", true);
+        assert!(matches!(hung, LoginAction::LogIn(_)));
+        assert!(matches!(login.on_connected("a", false), LoginAction::Wait));
+        assert!(matches!(login.on_connected("a", true), LoginAction::Send(0)));
+        assert!(matches!(login.on_connected("b", false), LoginAction::LogIn(_)));
+        drop(hung);
+        assert!(matches!(login.on_connected("a", false), LoginAction::LogIn(_)));
     }
 
     #[test]

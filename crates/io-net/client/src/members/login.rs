@@ -1,13 +1,12 @@
 //! Holds the credentials of a client, and authenticates with its password.
 
-use crate::members::pool::MemberSlot;
-use client_core::Login;
+use client_core::{Login, LoginAction, LoginTurn};
 use parking_lot::{Mutex, MutexGuard};
 use proto::cause::Cause;
 use proto::client::AuthClient;
 use proto::etcdserverpb::AuthenticateRequest;
 use std::fmt;
-use std::sync::Arc;
+use tokio::sync::Notify;
 use tonic::Status;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
@@ -18,8 +17,21 @@ pub(crate) const TOKEN: &str = "token";
 /// A user with a password, a token that was issued elsewhere, or nobody.
 pub(crate) struct SharedLogin {
     state: Mutex<Login<AsciiMetadataValue>>,
-    /// Each running login holds a clone.
-    request: Arc<AuthenticateRequest>,
+    request: AuthenticateRequest,
+    turn_ended: Notify,
+}
+
+/// Wakes the attempts that wait when a login ends or is cancelled.
+struct RunningLogin<'a> {
+    turn: Option<LoginTurn>,
+    ended: &'a Notify,
+}
+
+impl Drop for RunningLogin<'_> {
+    fn drop(&mut self) {
+        drop(self.turn.take());
+        self.ended.notify_waiters();
+    }
 }
 
 /// Leaves the secrets out.
@@ -38,39 +50,40 @@ impl Default for SharedLogin {
 impl SharedLogin {
     pub(crate) fn new(name: String, password: String) -> Self {
         let request = AuthenticateRequest { name, password };
-        Self { state: Login::with_password().into(), request: request.into() }
+        Self { state: Login::with_password().into(), request, turn_ended: Notify::new() }
     }
 
     pub(crate) fn of_token(token: Option<AsciiMetadataValue>) -> Self {
-        Self { state: Login::without_password(token).into(), request: Default::default() }
+        Self {
+            state: Login::without_password(token).into(),
+            request: Default::default(),
+            turn_ended: Notify::new(),
+        }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Login<AsciiMetadataValue>> {
         self.state.lock()
     }
 
-    /// Whether another call is replacing a token, which other members may still accept.
-    pub(crate) fn is_renewing(&self) -> bool {
-        let state = self.lock();
-        let is_running = Arc::strong_count(&self.request) > 1;
-        is_running && state.generation().is_none() && state.token().is_some()
-    }
-
-    /// Logs in if that is due, and returns the generation of the token.
+    /// Logs in if [`Login::on_connected`] says so, and returns the generation of the token.
     pub(crate) async fn ensure(
         &self,
-        member: &MemberSlot,
+        url: &str,
         channel: &Channel,
+        may_use_former_token: bool,
     ) -> Result<u64, Status> {
-        if let Some(generation) = self.lock().generation() {
-            return Ok(generation);
-        }
-        let _turn = member.login_turn.lock().await;
-        if let Some(generation) = self.lock().generation() {
-            return Ok(generation);
-        }
-        let running = Arc::clone(&self.request);
-        let request = AuthenticateRequest::clone(&running);
+        let _running = loop {
+            let turn_ended = self.turn_ended.notified();
+            let action = self.lock().on_connected(url, may_use_former_token);
+            match action {
+                LoginAction::Send(generation) => return Ok(generation),
+                LoginAction::LogIn(turn) => {
+                    break RunningLogin { turn: Some(turn), ended: &self.turn_ended };
+                }
+                LoginAction::Wait => turn_ended.await,
+            }
+        };
+        let request = self.request.clone();
         let invalid = |_| Status::internal("the token is not valid ASCII");
         let token = match AuthClient::new(channel.clone()).authenticate(request).await {
             Ok(response) => Some(response.into_inner().token.parse().map_err(invalid)?),

@@ -18,8 +18,6 @@ pub(crate) struct MemberSlot {
     transport: Transport,
     pub(crate) dialer: Dialer,
     channel: tokio::sync::Mutex<Option<Channel>>,
-    /// Locked during a login at this member.
-    pub(super) login_turn: tokio::sync::Mutex<()>,
     /// Counts responses on all connections to it, plus connections dropped as unresponsive.
     responses: AtomicU64,
 }
@@ -51,7 +49,6 @@ impl MemberSlot {
             transport: transport.clone(),
             dialer,
             channel: tokio::sync::Mutex::new(None),
-            login_turn: tokio::sync::Mutex::default(),
             responses: AtomicU64::new(0),
         })
     }

@@ -132,15 +132,13 @@ async fn attempt<T, F: Future<Output = RpcResult<T>>>(
     let mut is_logging_in = false;
     let exchange = async {
         let mut relogin = Relogin::default();
-        // A login at a member that hangs must hold up only the calls that were refused.
-        let mut skips_login = repeat != Repeat::Stream && metadata.login.is_renewing();
-        let mut generation = 0;
+        let mut may_use_former_token = repeat != Repeat::Stream;
         loop {
-            if !std::mem::take(&mut skips_login) {
-                is_logging_in = true;
-                generation = metadata.login.ensure(&slot, &channel).await?;
-                is_logging_in = false;
-            }
+            is_logging_in = true;
+            let generation =
+                metadata.login.ensure(&slot.name, &channel, may_use_former_token).await?;
+            is_logging_in = false;
+            may_use_former_token = false;
             let status = match call(metadata.until(until, channel.clone())).await {
                 // The owner of a stream handles refusals, since they may also come later.
                 Err(status) if repeat != Repeat::Stream => status,

@@ -12,10 +12,10 @@ use crate::workload::generate;
 use api::etcd::kv::{self, KvRequest, RequestLimits};
 use client_core::{
     Attempt, Call, CallAction, CallEvent, CallFailure, CallPlan, DEFAULT_KEYSPACE, Discovery,
-    DiscoveryAction, DiscoveryEvent, Failure, Interest, Login, MemberKey, MemberListing,
-    MemberProbe, Members, Placement, ProbeAnswer, Profile, Relogin, Renewal, RenewalAction,
-    RenewalEvent, Repeat, ResumingWatch, ShardLayout, WatchAction, WatchInput, WriteAction,
-    WriteEvent, Writers, no_op_write,
+    DiscoveryAction, DiscoveryEvent, Failure, Interest, Login, LoginAction, MemberKey,
+    MemberListing, MemberProbe, Members, Placement, ProbeAnswer, Profile, Relogin, Renewal,
+    RenewalAction, RenewalEvent, Repeat, ResumingWatch, ShardLayout, WatchAction, WatchInput,
+    WriteAction, WriteEvent, Writers, no_op_write,
 };
 use core::cell::{Cell, RefCell};
 use core::future::poll_fn;
@@ -48,8 +48,6 @@ pub(super) struct CoreDriver<'w> {
     endpoints: Vec<usize>,
     members: RefCell<Members<String>>,
     login: RefCell<Login<Rc<SlidingToken>>>,
-    /// By node. The attempt that logs in there holds a clone, so that it releases the lock also when it is dropped.
-    login_locks: Vec<Rc<()>>,
     writers: RefCell<Writers<()>>,
     hung: RefCell<HungMembers>,
 }
@@ -77,7 +75,6 @@ impl<'w> CoreDriver<'w> {
     ) -> Rc<Self> {
         let runtime = Rc::clone(&transport.runtime);
         let seed = runtime.prng().next();
-        let machines = runtime.world().size();
         let urls = endpoints.iter().copied().map(client_url).collect();
         let login = match transport.params.token_ttl {
             Some(_) => Login::with_password(),
@@ -90,7 +87,6 @@ impl<'w> CoreDriver<'w> {
             endpoints,
             members: RefCell::new(Members::new(runtime.now(), urls, profile, None, seed)),
             login: RefCell::new(login),
-            login_locks: (0..machines).map(|_| Rc::default()).collect(),
             writers: RefCell::new(Writers::new(seed, false)),
             hung: RefCell::default(),
             runtime,
@@ -180,32 +176,22 @@ impl<'w> CoreDriver<'w> {
     }
 
     /// Connects, and logs in if that is due. Returns the generation of the token.
-    ///
-    /// As in the library, a request that `may_skip_login` tries the former token while another attempt logs in.
-    async fn connect(&self, node: usize, may_skip_login: bool) -> Result<u64, Failure<Cause>> {
+    async fn connect(&self, node: usize, is_first_try: bool) -> Result<u64, Failure<Cause>> {
         if !self.transport.dial(node).await {
             return Err(Failure::Unsent("no connection".into()));
         }
-        let lock = self.login_locks.get(node).expect("every machine has a lock");
-        let is_held = |lock| Rc::strong_count(lock) > 1;
-        loop {
-            if let Some(generation) = self.login.borrow().generation() {
-                return Ok(generation);
+        let _turn = loop {
+            let may_use_former_token = is_first_try && !self.is_proxy;
+            let action =
+                self.login.borrow_mut().on_connected(&client_url(node), may_use_former_token);
+            match action {
+                LoginAction::Send(generation) => return Ok(generation),
+                LoginAction::LogIn(turn) => break Some(turn),
+                // A proxy hedges its caller's login like any other call.
+                LoginAction::Wait if self.is_proxy => break None,
+                LoginAction::Wait => self.runtime.sleep(LOGIN_POLL).await,
             }
-            // A proxy hedges its caller's login like any other call.
-            if self.is_proxy {
-                break;
-            }
-            let is_running = self.login_locks.iter().any(is_held);
-            if may_skip_login && is_running && self.login.borrow().token().is_some() {
-                return Ok(0);
-            }
-            if !is_held(lock) {
-                break;
-            }
-            self.runtime.sleep(LOGIN_POLL).await;
-        }
-        let _lock = Rc::clone(lock);
+        };
         match self.transport.log_in(node).await {
             Ok(token) => Ok(self.login.borrow_mut().on_logged_in(Some(token))),
             Err(cause) => {

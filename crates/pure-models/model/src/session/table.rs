@@ -8,7 +8,7 @@ use super::time::{ALL_SESSIONS, SessionTime};
 use crate::digest::digest;
 use crate::request::meter::Meter;
 use crate::request::transfer::Fingerprint;
-use crate::tree::{Builder, Edit, Item, Tree};
+use crate::tree::{Builder, Edit, Item, KeyBytes, Tree};
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use bytes::Bytes;
@@ -47,6 +47,11 @@ impl Item for AttachedKey {
 
     fn key(&self) -> &[u8] {
         &self.0
+    }
+
+    #[inline]
+    fn key_bytes(key: &[u8]) -> Option<KeyBytes<'_>> {
+        Some(KeyBytes::new(key))
     }
 
     fn fence(&self) -> Bytes {
@@ -220,6 +225,14 @@ impl Sessions {
     /// session may have been renewed since.
     pub fn is_over(&self, id: i64, log_time: u64) -> bool {
         self.time(id).is_some_and(|time| time.end() <= log_time)
+    }
+
+    /// The work of [`Self::keys`].
+    pub fn work_of_keys(&self, id: i64) -> u64 {
+        match id {
+            ALL_SESSIONS => self.work_of_scan() + Meter::VISIT * (self.bytes / cost(&[])),
+            _ => Meter::VISIT * self.held.get(&id).map_or(0, |it| it.keys.weight()),
+        }
     }
 
     /// The keys of a session, in order, or those of [`ALL_SESSIONS`].

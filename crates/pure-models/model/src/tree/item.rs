@@ -1,5 +1,6 @@
 //! The trait for tree items, and the edits that can be applied to one.
 
+use super::key_bytes::KeyBytes;
 use core::borrow::Borrow;
 use core::fmt::Debug;
 
@@ -13,6 +14,11 @@ pub trait Item: Clone {
     fn key(&self) -> &Self::Key;
     /// An owned copy of the key.
     fn fence(&self) -> Self::Fence;
+    /// The bytes of a key, which must sort as the keys do. With them a search reads one key in each node, so keys
+    /// behind a pointer should have them. Either all keys of a type have them, or none.
+    fn key_bytes(_key: &Self::Key) -> Option<KeyBytes<'_>> {
+        None
+    }
     /// How much it counts in the weight of a range.
     fn weight(&self) -> u64 {
         1
@@ -27,4 +33,15 @@ pub enum Edit<T> {
     Set(T),
     /// Remove the item.
     Remove,
+}
+
+/// What a walk does with the item that it has visited.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Visit {
+    /// Keep the item, and continue.
+    Keep,
+    /// Remove the item, and continue.
+    Remove,
+    /// Keep the item, and end the walk.
+    Stop,
 }

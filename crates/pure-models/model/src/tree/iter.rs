@@ -28,13 +28,13 @@ impl<'a, T: Item> Iter<'a, T> {
         loop {
             match node {
                 TreeNode::Leaf(items) => {
-                    let at = items.partition_point(|item| item.key() < key);
+                    let at = items.count_before(key, false);
                     iter.leaf = items.get(at..).unwrap_or_default().iter();
                     return iter;
                 }
-                TreeNode::Inner(branches) => {
-                    let at = TreeNode::child(branches, key);
-                    let mut rest = branches.get(at..).unwrap_or_default().iter();
+                TreeNode::Inner(inner) => {
+                    let at = inner.index_of(key);
+                    let mut rest = inner.branches.get(at..).unwrap_or_default().iter();
                     let Some(branch) = rest.next() else { return iter };
                     iter.above.push(rest);
                     node = &branch.node;
@@ -55,8 +55,8 @@ impl<'a, T: Item> Iter<'a, T> {
                     self.leaf = items.iter();
                     return;
                 }
-                TreeNode::Inner(branches) => {
-                    let mut rest = branches.iter();
+                TreeNode::Inner(inner) => {
+                    let mut rest = inner.branches.iter();
                     let Some(branch) = rest.find(|it| it.weight >= self.weight_min) else { return };
                     self.above.push(rest);
                     node = &branch.node;

@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scenario::faults::{failover, grow, links, replace};
-use scenario::{agents, isolation, proxy, restart, scale, watch, workloads};
+use scenario::{agents, isolation, kubernetes, proxy, restart, scale, watch, workloads};
 use std::process::ExitCode;
 
 /// Compare Trimaran with etcd, ZooKeeper and Consul. Use an otherwise idle machine.
@@ -24,13 +24,15 @@ struct Cli {
 enum Command {
     /// Compare every workload with etcd, ZooKeeper and Consul: print tables and draw a chart
     Workloads(workloads::Args),
+    /// Compare the latency with etcd's under the load of a large Kubernetes cluster
+    Kubernetes(kubernetes::Args),
     /// Compare the agents with Consul's, and measure thousands of idle ones (needs network namespaces)
     Agents(agents::Args),
     /// Measure the write outage after the leader is killed or frozen
     Failover(failover::Args),
     /// Measure the pause of writes while one member with 300 MB grows to three
     Grow(grow::Args),
-    /// Measure the latency of an etcd client beside the costliest requests of ZooKeeper and Consul
+    /// Measure the latency of an etcd client beside the costliest requests of each API
     Isolation(isolation::Args),
     /// Measure the effect of slow links and disks (needs root)
     Links(links::Args),
@@ -61,6 +63,7 @@ fn main() -> ExitCode {
     }
     xtask::exit_code(match &command {
         Command::Workloads(args) => workloads::run(&setup, args),
+        Command::Kubernetes(args) => kubernetes::run(&setup, args),
         Command::Agents(args) => agents::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),
         Command::Grow(args) => grow::run(&setup, args),

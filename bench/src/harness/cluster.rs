@@ -1,10 +1,13 @@
 //! A cluster of processes on this machine, three at first. Dropping it kills them and deletes their data.
 
 use super::setup::{Setup, work_dir};
+use crate::load::gap::send_signal;
 use crate::load::plan::Plan;
 use crate::load::run::measure;
+use crate::load::stats::cpu;
 use crate::load::stats::report::Report;
 use rustix::fs::{major, minor, syncfs};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -260,6 +263,34 @@ impl Cluster {
         })
     }
 
+    /// Waits until the work that a fill has left is done, so that it does not count in the run. It gives up on
+    /// members that stay busy for ten seconds.
+    pub(crate) fn settle(&self) -> Result {
+        const STEP: Duration = Duration::from_millis(250);
+        self.wait_until_converged()?;
+        for _ in 0..40 {
+            let before = cpu::used(&self.pids())?;
+            thread::sleep(STEP);
+            if cpu::used(&self.pids())?.saturating_sub(before) < STEP / 10 {
+                break;
+            }
+        }
+        Ok(syncfs(File::open(&self.dir)?)?)
+    }
+
+    /// Asks all members to stop, and waits for them.
+    fn terminate(&mut self) {
+        let start = Instant::now();
+        for node in &mut self.nodes {
+            if node.is_running() {
+                let _ = send_signal(node.pid(), Signal::TERM);
+            }
+        }
+        while self.nodes.iter_mut().any(Node::is_running) && start.elapsed() < TIMEOUT {
+            thread::sleep(Duration::from_millis(20));
+        }
+    }
+
     /// Polls until there is a value. `what` completes "the cluster does not".
     pub(crate) fn wait<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
         let start = Instant::now();
@@ -334,6 +365,10 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        // An instrumented program writes its profile when it exits, and not when it is killed.
+        if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
+            self.terminate();
+        }
         self.nodes.iter_mut().for_each(Node::kill);
         let _ = fs::remove_dir_all(&self.dir);
     }
@@ -366,6 +401,10 @@ impl Node {
     /// The address of a listener for ZooKeeper's or Consul's clients, or else that of etcd's API.
     pub(crate) fn address(&self, listener: usize) -> String {
         self.listeners.get(listener).unwrap_or(&self.endpoint).clone()
+    }
+
+    fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
     }
 
     fn kill(&mut self) {

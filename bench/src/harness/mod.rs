@@ -5,6 +5,8 @@ pub(crate) mod compaction;
 pub(crate) mod consul;
 pub(crate) mod dev;
 pub(crate) mod results;
+pub(crate) mod sample;
 pub(crate) mod setup;
 pub(crate) mod svg;
+pub(crate) mod table;
 pub(crate) mod zookeeper;

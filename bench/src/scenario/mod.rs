@@ -3,6 +3,7 @@
 pub(crate) mod agents;
 pub(crate) mod faults;
 pub(crate) mod isolation;
+pub(crate) mod kubernetes;
 pub(crate) mod proxy;
 pub(crate) mod restart;
 pub(crate) mod scale;

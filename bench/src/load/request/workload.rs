@@ -183,15 +183,25 @@ fn read_revision(response: &TxnResponse) -> Option<i64> {
 
 /// Writes the key if it was last modified at the revision `seen`, and otherwise reads it.
 pub(crate) fn compare_and_swap(number: u64, seen: i64, value: &Bytes) -> TxnRequest {
+    swap_key(key(number).into(), seen, value.clone())
+}
+
+/// The same for any key.
+pub(crate) fn swap_key(key: Bytes, seen: i64, value: Bytes) -> TxnRequest {
     let compare = Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Mod.into(),
-        key: key(number).into(),
+        key: key.clone(),
         target_union: Some(TargetUnion::ModRevision(seen)),
         ..Compare::default()
     };
-    let read = RequestOp { request: Some(Request::RequestRange(range(number, false))) };
-    TxnRequest { compare: vec![compare], failure: vec![read], ..put_all([number], value) }
+    let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
+    let write = PutRequest { key, value, ..PutRequest::default() };
+    TxnRequest {
+        compare: vec![compare],
+        success: vec![RequestOp { request: Some(Request::RequestPut(write)) }],
+        failure: vec![RequestOp { request: Some(Request::RequestRange(read)) }],
+    }
 }
 
 /// A transaction that writes these keys.

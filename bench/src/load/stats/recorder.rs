@@ -134,7 +134,7 @@ pub(crate) struct Latency {
     pub(crate) p50: f64,
     p90: f64,
     pub(crate) p99: f64,
-    p99_9: f64,
+    pub(crate) p99_9: f64,
     pub(crate) max: f64,
 }
 

@@ -1,6 +1,6 @@
 //! Draws the time and the CPU time of every workload, as fractions of the peer's, in one SVG chart.
 
-use super::sample::{Comparison, Section, Unit};
+use crate::harness::sample::{Comparison, Section, Unit};
 use crate::harness::svg::{page, rectangle, text};
 
 const TITLE: &str =
@@ -63,8 +63,8 @@ fn draw_bar(ratio: f64, x: f64, y: f64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::Sample;
     use super::*;
+    use crate::harness::sample::Sample;
 
     #[test]
     fn bars_are_proportional_and_show_their_ratios() {

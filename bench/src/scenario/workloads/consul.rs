@@ -3,11 +3,11 @@
 //! The loads share one cluster of each system. The fault has new ones, in which Consul has shorter timeouts.
 
 use super::flags::{ConsulFlags, Flags};
-use super::sample::{Sample, count, size};
 use super::side::Side;
 use super::suite::{Clusters, Stage, Suite};
 use crate::harness::cluster::{Cluster, System};
 use crate::harness::consul::{self as servers, FOR_FAILOVER, FOR_LOAD};
+use crate::harness::sample::{Sample, count, size};
 use crate::harness::setup::{Setup, version};
 use crate::load::plain::call::Call;
 use crate::load::plain::http::{

@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use xtask::Result;
 
 /// The duration of a run unless `--seconds` is given.
-const SECONDS: u64 = 3;
+const SECONDS: u64 = 5;
 /// The keys of the rows with large values.
 const LARGE_KEYS: u64 = 200;
 
 #[derive(clap::Args)]
 pub(super) struct Flags {
     /// Number of runs of each system for a row
-    #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..=100))]
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=100))]
     pub(super) pairs: u64,
     /// Measure only one system
     #[arg(long, value_enum, value_name = "SYSTEM")]
@@ -51,7 +51,7 @@ pub(super) struct Flags {
 #[command(next_help_heading = "Compared with ZooKeeper")]
 pub(super) struct ZookeeperFlags {
     /// Seconds of load in which Java compiles ZooKeeper, before the first row
-    #[arg(long, value_name = "SECONDS", default_value_t = 24)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 32)]
     pub(super) jit: u64,
     /// ZooKeeper's tickTime; it detects a frozen leader after five ticks
     #[arg(long, value_name = "MS", default_value_t = 2000)]

@@ -1,7 +1,7 @@
 //! The cluster of one of the two systems that a row compares.
 
-use super::sample::{Sample, Unit};
 use crate::harness::cluster::{Cluster, Node, mean_mib, memory, peak_memory};
+use crate::harness::sample::{Sample, Unit};
 use crate::load::gap::send_signal;
 use crate::load::plain::call::Call;
 use crate::load::plain::{closed, outage};

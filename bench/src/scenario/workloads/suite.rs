@@ -1,9 +1,9 @@
 //! Describes the rows that compare Trimaran with one peer, and the clusters that they run on.
 
 use super::flags::Flags;
-use super::sample::Sample;
 use super::side::Side;
 use crate::harness::cluster::System;
+use crate::harness::sample::Sample;
 use crate::harness::setup::Setup;
 use xtask::Result;
 

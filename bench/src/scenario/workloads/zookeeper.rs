@@ -4,10 +4,10 @@
 //! with a large tree, and so does the memory.
 
 use super::flags::{Flags, ZookeeperFlags};
-use super::sample::{Sample, Unit, count, size};
 use super::side::Side;
 use super::suite::{Clusters, Stage, Suite};
 use crate::harness::cluster::{Cluster, System};
+use crate::harness::sample::{Sample, Unit, count, size};
 use crate::harness::setup::Setup;
 use crate::harness::zookeeper::{self as ensemble, FOR_MEMORY, FOR_SPEED};
 use crate::load::plain::call::Call;
@@ -100,12 +100,19 @@ fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Re
     create(flags, &side, "", FIRST_LARGE, plan(flags, &side, &flags.large())?.keys)?;
     // Trimaran gets a short warm-up too, so that neither side starts with untouched memory.
     let seconds = if side.name == PEER { flags.zookeeper.jit } else { flags.zookeeper.jit / 6 };
-    eprintln!("warming up {} for {seconds} s", side.name);
-    for (call, seconds) in
-        [(get(val_size, false), seconds / 4), (set(val_size), seconds - seconds / 4)]
-    {
-        measure(&plan(flags, &side, &format!("--warmup 0 --seconds {}", seconds.max(1)))?, &call)?;
+    if seconds == 0 {
+        return Ok(side);
     }
+    eprintln!("warming up {} for {seconds} s", side.name);
+    let warm_up = |row: &str, call: Call, sixteenths: u64| {
+        let row = format!("{row} --warmup 0 --seconds {}", (seconds * sixteenths / 16).max(1));
+        measure(&plan(flags, &side, &row)?, &call)
+    };
+    // The rarer requests come first, because each new kind makes Java discard code that it has compiled.
+    warm_up(&flags.list()?, children(flags.keys(10)?), 1)?;
+    warm_up(&multi_flags(flags)?, set_batch(val_size), 3)?;
+    warm_up("", get(val_size, false), 3)?;
+    warm_up("", set(val_size), 9)?;
     Ok(side)
 }
 
@@ -168,9 +175,12 @@ fn swaps(flags: &Flags, side: &mut Side) -> Result<Sample> {
     Ok(Sample::throughput("getData, then setData of that version", Timing::of(&report)?))
 }
 
+fn multi_flags(flags: &Flags) -> Result<String> {
+    Ok(format!("--clients 16 --conns 16 --keys {}", flags.keys(1)? / BATCH))
+}
+
 fn multis(flags: &Flags, side: &mut Side) -> Result<Sample> {
-    let plan =
-        plan(flags, side, &format!("--clients 16 --conns 16 --keys {}", flags.keys(1)? / BATCH))?;
+    let plan = plan(flags, side, &multi_flags(flags)?)?;
     let timing = measure(&plan, &set_batch(plan.val_size))?;
     Ok(Sample::throughput(format!("multi of {BATCH} setData"), timing))
 }

@@ -2,45 +2,65 @@
 
 use super::measure::{check, measure_writes, with_clients};
 use crate::harness::compaction::with_compactions;
+use crate::harness::sample::{Sample, Unit, size};
 use crate::load::plan::{Plan, Verb};
 use crate::load::request::workload::{distinct, put, put_all, range, scattered, value};
 use crate::load::run;
 use crate::load::stats::timing::Timing;
 use crate::load::worker::clients::{Clients, Turn};
 use crate::scenario::workloads::flags::Flags;
-use crate::scenario::workloads::sample::{Sample, size};
 use crate::scenario::workloads::side::Side;
 use std::cell::Cell;
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 use xtask::Result;
 
 /// As many as etcd allows by default.
 const PUTS_PER_TXN: u64 = 128;
+const LOOP_CPU: &str = "trimaran_event_loop_cpu_seconds_total";
 const ONE_CLIENT: &str = "--clients 1 --conns 1 --keys 1000";
 
 pub(super) fn puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
     let plan = filled(flags, side, Verb::Put)?;
     let name = format!("put of {}", size(plan.val_size));
-    let sample = |name: String, timing: Timing| {
-        Sample::throughput(name, timing).with_p50(timing).with_p99(timing)
-    };
     let Some(seconds) = flags.compact_every else {
         let memory_mib = side.memory_mib();
-        return Ok(sample(name, Timing::of(&run::measure(&plan)?)?).with_memory(memory_mib));
+        return Ok(measure_load(name, side, &plan)?.with_memory(memory_mib));
     };
     // Compactions bound the history, so the row reports the peak memory of the run.
     let interval = Duration::from_secs(seconds);
-    let (report, compacted) = with_compactions(&side.cluster, interval, || run::measure(&plan));
-    let timing = Timing::of(&report?)?;
+    let name = format!("{name}, with a compaction every {seconds} s");
+    let (sample, compacted) =
+        with_compactions(&side.cluster, interval, || measure_load(name, side, &plan));
+    let sample = sample?;
     compacted?;
-    Ok(sample(format!("{name}, with a compaction every {seconds} s"), timing))
+    Ok(sample)
 }
 
 pub(super) fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
     let plan = filled(flags, side, Verb::Get)?;
-    let timing = Timing::of(&run::measure(&plan)?)?;
-    let name = format!("linearizable get of {}", size(plan.val_size));
-    Ok(Sample::throughput(name, timing).with_p50(timing).with_p99(timing))
+    measure_load(format!("linearizable get of {}", size(plan.val_size)), side, &plan)
+}
+
+/// Runs the plan. The CPU time of the leader's event loop bounds the rate on any number of cores.
+fn measure_load(name: String, side: &Side, plan: &Plan) -> Result<Sample> {
+    let leader = side.leader()?;
+    thread::scope(|scope| {
+        let load = scope.spawn(|| run::measure(plan));
+        thread::sleep(Duration::from_secs(plan.warmup));
+        let before = leader.metric(LOOP_CPU)?;
+        let start = Instant::now();
+        thread::sleep(Duration::from_secs(plan.seconds));
+        let cores = (leader.metric(LOOP_CPU)? - before) / start.elapsed().as_secs_f64();
+        let timing = Timing::of(&load.join().map_err(|_| "the load has panicked")??)?;
+        // etcd and release 0.1 lack the metric.
+        let limit = if cores > 0.0 { timing.per_second / cores } else { f64::NAN };
+        Ok(Sample::throughput(name, timing)
+            .with_p50(timing)
+            .with_p99(timing)
+            .with("CPU time of the leader's event loop", Unit::Micros, 1e6 / limit)
+            .with("estimate: the rate at which that loop fills a core", Unit::PerSecond, limit))
+    })
 }
 
 /// Writes all keys, and returns the plan for `bench load`, whose generator is the cheapest.

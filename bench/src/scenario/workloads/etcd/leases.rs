@@ -1,11 +1,11 @@
 //! The rows with leases and locks.
 
 use super::measure::{check, measure_writes, with_clients};
+use crate::harness::sample::Sample;
 use crate::load::request::workload::{put, value};
 use crate::load::worker::channel::Channel;
 use crate::load::worker::clients::{Clients, Turn};
 use crate::scenario::workloads::flags::Flags;
-use crate::scenario::workloads::sample::Sample;
 use crate::scenario::workloads::side::Side;
 use client::wire::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use futures_util::future::try_join_all;

@@ -7,10 +7,10 @@ mod ranges;
 mod watches;
 
 use super::flags::Flags;
-use super::sample::Sample;
 use super::side::{Side, outage_sample};
 use super::suite::{Clusters, Stage, Suite};
 use crate::harness::cluster::{Cluster, LARGEST_QUOTA, System};
+use crate::harness::sample::Sample;
 use crate::harness::setup::{Setup, version};
 use crate::scenario::faults::failover::outage_ms;
 use rustix::process::Signal;

@@ -1,13 +1,13 @@
 //! The rows that list, count, delete and compact many keys.
 
 use super::measure::{check, with_clients};
+use crate::harness::sample::{Sample, count};
 use crate::load::error::CallError;
 use crate::load::request::template::key;
 use crate::load::request::workload::{all_keys, range, scattered};
 use crate::load::stats::timing::Timing;
 use crate::load::worker::clients::{Clients, Turn, Until, check_count};
 use crate::scenario::workloads::flags::Flags;
-use crate::scenario::workloads::sample::{Sample, count};
 use crate::scenario::workloads::side::Side;
 use client::wire::{CompactionRequest, DeleteRangeRequest, RangeRequest};
 use std::time::Duration;

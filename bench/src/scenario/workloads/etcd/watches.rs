@@ -1,6 +1,7 @@
 //! The rows with watches.
 
 use super::measure::{check, measure_writes, with_clients};
+use crate::harness::sample::{Sample, count};
 use crate::load::request::template::{PREFIX, key};
 use crate::load::request::workload::{compare_and_swap, put, scattered, value};
 use crate::load::stats::timing::Timing;
@@ -8,7 +9,6 @@ use crate::load::watchers::events::{Events, measure_delays};
 use crate::load::watchers::stream::prefix;
 use crate::load::worker::clients::{Clients, Turn, Until};
 use crate::scenario::workloads::flags::Flags;
-use crate::scenario::workloads::sample::{Sample, count};
 use crate::scenario::workloads::side::Side;
 use client::wire::{PutRequest, WatchCreateRequest};
 use std::cell::RefCell;

@@ -1,11 +1,11 @@
 //! What one run of a row measures, and the medians of both systems. A value that was not measured is NaN.
 
-use crate::harness::results::median;
+use super::results::median;
 use crate::load::stats::timing::Timing;
 use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unit {
+pub(crate) enum Unit {
     PerSecond,
     Millis,
     /// CPU time per operation.
@@ -15,7 +15,7 @@ pub(super) enum Unit {
 
 impl Unit {
     /// The value with its unit, or nothing if it was not measured.
-    pub(super) fn format(self, value: f64) -> String {
+    pub(crate) fn format(self, value: f64) -> String {
         match self {
             _ if value.is_nan() => String::new(),
             Self::PerSecond => number(value) + "/s",
@@ -28,17 +28,17 @@ impl Unit {
 }
 
 /// One run of one system.
-pub(super) struct Sample {
+pub(crate) struct Sample {
     /// The first figure describes the workload; the others add details.
     figures: Vec<(String, Unit, f64)>,
     /// The CPU time of all nodes per operation.
-    pub(super) cpu_us: f64,
+    pub(crate) cpu_us: f64,
     /// The mean resident memory of the nodes.
-    pub(super) memory_mib: f64,
+    pub(crate) memory_mib: f64,
 }
 
 impl Sample {
-    pub(super) fn new(workload: impl Into<String>, unit: Unit, value: f64) -> Self {
+    pub(crate) fn new(workload: impl Into<String>, unit: Unit, value: f64) -> Self {
         Self {
             figures: vec![(workload.into(), unit, value)],
             cpu_us: f64::NAN,
@@ -47,32 +47,32 @@ impl Sample {
     }
 
     /// Throughput and CPU time.
-    pub(super) fn throughput(workload: impl Into<String>, timing: Timing) -> Self {
+    pub(crate) fn throughput(workload: impl Into<String>, timing: Timing) -> Self {
         Self { cpu_us: timing.cpu_us, ..Self::new(workload, Unit::PerSecond, timing.per_second) }
     }
 
     /// Median latency and CPU time.
-    pub(super) fn latency(workload: impl Into<String>, timing: Timing) -> Self {
+    pub(crate) fn latency(workload: impl Into<String>, timing: Timing) -> Self {
         Self {
             cpu_us: timing.cpu_us,
             ..Self::new(workload, Unit::Millis, timing.latency_us.p50 / 1e3)
         }
     }
 
-    pub(super) fn with(mut self, detail: &str, unit: Unit, value: f64) -> Self {
+    pub(crate) fn with(mut self, detail: &str, unit: Unit, value: f64) -> Self {
         self.figures.push((detail.into(), unit, value));
         self
     }
 
-    pub(super) fn with_p50(self, timing: Timing) -> Self {
+    pub(crate) fn with_p50(self, timing: Timing) -> Self {
         self.with("p50", Unit::Millis, timing.latency_us.p50 / 1e3)
     }
 
-    pub(super) fn with_p99(self, timing: Timing) -> Self {
+    pub(crate) fn with_p99(self, timing: Timing) -> Self {
         self.with("p99", Unit::Millis, timing.latency_us.p99 / 1e3)
     }
 
-    pub(super) fn with_memory(self, memory_mib: f64) -> Self {
+    pub(crate) fn with_memory(self, memory_mib: f64) -> Self {
         Self { memory_mib, ..self }
     }
 }
@@ -93,15 +93,15 @@ impl fmt::Display for Sample {
 
 /// The medians of one figure.
 #[derive(Clone, Copy)]
-pub(super) struct Medians {
-    pub(super) unit: Unit,
-    pub(super) ours: f64,
-    pub(super) theirs: f64,
+pub(crate) struct Medians {
+    pub(crate) unit: Unit,
+    pub(crate) ours: f64,
+    pub(crate) theirs: f64,
 }
 
 impl Medians {
     /// Trimaran's cost divided by the peer's, so less is always better. A throughput counts as time per operation.
-    pub(super) fn ratio(self) -> f64 {
+    pub(crate) fn ratio(self) -> f64 {
         match self.unit {
             Unit::PerSecond => self.theirs / self.ours,
             Unit::Millis | Unit::Micros | Unit::Mebibytes => self.ours / self.theirs,
@@ -110,17 +110,17 @@ impl Medians {
 }
 
 /// The result of a row.
-pub(super) struct Comparison {
-    pub(super) name: &'static str,
+pub(crate) struct Comparison {
+    pub(crate) name: &'static str,
     /// Empty if the row has failed.
-    pub(super) figures: Vec<(String, Medians)>,
-    pub(super) cpu: Medians,
-    pub(super) memory: Medians,
+    pub(crate) figures: Vec<(String, Medians)>,
+    pub(crate) cpu: Medians,
+    pub(crate) memory: Medians,
 }
 
 impl Comparison {
     /// `runs` are those of Trimaran and those of the peer.
-    pub(super) fn of(name: &'static str, runs: &[Vec<Sample>; 2]) -> Self {
+    pub(crate) fn of(name: &'static str, runs: &[Vec<Sample>; 2]) -> Self {
         let medians = |unit, value: &dyn Fn(&Sample) -> f64| {
             let [ours, theirs] =
                 runs.each_ref().map(|runs| median(runs.iter().map(value).collect()));
@@ -135,15 +135,15 @@ impl Comparison {
         Self { name, figures: figures.collect(), cpu, memory }
     }
 
-    pub(super) fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.figures.is_empty()
     }
 }
 
 /// The rows that compare Trimaran with one peer.
-pub(super) struct Section {
-    pub(super) peer: String,
-    pub(super) rows: Vec<Comparison>,
+pub(crate) struct Section {
+    pub(crate) peer: String,
+    pub(crate) rows: Vec<Comparison>,
 }
 
 /// About three significant digits, or a whole number with separators.
@@ -157,7 +157,7 @@ fn number(value: f64) -> String {
 }
 
 /// A whole number with separators.
-pub(super) fn count(count: u64) -> String {
+pub(crate) fn count(count: u64) -> String {
     match count {
         ..1000 => count.to_string(),
         _ => format!("{},{:03}", self::count(count / 1000), count % 1000),
@@ -165,7 +165,7 @@ pub(super) fn count(count: u64) -> String {
 }
 
 /// The size of a value.
-pub(super) fn size(bytes: usize) -> String {
+pub(crate) fn size(bytes: usize) -> String {
     if bytes < 10_000 {
         format!("{} bytes", count(bytes as u64))
     } else {

@@ -3,23 +3,24 @@
 use super::sample::{Comparison, Medians, Section, Unit};
 
 /// The first two lines of the table of throughputs and latencies.
-pub(super) fn header(peer: &str) -> String {
+pub(crate) fn header(peer: &str) -> String {
     format!("| row | workload | Trimaran | {peer} | ratio |\n|---|---|---|---|---|")
 }
 
-/// One line for the workload, and one for each of its details.
-pub(super) fn lines(row: &Comparison) -> String {
+/// One line for the workload, and one for each of its details that was measured.
+pub(crate) fn lines(row: &Comparison) -> String {
     let Some(((workload, first), details)) = row.figures.split_first() else {
         return format!("| `{}` | **FAILED** | | | |\n", row.name);
     };
     let first = format!("| `{}` | {workload} | {} |\n", row.name, cells(*first));
     let detail =
         |(name, medians): &(String, Medians)| format!("| | {name} | {} |\n", cells(*medians));
-    first + &details.iter().map(detail).collect::<String>()
+    let measured = details.iter().filter(|it| !(it.1.ours.is_nan() && it.1.theirs.is_nan()));
+    first + &measured.map(detail).collect::<String>()
 }
 
 /// The table of CPU time per operation and memory per node, for the rows that measure them.
-pub(super) fn resources(section: &Section) -> String {
+pub(crate) fn resources(section: &Section) -> String {
     let peer = &section.peer;
     let header = format!(
         "| row | CPU, Trimaran | CPU, {peer} | ratio | memory, Trimaran | memory, {peer} | ratio |\n\
@@ -47,7 +48,7 @@ fn cells(medians: Medians) -> String {
 }
 
 /// A list item that names the rows with the highest ratios of time, CPU time and memory.
-pub(super) fn worst_rows(section: &Section) -> String {
+pub(crate) fn worst_rows(section: &Section) -> String {
     let mut all = Vec::new();
     for row in &section.rows {
         let name = format!("`{}`", row.name);

@@ -1,0 +1,131 @@
+//! The objects of one kind, and the requests that an API server makes for them. Every response is checked.
+
+use crate::load::error::CallError;
+use crate::load::request::workload::{distinct, scattered, swap_key, value};
+use crate::load::worker::channel::Channel;
+use bytes::Bytes;
+use client::wire::RangeRequest;
+use proto::mvccpb::KeyValue;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::Mutex;
+
+const KEY_BYTES: usize = 65;
+/// The page size of Kubernetes' clients.
+const PAGE: i64 = 500;
+
+pub(super) struct Resource {
+    pub(super) prefix: &'static str,
+    sizes: Range<usize>,
+    letters: Bytes,
+    /// The revision of each object, or 0 before it exists. An update holds the lock, so that the next one cannot conflict with it.
+    revisions: Vec<Mutex<i64>>,
+    writes: AtomicU64,
+}
+
+impl Resource {
+    /// The Lease objects of nodes. They are ordinary keys, and use none of etcd's leases.
+    pub(super) fn leases(count: u64) -> Self {
+        Self::new("/registry/leases/kube-node-lease/", 450..550, count)
+    }
+
+    pub(super) fn pods(count: u64) -> Self {
+        Self::new("/registry/pods/", 5_000..15_000, count)
+    }
+
+    fn new(prefix: &'static str, sizes: Range<usize>, count: u64) -> Self {
+        let letters = value(sizes.end, false);
+        let revisions = (0..count).map(|_| Mutex::new(0)).collect();
+        Self { prefix, sizes, letters, revisions, writes: AtomicU64::new(0) }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.revisions.len() as u64
+    }
+
+    /// Keys sort as their numbers do.
+    fn key(&self, number: u64) -> Bytes {
+        let name = format!("{}group-{:06}/name-{:03}-", self.prefix, number / 1000, number % 1000);
+        format!("{name:x<KEY_BYTES$}").into()
+    }
+
+    fn size(&self, number: u64) -> usize {
+        self.sizes.start + scattered(number, self.sizes.len() as u64) as usize
+    }
+
+    fn is_object(&self, number: u64, found: &KeyValue) -> bool {
+        found.key == self.key(number) && found.value.len() == self.size(number)
+    }
+
+    /// Creates or updates an object by compare-and-swap, and returns its new revision.
+    pub(super) async fn write(&self, channel: &Channel, number: u64) -> Result<i64, CallError> {
+        let mut revision =
+            self.revisions.get(number as usize).ok_or(CallError::NoKey)?.lock().await;
+        let serial = self.writes.fetch_add(1, Ordering::Relaxed);
+        let value = distinct(&self.letters.slice(..self.size(number)), serial);
+        let response = channel.call(&swap_key(self.key(number), *revision, value)).await?;
+        if !response.succeeded {
+            return Err(CallError::BadResponse);
+        }
+        *revision = response.header.ok_or(CallError::BadResponse)?.revision;
+        Ok(*revision)
+    }
+
+    /// Makes a linearizable read of an object, and returns the store's revision.
+    pub(super) async fn read(&self, channel: &Channel, number: u64) -> Result<i64, CallError> {
+        let request = RangeRequest { key: self.key(number), ..Default::default() };
+        let response = channel.call(&request).await?;
+        if !matches!(&response.kvs[..], [found] if self.is_object(number, found)) {
+            return Err(CallError::BadResponse);
+        }
+        Ok(response.header.ok_or(CallError::BadResponse)?.revision)
+    }
+
+    /// Lists these objects in pages, all at the revision of the first page.
+    pub(super) async fn list(
+        &self,
+        channel: &Channel,
+        mut numbers: Range<u64>,
+    ) -> Result<(), CallError> {
+        let range_end = self.key(numbers.end);
+        let mut request = RangeRequest { range_end, limit: PAGE, ..Default::default() };
+        while !numbers.is_empty() {
+            request.key = self.key(numbers.start);
+            let page = channel.call(&request).await?;
+            for found in &page.kvs {
+                if !numbers.next().is_some_and(|number| self.is_object(number, found)) {
+                    return Err(CallError::BadResponse);
+                }
+            }
+            if page.kvs.is_empty() || page.more == numbers.is_empty() {
+                return Err(CallError::BadResponse);
+            }
+            if request.revision == 0 {
+                request.revision = page.header.ok_or(CallError::BadResponse)?.revision;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_65_bytes_and_sort_as_their_numbers() {
+        for resource in [Resource::leases(0), Resource::pods(0)] {
+            let keys = [0, 9, 10, 999, 1000, 50_000].map(|number| resource.key(number));
+            assert!(keys.is_sorted_by(|left, right| left < right));
+            assert!(keys.iter().all(|key| key.len() == 65));
+        }
+    }
+
+    #[test]
+    fn the_sizes_of_pods_are_spread_evenly_from_5_to_15_kb() {
+        let pods = Resource::pods(0);
+        let mut sizes: Vec<_> = (0..10_000).map(|number| pods.size(number)).collect();
+        sizes.sort_unstable();
+        assert!(sizes.into_iter().eq(5_000..15_000));
+    }
+}

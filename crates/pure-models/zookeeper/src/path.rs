@@ -9,6 +9,9 @@ use core::fmt;
 /// The znode that lists the members of the cluster.
 pub const CONFIG: &str = "/zookeeper/config";
 
+/// The znode below which clients set quotas.
+pub(crate) const QUOTAS: &str = "/zookeeper/quota";
+
 /// A path, which may be illegal. Paths sort by their directory first, so the children of a znode are neighbours.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Path {

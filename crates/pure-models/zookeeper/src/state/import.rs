@@ -3,9 +3,9 @@
 use super::snapshot::ZXID_MAX;
 use super::write::CONTAINER_GRACE_MS;
 use super::znodes::{StoredZnode, Znode};
-use super::{Data, FIXED, QUOTAS};
+use super::{Data, FIXED};
 use crate::acl;
-use crate::path::{CONFIG, Path};
+use crate::path::{CONFIG, Path, QUOTAS};
 use crate::request::Mode;
 use crate::response::Stat;
 use alloc::vec::Vec;
@@ -72,7 +72,7 @@ impl Data {
         // ZooKeeper does not log the usage of a quota, so each member's snapshot has that of another time.
         for path in of_quotas {
             if let Some((text, old)) = data.usage_text(&path).zip(data.znodes.get(&path).cloned()) {
-                data.znodes.set(&path, Some(old.with_data(Some(&text))));
+                data.znodes.insert(old.with_data(Some(&text)));
             }
         }
         match data.find_invalid_znode() {
@@ -116,6 +116,6 @@ impl Data {
     /// The version that clients see counts creations and deletions, and each missing child was deleted.
     fn set_imported(&mut self, mut znode: Znode) {
         znode.stat.cversion = znode.created.wrapping_mul(2).wrapping_sub(znode.stat.num_children);
-        self.znodes.set(&znode.path.clone(), Some(znode));
+        self.znodes.insert(znode);
     }
 }

@@ -11,8 +11,8 @@ mod work;
 mod write;
 mod znodes;
 
-use crate::acl::{Acl, Acls, permission};
-use crate::path::{CONFIG, Path};
+use crate::acl::{Acl, permission};
+use crate::path::{CONFIG, Path, QUOTAS};
 use crate::request::{Attachment, Command};
 use crate::response::{Change, Code, Event, Outcome, Reply, Response};
 use alloc::collections::BTreeSet;
@@ -31,7 +31,6 @@ pub use znodes::StoredZnode;
 pub(crate) use znodes::ZNODE_COST;
 use znodes::{Znode, Znodes};
 
-const QUOTAS: &str = "/zookeeper/quota";
 /// These znodes always exist.
 const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
 
@@ -112,7 +111,7 @@ impl Default for Data {
             // ZooKeeper does not count these as created, and derives the version from both numbers.
             znode.stat.num_children = num_children;
             znode.stat.cversion = -num_children;
-            data.znodes.set(&path.into(), Some(znode));
+            data.znodes.insert(znode);
         }
         data
     }
@@ -312,7 +311,7 @@ impl Data {
         if let Some(old) = self.znodes.get(&path).filter(is_due) {
             let mut new = old.clone().with_data(Some(text));
             new.stat.mzxid = self.next_zxid();
-            self.znodes.set(&path, Some(new));
+            self.znodes.insert(new);
             self.record(Event::Data, &path);
         }
         Outcome::Done
@@ -320,11 +319,8 @@ impl Data {
 
     /// Adds a change of an existing znode to the running transaction.
     fn record(&mut self, event: Event, path: &Path) {
-        if let Some(Znode { path, acls, .. }) = self.znodes.get(path) {
-            let is_watched = !matches!(event, Event::Other | Event::Detached { .. });
-            let acls = if is_watched { acls.clone() } else { Acls::default() };
-            let change = Change { zxid: self.zxid.next(), event, path: path.clone(), acls };
-            self.history.push(change);
+        if let Some(znode) = self.znodes.get(path) {
+            self.history.push(znode.change(self.zxid.next(), event));
         }
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Hard limits are always enforced. Soft limits are only stored.
 
-use super::{Data, QUOTAS};
-use crate::path::Path;
+use super::Data;
+use crate::path::{Path, QUOTAS};
 use crate::response::Code;
 use alloc::format;
 use bytes::Bytes;
@@ -12,13 +12,9 @@ const LIMITS: &[u8] = b"/zookeeper_limits";
 const USAGE: &[u8] = b"/zookeeper_stats";
 
 impl Data {
-    pub(super) fn has_quotas(&self) -> bool {
-        self.znodes.get(&QUOTAS.into()).is_some_and(|it| it.stat.num_children > 0)
-    }
-
     /// Refuses to add so many znodes and bytes at `path` if that exceeds a hard limit above it.
     pub(super) fn check_quota(&self, path: &Path, count: u64, bytes: usize) -> Result<(), Code> {
-        if (count, bytes) == (0, 0) || !self.has_quotas() {
+        if (count, bytes) == (0, 0) || !self.znodes.has_quotas {
             return Ok(());
         }
         for top in path.ancestors().skip(usize::from(count > 0)) {

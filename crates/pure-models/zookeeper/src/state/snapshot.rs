@@ -214,7 +214,7 @@ impl Data {
             self.ended.insert(read.stat.ephemeral_owner);
         }
         let znode = Znode { path: path.clone(), acls: acls.clone(), ..read.clone() };
-        self.znodes.set(&path, Some(znode.with_data(read.data.as_deref())));
+        self.znodes.insert(znode.with_data(read.data.as_deref()));
         Ok((path, acls))
     }
 }

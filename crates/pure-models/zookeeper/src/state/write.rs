@@ -1,16 +1,17 @@
 //! Runs transactions. Each operation makes its checks in ZooKeeper's order, because clients see which one fails first.
 
+use super::work::work_of;
 use super::znodes::{Znode, own_acls};
 use super::{Data, FIXED, TRANSACTION_BYTES_MAX};
 use crate::acl::{self, Acls, Identity, permission};
 use crate::path::Path;
 use crate::request::{Attachment, Mode, Op};
-use crate::response::{Code, Event, Outcome};
+use crate::response::{Code, Event, Outcome, Stat};
 use alloc::format;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
-use base::{invariant, mutant, sometimes};
-use bytes::Bytes;
+use base::{invariant, mutant};
 use model::Meter;
 
 /// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
@@ -35,23 +36,22 @@ impl Data {
         if let Err(code) = self.check_session(context.session) {
             return Vec::from([code.into()]);
         }
-        // An operation that fails has changed nothing.
-        let before = (ops.len() > 1).then(|| self.znodes.clone());
+        self.znodes.begin(ops.len());
         let digest = self.znodes.digest;
         let mut outcomes = Vec::with_capacity(ops.len());
         let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         for op in ops {
             let is_over = self.history.bytes() > end || meter.check().is_err();
-            let has_room = refuse_if(is_over, Code::MarshallingError);
-            meter.charge(self.work_of(op, context.credentials));
-            match has_room.and_then(|()| self.run(context, op)) {
+            let has_quotas = self.znodes.has_quotas;
+            let charge = |guard: Option<&Znode>| {
+                meter.charge(work_of(op, guard, context.credentials, has_quotas));
+                refuse_if(is_over, Code::MarshallingError)
+            };
+            match self.run(context, op, charge) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(code) => {
-                    if let Some(znodes) = before {
-                        sometimes!(MultiUndone);
-                        self.znodes = mutant!(FailedMultiNotUndone, znodes, self.znodes.clone());
-                        self.history.undo(self.zxid);
-                    }
+                    mutant!(FailedMultiNotUndone, self.znodes.roll_back(), self.znodes.commit());
+                    self.history.undo(self.zxid);
                     invariant!(
                         I188,
                         self.znodes.digest == digest && self.history.newest() <= self.zxid
@@ -59,10 +59,11 @@ impl Data {
                     outcomes.fill(Outcome::Done);
                     outcomes.push(code.into());
                     outcomes.resize(ops.len(), Code::RuntimeInconsistency.into());
-                    break;
+                    return outcomes;
                 }
             }
         }
+        self.znodes.commit();
         outcomes
     }
 
@@ -79,56 +80,75 @@ impl Data {
         }
     }
 
-    fn run(&mut self, context: &Context<'_>, op: &Op) -> Result<Outcome, Code> {
+    /// Runs one operation. It first calls `charge` with the znode whose ACL decides, so that one search serves both.
+    fn run(
+        &mut self,
+        context: &Context<'_>,
+        op: &Op,
+        charge: impl FnOnce(Option<&Znode>) -> Result<(), Code>,
+    ) -> Result<Outcome, Code> {
         let caller = context.credentials;
         match op {
             Op::Create { path, data, acls, mode, is_sequential } => {
-                self.create(context, path, *is_sequential, data.as_deref(), acls, *mode)
+                let parent = self.znodes.get(&path.parent());
+                charge(parent)?;
+                let parent = permitted(parent, caller, permission::CREATE)?;
+                let new = Znode { mode: *mode, ..parent.child(path, *is_sequential, acls)? };
+                self.create(context, parent.mode, new, data.as_deref())
             }
             Op::Delete { path, version } => {
-                refuse_if(
-                    !path.bytes().contains(&b'/') || FIXED.iter().any(|it| path.bytes() == it),
-                    Code::BadArguments,
-                )?;
-                self.find(&path.parent(), caller, permission::DELETE)?;
-                let znode = self.znodes.get(path).ok_or(Code::NoNode)?;
-                next_version(znode.stat.version, *version)?;
-                refuse_if(znode.stat.num_children > 0, Code::NotEmpty)?;
-                self.remove(path, context.log_time);
+                let parent = self.znodes.get(&path.parent());
+                charge(parent)?;
+                let is_fixed = FIXED.iter().any(|it| path.bytes() == it);
+                refuse_if(is_fixed || !path.bytes().contains(&b'/'), Code::BadArguments)?;
+                permitted(parent, caller, permission::DELETE)?;
+                self.write(path, Event::Deleted, |old| {
+                    let stat = old.ok_or(Code::NoNode)?.stat;
+                    next_version(stat.version, *version)?;
+                    refuse_if(stat.num_children > 0, Code::NotEmpty).map(|()| None)
+                })?;
+                self.count_child(path, -1, context.log_time);
                 Ok(Outcome::Done)
             }
             Op::SetData { path, data, version } => {
-                refuse_if(!path.is_legal(), Code::BadArguments)?;
-                let old = self.find(path, caller, permission::WRITE)?;
-                self.check_quota(
-                    path,
-                    0,
-                    data.as_ref().map_or(0, Bytes::len).saturating_sub(old.length()),
-                )?;
-                let version = next_version(old.stat.version, *version)?;
-                let mut new = old.clone().with_data(data.as_deref());
-                new.stat.version = version;
-                new.stat.mzxid = self.next_zxid();
-                new.stat.mtime = context.time_ms;
-                new.restart_ttl(context.log_time);
-                new.check_size()?;
-                Ok(self.update(new, Event::Data))
+                // Only a znode that exists bounds the depth of the path, and so the work for its quotas.
+                let old = self.znodes.has_quotas.then(|| self.znodes.get(path)).flatten();
+                let growth = old.map_or(0, |it| op.stored_bytes().saturating_sub(it.length()));
+                let quota = self.check_quota(path, 0, growth);
+                let zxid = self.next_zxid();
+                let stat = self.write(path, Event::Data, |old| {
+                    charge(old)?;
+                    let mut new = target(path, old, caller, permission::WRITE)?.without_data();
+                    quota?;
+                    new.stat.version = next_version(new.stat.version, *version)?;
+                    new.stat.mzxid = zxid;
+                    new.stat.mtime = context.time_ms;
+                    new.restart_ttl(context.log_time);
+                    new.with_data(data.as_deref()).check_size().map(Some)
+                })?;
+                Ok(Outcome::Stat { stat })
             }
             Op::SetAcl { path, acls, version } => {
-                refuse_if(!path.is_legal(), Code::BadArguments)?;
-                let old = self.find(path, caller, permission::ADMIN)?;
-                let mut new = Znode { acls: own_acls(acls, None), ..old.clone() }
-                    .with_data(old.data.as_deref());
-                new.stat.aversion = next_version(old.stat.aversion, *version)?;
-                new.check_size()?;
-                Ok(self.update(new, Event::Other))
+                let stat = self.write(path, Event::Other, |old| {
+                    charge(old)?;
+                    let mut new = target(path, old, caller, permission::ADMIN)?.clone();
+                    new.stat.aversion = next_version(new.stat.aversion, *version)?;
+                    new.acls = own_acls(acls, None);
+                    new.content = new.hash_content();
+                    new.check_size().map(Some)
+                })?;
+                Ok(Outcome::Stat { stat })
             }
             Op::Check { path, version } => {
-                refuse_if(!path.is_legal(), Code::BadArguments)?;
-                next_version(self.find(path, caller, permission::READ)?.stat.version, *version)?;
+                let znode = self.znodes.get(path);
+                charge(znode)?;
+                next_version(
+                    target(path, znode, caller, permission::READ)?.stat.version,
+                    *version,
+                )?;
                 Ok(Outcome::Done)
             }
-            Op::Fail { code } => Err(*code),
+            Op::Fail { code } => charge(None).and(Err(*code)),
         }
     }
 
@@ -145,27 +165,10 @@ impl Data {
     fn create(
         &mut self,
         context: &Context<'_>,
-        path: &Path,
-        is_sequential: bool,
+        parent_mode: Mode,
+        mut new: Znode,
         data: Option<&[u8]>,
-        acls: &Acls,
-        mode: Mode,
     ) -> Result<Outcome, Code> {
-        let mut parent =
-            self.find(&path.parent(), context.credentials, permission::CREATE)?.clone();
-        let path = if is_sequential {
-            // ZooKeeper goes on with negative numbers, which sort first and break every lock.
-            refuse_if(parent.created == i32::MAX, Code::BadArguments)?;
-            &Path::from([path.bytes(), format!("{:010}", parent.created).as_bytes()].concat())
-        } else {
-            path
-        };
-        refuse_if(!path.is_legal(), Code::BadArguments)?;
-        refuse_if(self.znodes.get(path).is_some(), Code::NodeExists)?;
-        refuse_if(parent.mode == Mode::Ephemeral, Code::NoChildrenForEphemerals)?;
-        self.check_quota(path, 1, data.map_or(0, <[u8]>::len))?;
-
-        let mut new = Znode { mode, ..Znode::new(path, acls, Some(&parent.acls)) }.with_data(data);
         let zxid = self.next_zxid();
         let stat = &mut new.stat;
         stat.czxid = zxid;
@@ -173,50 +176,82 @@ impl Data {
         stat.pzxid = zxid;
         stat.ctime = context.time_ms;
         stat.mtime = context.time_ms;
-        stat.ephemeral_owner = if mode == Mode::Ephemeral { context.session.id } else { 0 };
+        stat.ephemeral_owner = if new.mode == Mode::Ephemeral { context.session.id } else { 0 };
         new.restart_ttl(context.log_time);
-        let created = Outcome::Created { path: new.path.bytes().clone(), stat: new.stat };
-        self.update(new, Event::Created);
-        parent.created = mutant!(SequenceNumberReused, parent.created, parent.stat.num_children)
-            .saturating_add(1);
-        self.count_child(parent, 1);
-        Ok(created)
+        let path = new.path.clone();
+        let quota = self.check_quota(&path, 1, data.map_or(0, <[u8]>::len));
+        let stat = self.write(&path, Event::Created, |old| {
+            refuse_if(old.is_some(), Code::NodeExists)?;
+            refuse_if(parent_mode == Mode::Ephemeral, Code::NoChildrenForEphemerals)?;
+            quota.map(|()| Some(new.with_data(data)))
+        })?;
+        self.count_child(&path, 1, context.log_time);
+        Ok(Outcome::Created { path: path.bytes().clone(), stat })
     }
 
     /// Deletes a znode that has no children.
     pub(super) fn remove(&mut self, path: &Path, log_time: u64) {
-        self.record(Event::Deleted, path);
-        self.znodes.set(path, None);
-        if let Some(mut parent) = self.znodes.get(&path.parent()).cloned() {
-            if parent.mode == Mode::Container {
+        _ = self.write(path, Event::Deleted, |_| Ok(None));
+        self.count_child(path, -1, log_time);
+    }
+
+    /// Updates the parent of a znode that was created or deleted.
+    fn count_child(&mut self, child: &Path, added: i32, log_time: u64) {
+        let zxid = self.next_zxid();
+        _ = self.write(&child.parent(), Event::Children, |old| {
+            let mut parent = old.ok_or(Code::NoNode)?.clone();
+            let stat = &mut parent.stat;
+            if added > 0 {
+                let created = mutant!(SequenceNumberReused, parent.created, stat.num_children);
+                parent.created = created.saturating_add(1);
+            } else if parent.mode == Mode::Container {
                 parent.due = log_time.saturating_add(CONTAINER_GRACE_MS);
             }
-            self.count_child(parent, -1);
-        }
+            stat.num_children = stat.num_children.saturating_add(added);
+            stat.cversion =
+                stat.cversion.wrapping_add(mutant!(DeletionLowersChildVersion, 1, added));
+            stat.pzxid = zxid;
+            Ok(Some(parent))
+        });
     }
 
-    fn count_child(&mut self, mut parent: Znode, added: i32) {
-        parent.stat.num_children = parent.stat.num_children.saturating_add(added);
-        parent.stat.cversion =
-            parent.stat.cversion.wrapping_add(mutant!(DeletionLowersChildVersion, 1, added));
-        parent.stat.pzxid = self.next_zxid();
-        self.update(parent, Event::Children);
-    }
-
-    fn update(&mut self, new: Znode, event: Event) -> Outcome {
-        let path = new.path.clone();
-        let stat = new.stat;
-        self.znodes.set(&path, Some(new));
-        self.record(event, &path);
-        Outcome::Stat { stat }
+    /// Puts at `path` what `edit` returns, and records the event. Returns the last stat of the znode.
+    fn write(
+        &mut self,
+        path: &Path,
+        event: Event,
+        edit: impl FnOnce(Option<&Znode>) -> Result<Option<Znode>, Code>,
+    ) -> Result<Stat, Code> {
+        let mut stat = Stat::default();
+        self.znodes.alter(path, |old| {
+            let new = edit(old)?.map(Arc::new);
+            let znode = new.as_deref().or(old).ok_or(Code::NoNode)?;
+            self.history.push(znode.change(self.zxid.next(), event));
+            stat = znode.stat;
+            Ok(new)
+        })?;
+        Ok(stat)
     }
 }
 
 impl Znode {
+    /// A new child without data.
+    fn child(&self, path: &Path, is_sequential: bool, acls: &Acls) -> Result<Self, Code> {
+        let path = if is_sequential {
+            // ZooKeeper goes on with negative numbers, which sort first and break every lock.
+            refuse_if(self.created == i32::MAX, Code::BadArguments)?;
+            &Path::from([path.bytes(), format!("{:010}", self.created).as_bytes()].concat())
+        } else {
+            path
+        };
+        refuse_if(!path.is_legal(), Code::BadArguments)?;
+        Ok(Self::new(path, acls, Some(&self.acls)))
+    }
+
     /// A znode must fit in a chunk. Its data and its ACL come from different entries, or from an import.
-    fn check_size(&self) -> Result<(), Code> {
+    fn check_size(self) -> Result<Self, Code> {
         let bytes = self.path.bytes().len() + self.length() + acl::bytes_of(&self.acls);
-        refuse_if(bytes > ENTRY_BYTES_MAX, Code::MarshallingError)
+        refuse_if(bytes > ENTRY_BYTES_MAX, Code::MarshallingError).map(|()| self)
     }
 
     pub(super) const fn restart_ttl(&mut self, log_time: u64) {
@@ -234,6 +269,17 @@ pub(super) fn permitted<'a>(
 ) -> Result<&'a Znode, Code> {
     let znode = znode.ok_or(Code::NoNode)?;
     acl::allows(&znode.acls, caller, wanted).then_some(znode).ok_or(Code::NoAuth)
+}
+
+/// The same for an operation on `path`. The path of a znode that exists is legal (I183).
+fn target<'a>(
+    path: &Path,
+    znode: Option<&'a Znode>,
+    caller: &[Identity],
+    wanted: i32,
+) -> Result<&'a Znode, Code> {
+    refuse_if(znode.is_none() && !path.is_legal(), Code::BadArguments)?;
+    permitted(znode, caller, wanted)
 }
 
 const fn refuse_if(wrong: bool, code: Code) -> Result<(), Code> {
@@ -254,6 +300,7 @@ mod tests {
     use crate::acl::Acl;
     use crate::request::Command;
     use base::Revision;
+    use bytes::Bytes;
 
     #[test]
     fn versions_wrap_around_and_sequence_numbers_fail_on_overflow() {
@@ -270,7 +317,7 @@ mod tests {
         old.stat.aversion = -2;
         old.stat.cversion = i32::MAX;
         old.created = i32::MAX - 1;
-        data.znodes.set(&root, Some(old));
+        data.znodes.insert(old);
         let acls: Acls = [Acl::world(permission::ALL)].into();
         let create = |is_sequential| {
             let path = "/n".into();
@@ -286,7 +333,7 @@ mod tests {
             create(true),
             create(false),
         ]
-        .map(|op| data.run(&context, &op).err());
+        .map(|op| data.run(&context, &op, |_| Ok(())).err());
         assert_eq!(failures, [None, None, None, Some(Code::BadArguments), None]);
         assert!(data.znodes.get(&"/n2147483646".into()).is_some());
         let stat = data.znodes.get(&root).unwrap().stat;
@@ -300,11 +347,11 @@ mod tests {
         let root = Path::from("/");
         let large = vec![0; ENTRY_BYTES_MAX - 1000];
         let imported = data.znodes.get(&root).unwrap().clone().with_data(Some(&large));
-        data.znodes.set(&root, Some(imported));
+        data.znodes.insert(imported);
         let session = Attachment { id: 1, owner: Revision(1) };
         let context = Context { session, credentials: &[], time_ms: 0, log_time: 0 };
         let acls = vec![Acl::world(permission::ALL); 128].into();
         let grow = Op::SetAcl { path: root, acls, version: -1 };
-        assert_eq!(data.run(&context, &grow).err(), Some(Code::MarshallingError));
+        assert_eq!(data.run(&context, &grow, |_| Ok(())).err(), Some(Code::MarshallingError));
     }
 }

@@ -1,18 +1,18 @@
 //! The tree of znodes, and its indexes of those that are deleted without a request.
 
 use crate::acl::{self, Acl, Acls, Scheme, permission};
-use crate::path::{CONFIG, Path};
+use crate::path::{CONFIG, Path, QUOTAS};
 use crate::request::Mode;
-use crate::response::Stat;
+use crate::response::{Change, Code, Event, Stat};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::Codec;
-use base::{invariant, record};
+use base::{Revision, invariant, record};
 use bytes::Bytes;
 use core::ops::Bound::Excluded;
 use model::digest::digest;
-use model::tree::{Item, Tree};
+use model::tree::{Edit, Item, KeyBytes, Tree};
 
 /// A znode as ZooKeeper stores it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,8 +59,15 @@ record!(Znode { path, data, acls, mode, stat, created, due, content });
 struct Shared(Arc<Znode>);
 
 /// An entry of an index: a session or a log time, and a path.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 struct Indexed((i64, Path));
+
+/// How to take back one write.
+#[derive(Clone, Debug)]
+enum Undo {
+    Restore(Arc<Znode>),
+    Remove(Path),
+}
 
 /// All znodes. A clone is cheap.
 #[derive(Clone, Default, Debug)]
@@ -73,6 +80,11 @@ pub(crate) struct Znodes {
     pub(super) bytes: u64,
     /// How many have an ACL that denies something.
     pub(super) protected: u64,
+    /// Whether [`QUOTAS`] has children. Every write asks for it.
+    pub(super) has_quotas: bool,
+    /// One item for each write since [`Znodes::begin`]. Versions of a znode share what a request does not replace, so the
+    /// size of the request bounds its memory.
+    undo: Option<Vec<Undo>>,
 }
 
 impl Item for Shared {
@@ -82,6 +94,11 @@ impl Item for Shared {
     #[inline]
     fn key(&self) -> &Path {
         &self.0.path
+    }
+
+    #[inline]
+    fn key_bytes(key: &Path) -> Option<KeyBytes<'_>> {
+        Some(KeyBytes::in_directory(key.bytes(), key.parts().0.len()))
     }
 
     fn fence(&self) -> Path {
@@ -124,14 +141,29 @@ impl Znode {
         }
     }
 
-    /// Sets the data. Must also follow a change of the ACL.
+    /// A copy for [`Znode::with_data`]. A clone would allocate a reference count for the data that is then replaced.
+    pub(super) fn without_data(&self) -> Self {
+        Self { path: self.path.clone(), data: None, acls: self.acls.clone(), ..*self }
+    }
+
     pub(super) fn with_data(mut self, data: Option<&[u8]>) -> Self {
         self.data = data.map(Bytes::copy_from_slice);
         self.stat.data_length = i32::try_from(self.length()).unwrap_or(i32::MAX);
+        self.content = self.hash_content();
+        self
+    }
+
+    pub(super) fn hash_content(&self) -> u64 {
         let mut acls = Vec::with_capacity(64);
         self.acls.put(&mut acls);
-        self.content = digest(&[hash64(self.path.bytes()), data.map_or(0, hash64), hash64(&acls)]);
-        self
+        digest(&[hash64(self.path.bytes()), self.data.as_deref().map_or(0, hash64), hash64(&acls)])
+    }
+
+    /// What the history keeps of an event of this znode.
+    pub(super) fn change(&self, zxid: Revision, event: Event) -> Change {
+        let is_watched = !matches!(event, Event::Other | Event::Detached { .. });
+        let acls = if is_watched { self.acls.clone() } else { Acls::default() };
+        Change { zxid, event, path: self.path.clone(), acls }
     }
 
     pub(super) fn length(&self) -> usize {
@@ -179,30 +211,90 @@ pub(super) fn own_acls(acls: &[Acl], like: Option<&Acls>) -> Acls {
     like.filter(|it| it[..] == *acls).cloned().unwrap_or_else(|| acls.iter().map(copy).collect())
 }
 
+fn update_index(index: &mut Tree<Indexed>, old: Option<Indexed>, new: Option<Indexed>) {
+    if old != new {
+        old.map(|it| index.remove(&it.0));
+        new.into_iter().for_each(|it| index.insert(it));
+    }
+}
+
 impl Znodes {
     pub(super) fn get(&self, path: &Path) -> Option<&Znode> {
         self.tree.get(path).map(|it| &*it.0)
     }
 
-    /// Replaces the znode at `path`, or removes it.
-    pub(super) fn set(&mut self, path: &Path, new: Option<Znode>) {
-        use model::tree::Edit;
-        let new = new.map(Arc::new);
-        let edit = new.clone().map_or(Edit::Remove, |it| Edit::Set(Shared(it)));
-        let old = self.tree.alter(path, |old| (edit, old.map(|it| Arc::clone(&it.0))));
+    /// Adds a znode, or replaces the one at its path.
+    pub(super) fn insert(&mut self, new: impl Into<Arc<Znode>>) {
+        let new = new.into();
+        _ = self.alter(&new.path.clone(), |_| Ok(Some(new)));
+    }
+
+    /// Searches for `path` once, and puts there what `edit` returns. If that fails, nothing changes.
+    pub(super) fn alter(
+        &mut self,
+        path: &Path,
+        edit: impl FnOnce(Option<&Znode>) -> Result<Option<Arc<Znode>>, Code>,
+    ) -> Result<(), Code> {
+        let [old, new] = self.tree.alter(path, |slot| {
+            let old = slot.map(|it| Arc::clone(&it.0));
+            match edit(old.as_deref()) {
+                Ok(new) => {
+                    (new.clone().map(Shared).map_or(Edit::Remove, Edit::Set), Ok([old, new]))
+                }
+                Err(code) => (Edit::Keep, Err(code)),
+            }
+        })?;
+        self.account(path, old.as_deref(), new.as_deref());
+        if let Some(undo) = &mut self.undo {
+            undo.push(old.map_or_else(|| Undo::Remove(path.clone()), Undo::Restore));
+        }
+        Ok(())
+    }
+
+    /// Updates the totals and the indexes after a write.
+    fn account(&mut self, path: &Path, old: Option<&Znode>, new: Option<&Znode>) {
         if let Some(old) = old {
             self.digest = self.digest.wrapping_sub(old.digest());
             self.bytes -= old.cost();
             self.protected -= u64::from(old.is_protected());
-            old.as_ephemeral().map(|it| self.ephemerals.remove(&it.0));
-            old.as_expiring().map(|it| self.expiring.remove(&it.0));
         }
         if let Some(new) = new {
             self.digest = self.digest.wrapping_add(new.digest());
             self.bytes += new.cost();
             self.protected += u64::from(new.is_protected());
-            new.as_ephemeral().into_iter().for_each(|it| self.ephemerals.insert(it));
-            new.as_expiring().into_iter().for_each(|it| self.expiring.insert(it));
+        }
+        if path.bytes() == QUOTAS {
+            self.has_quotas = new.is_some_and(|it| it.stat.num_children > 0);
+        }
+        let Self { ephemerals, expiring, .. } = self;
+        update_index(
+            ephemerals,
+            old.and_then(Znode::as_ephemeral),
+            new.and_then(Znode::as_ephemeral),
+        );
+        update_index(expiring, old.and_then(Znode::as_expiring), new.and_then(Znode::as_expiring));
+    }
+
+    /// Begins a transaction of so many operations. A clone would make each write copy the nodes on its path.
+    pub(super) fn begin(&mut self, ops: usize) {
+        // An operation that fails has changed nothing.
+        self.undo = (ops > 1).then(|| Vec::with_capacity(ops));
+    }
+
+    /// Ends the transaction and keeps its writes.
+    pub(super) fn commit(&mut self) {
+        self.undo = None;
+    }
+
+    /// Ends the transaction and takes back its writes.
+    pub(super) fn roll_back(&mut self) {
+        let Some(undo) = self.undo.take() else { return };
+        base::sometimes!(MultiUndone);
+        for write in undo.into_iter().rev() {
+            match write {
+                Undo::Restore(old) => self.insert(old),
+                Undo::Remove(path) => _ = self.alter(&path, |_| Ok(None)),
+            }
         }
     }
 
@@ -248,9 +340,10 @@ impl Znodes {
         let all = || self.tree.iter().map(|it| &*it.0);
         invariant!(I187, self.bytes == all().map(Znode::cost).sum::<u64>());
         invariant!(I187, self.digest == all().map(Znode::digest).fold(0, u64::wrapping_add));
+        invariant!(I187, self.protected == all().filter(|it| it.is_protected()).count() as u64);
+        invariant!(I187, self.has_quotas == self.children(&QUOTAS.into()).next().is_some());
         for znode in all() {
-            let content = znode.clone().with_data(znode.data.as_deref()).content;
-            invariant!(I187, znode.content == content, "{znode:?}");
+            invariant!(I187, znode.content == znode.hash_content(), "{znode:?}");
         }
         let compare = |index: &Tree<Indexed>, entry: fn(&Znode) -> Option<Indexed>| {
             index.validate();

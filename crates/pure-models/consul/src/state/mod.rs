@@ -19,7 +19,7 @@ pub(crate) mod validate;
 
 use crate::acl::Resource;
 use crate::key::{self, Topic};
-use crate::request::{Action, Command, Op, Target};
+use crate::request::{Action, Command};
 use crate::response::{Failure, Refusal, Response};
 use crate::row::{Event, Row, Value};
 use acl::{Permit, allow};
@@ -77,18 +77,12 @@ impl Data {
     ) -> Response {
         self.history.trim();
         self.table.begin(log_time, meter);
-        // One operation on a pair fails before it writes. It is spared the copy, which makes the tree copy its nodes.
-        let is_atomic = matches!(&command.action, Action::Txn { ops, .. } if matches!(ops[..], [Op { target: Target::Pair { .. }, .. }]));
-        let before = (!is_atomic).then(|| self.table.clone());
         let digest = self.table.digest();
         let mut changed_nodes = ChangedNodes::default();
         let result = run(&mut self.table, &mut changed_nodes, command);
-        match (&result, before) {
-            (Err(_), Some(mut before)) => {
-                before.meter_mut().clone_from(self.table.meter_mut());
-                self.table = before;
-            }
-            _ => changed_nodes.touch_services(&mut self.table),
+        match result {
+            Ok(_) => changed_nodes.touch_services(&mut self.table),
+            Err(_) => self.table.roll_back(),
         }
         let changed = self.table.commit();
         base::invariant!(I195, result.is_ok() || self.table.digest() == digest, "{result:?}");

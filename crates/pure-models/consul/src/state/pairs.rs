@@ -38,7 +38,6 @@ pub(super) fn is_allowed(rights: &Rights, verb: Verb, name: &str) -> bool {
     }
 }
 
-/// Changes nothing if it fails.
 pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc<Row>>, Refusal> {
     let Op { verb, index, target: Target::Pair { key: ref name, ref value, flags, session } } = *op
     else {
@@ -46,9 +45,10 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
     };
     allow(is_allowed(rights, verb, name))?;
     let key = key::pair(name);
-    let old = table.get(&key).cloned();
-    let held = old.as_ref().and_then(|row| row.pair());
-    let (mut lock_index, mut holder) = held.map_or((0, None), |it| (it.lock_index, it.session));
+    // A plain write has no condition, so it needs only the search that stores it.
+    let old = if verb == Verb::Set { None } else { table.get(&key).cloned() };
+    let holder = old.as_ref().and_then(|row| row.pair()?.session);
+    let mut acquisitions = 0;
     let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == index;
     match verb {
         Verb::Get | Verb::CheckIndex | Verb::CheckSession if old.is_none() => {
@@ -77,23 +77,29 @@ pub(super) fn run(table: &mut Table, rights: &Rights, op: &Op) -> Result<Vec<Arc
         Verb::Delete | Verb::DeleteCas => old.iter().for_each(|row| delete(table, row)),
         Verb::Lock if holder.is_none() || holder != session => {
             acquire(table, name, &key, holder, session)?;
-            lock_index = lock_index.saturating_add(base::mutant!(LockIndexNotRaised, 1, 0));
-            holder = session;
+            acquisitions = base::mutant!(LockIndexNotRaised, 1, 0);
         }
         Verb::Unlock => {
-            let released =
-                holder.take().filter(|_| base::mutant!(ReleasedLockStaysLinked, true, false));
+            let released = holder.filter(|_| base::mutant!(ReleasedLockStaysLinked, true, false));
             released.into_iter().for_each(|id| table.unlink(&key::held_by(id), &key));
         }
         _ => {}
     }
-    if verb.stores() {
-        // A copy, so that the row does not keep the log entry in memory.
-        let pair =
-            Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session: holder };
-        table.set(key.clone(), Value::Pair(pair));
+    if !verb.stores() {
+        return Ok(old.filter(|_| !verb.writes()).into_iter().collect());
     }
-    Ok(table.cloned(&key))
+    let updated = table.update(&key, |old| {
+        let old = old.and_then(Row::pair);
+        let lock_index = old.map_or(0, |it| it.lock_index).saturating_add(acquisitions);
+        let session = match verb {
+            Verb::Lock => session,
+            Verb::Unlock => None,
+            _ => old.and_then(|it| it.session),
+        };
+        // A copy, so that the row does not keep the log entry in memory.
+        Value::Pair(Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session })
+    });
+    Ok(Vec::from([updated.row]))
 }
 
 fn acquire(

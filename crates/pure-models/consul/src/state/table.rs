@@ -14,7 +14,7 @@ use core::ops::Bound::{Excluded, Included};
 use model::digest::digest;
 use model::session::Sessions;
 use model::transfer::Fingerprint;
-use model::tree::{Edit, Item, Tree};
+use model::tree::{Edit, Item, KeyBytes, Tree};
 use model::{KeyRange, Meter, Summary};
 
 /// The accounted memory of a row, beside its key and the footprint of its value.
@@ -26,11 +26,12 @@ const TOMBSTONES_MAX: u64 = 16_384;
 /// The same for their bytes. No client can free them, so they do not count towards the quota.
 const TOMBSTONE_BYTES_MAX: usize = 16 << 20;
 
+/// The accounted bytes of the rows in [`Undo::writes`], beyond which a command clones the tree.
+const UNDO_BYTES_MAX: usize = 1 << 20;
+
 /// A row in the tree, with the hash of its encoding and its accounted memory.
 #[derive(Clone, Debug)]
 struct Slot {
-    /// That of the row, so that a search need not load the row.
-    key: Bytes,
     row: Arc<Row>,
     hash: u64,
     bytes: usize,
@@ -48,6 +49,34 @@ pub(super) struct Counters {
     pub(super) last_timer: i64,
 }
 
+/// The sums over all slots.
+#[derive(Clone, Copy, Default, Debug)]
+struct Totals {
+    hash: u64,
+    bytes: usize,
+    /// The part of `bytes` that tombstones and their links take.
+    tombstone_bytes: usize,
+}
+
+/// What a key had before a write.
+#[derive(Clone, Debug)]
+struct Replaced {
+    key: Bytes,
+    old: Option<Slot>,
+}
+
+/// What takes back the running command.
+#[derive(Clone, Debug)]
+struct Undo {
+    /// Its first writes. A clone would make each of them copy the nodes on its path.
+    writes: Vec<Replaced>,
+    bytes: usize,
+    /// The tree after `writes`, if they reached their bound. A small request can rewrite many rows many times.
+    rows: Option<(Tree<Slot>, Totals)>,
+    counters: Counters,
+    timers: Sessions,
+}
+
 /// The rows and timers. A clone is cheap.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Table {
@@ -62,11 +91,16 @@ pub(crate) struct Table {
     may_be_undone: bool,
     /// The pairs and topics that the running command has written.
     changed: Vec<Bytes>,
-    /// The sums over all slots.
-    hash: u64,
-    bytes: usize,
-    /// The part of `bytes` that tombstones and their links take.
-    tombstone_bytes: usize,
+    /// Whether it may have deleted one of them.
+    has_deleted: bool,
+    undo: Option<Undo>,
+    totals: Totals,
+}
+
+/// The result of [`Table::update`].
+pub(super) struct Updated {
+    pub(super) row: Arc<Row>,
+    is_written: bool,
 }
 
 fn hash_of(row: &Row) -> u64 {
@@ -81,8 +115,8 @@ pub(super) fn bytes_of(row: &Row) -> usize {
 
 impl Slot {
     fn tombstone_bytes(&self) -> usize {
-        let is_tombstone =
-            self.row.value == Value::Deleted || self.key.starts_with(key::TOMBSTONES.as_bytes());
+        let is_tombstone = self.row.value == Value::Deleted
+            || self.row.key.starts_with(key::TOMBSTONES.as_bytes());
         if is_tombstone { self.bytes } else { 0 }
     }
 }
@@ -93,7 +127,12 @@ impl Item for Slot {
 
     #[inline]
     fn key(&self) -> &[u8] {
-        &self.key
+        &self.row.key
+    }
+
+    #[inline]
+    fn key_bytes(key: &[u8]) -> Option<KeyBytes<'_>> {
+        Some(KeyBytes::new(key))
     }
 
     fn fence(&self) -> Bytes {
@@ -102,6 +141,21 @@ impl Item for Slot {
 
     fn weight(&self) -> u64 {
         (!matches!(self.row.value, Value::Deleted)).into()
+    }
+}
+
+impl Totals {
+    fn replace(&mut self, old: Option<&Slot>, new: Option<&Slot>) {
+        if let Some(old) = old {
+            self.hash = self.hash.wrapping_sub(old.hash);
+            self.bytes -= old.bytes;
+            self.tombstone_bytes -= old.tombstone_bytes();
+        }
+        if let Some(new) = new {
+            self.hash = self.hash.wrapping_add(new.hash);
+            self.bytes += new.bytes;
+            self.tombstone_bytes += new.tombstone_bytes();
+        }
     }
 }
 
@@ -145,6 +199,27 @@ impl Table {
         self.log_time = log_time;
         self.meter.clone_from(meter);
         self.may_be_undone = false;
+        let counters = self.counters;
+        let timers = self.timers.clone();
+        self.undo = Some(Undo { writes: Vec::new(), bytes: 0, rows: None, counters, timers });
+    }
+
+    /// Takes back all that the running command has done. The meter keeps its charges.
+    pub(super) fn roll_back(&mut self) {
+        let Some(undo) = self.undo.take() else { return };
+        if let Some((rows, totals)) = undo.rows {
+            self.rows = rows;
+            self.totals = totals;
+        }
+        for Replaced { key, old } in undo.writes.into_iter().rev() {
+            self.rows.alter(&key, |written| {
+                self.totals.replace(written.as_deref(), old.as_ref());
+                (old.map_or(Edit::Remove, Edit::Set), ())
+            });
+        }
+        self.counters = undo.counters;
+        self.timers = undo.timers;
+        self.changed.clear();
     }
 
     /// Skips revisions. Every index rises, since any result may differ from what a client has.
@@ -161,7 +236,7 @@ impl Table {
 
     /// That of the rows.
     pub(super) fn fingerprint(&self) -> Fingerprint {
-        Fingerprint { items: self.rows.weight(), sum: self.hash }
+        Fingerprint { items: self.rows.weight(), sum: self.totals.hash }
     }
 
     /// All rows from this key on, with the tombstones.
@@ -203,7 +278,8 @@ impl Table {
 
     /// The index of a result that depends on these rows.
     pub(super) fn index(&self, keys: &KeyRange, meter: &mut Meter) -> Revision {
-        let rows = self.rows_from(keys.start());
+        // The row after a single key is not loaded.
+        let rows = self.rows_from(keys.start()).take(if keys.is_one() { 1 } else { usize::MAX });
         let rows =
             rows.take_while(|row| keys.contains(&row.key)).inspect(|_| meter.charge(Meter::STEP));
         let newest = rows.map(|row| row.modified).max();
@@ -217,43 +293,76 @@ impl Table {
 
     /// Stores a row as it is, and returns the one before.
     pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
-        let key = row.key.clone();
-        let slot =
-            Slot { key: key.clone(), hash: hash_of(&row), bytes: bytes_of(&row), row: row.into() };
-        self.hash = self.hash.wrapping_add(slot.hash);
-        self.bytes += slot.bytes;
-        self.tombstone_bytes += slot.tombstone_bytes();
-        self.replace(&key, Edit::Set(slot))
+        self.alter(&row.key.clone(), |old| (Edit::Set(row.into()), old.cloned()))
     }
 
-    fn replace(&mut self, key: &[u8], edit: Edit<Slot>) -> Option<Arc<Row>> {
-        self.meter.write(if let Edit::Set(slot) = &edit { slot.bytes } else { key.len() });
-        let old = self.rows.alter(key, |old| (edit, old.cloned()))?;
-        self.hash = self.hash.wrapping_sub(old.hash);
-        self.bytes -= old.bytes;
-        self.tombstone_bytes -= old.tombstone_bytes();
-        Some(old.row)
+    /// Searches for `key` once, and lets `change` keep, set or remove its row, which may be a tombstone.
+    fn alter<R>(
+        &mut self,
+        key: &[u8],
+        change: impl FnOnce(Option<&Arc<Row>>) -> (Edit<Arc<Row>>, R),
+    ) -> R {
+        if let Some(undo) = self.undo.as_mut().filter(|it| it.bytes > UNDO_BYTES_MAX) {
+            undo.rows.get_or_insert_with(|| (self.rows.clone(), self.totals));
+        }
+        self.rows.alter(key, |old| {
+            let old = old.as_deref();
+            let (edit, output) = change(old.map(|slot| &slot.row));
+            let new = match edit {
+                Edit::Set(row) => Some(Slot { hash: hash_of(&row), bytes: bytes_of(&row), row }),
+                Edit::Remove if old.is_some() => None,
+                Edit::Remove | Edit::Keep => return (Edit::Keep, output),
+            };
+            self.meter.write(new.as_ref().map_or(key.len(), |slot| slot.bytes));
+            self.totals.replace(old, new.as_ref());
+            self.has_deleted |= new.as_ref().is_none_or(|slot| slot.weight() == 0);
+            if let Some(undo @ Undo { rows: None, .. }) = &mut self.undo
+                && let Some(slot) = old.or(new.as_ref())
+            {
+                undo.bytes += slot.bytes;
+                undo.writes.push(Replaced { key: slot.row.key.clone(), old: old.cloned() });
+            }
+            (new.map_or(Edit::Remove, Edit::Set), output)
+        })
     }
 
     /// Writes a row in the running command, unless it has this value. Returns whether it did.
     pub(super) fn set(&mut self, key: Bytes, value: Value) -> bool {
+        self.update(&key, |_| value).is_written
+    }
+
+    /// The same for a value that depends on the row before.
+    pub(super) fn update(
+        &mut self,
+        key: &Bytes,
+        value_after: impl FnOnce(Option<&Row>) -> Value,
+    ) -> Updated {
         self.meter.visit(key.len());
         let modified = self.revision().next();
-        let old = self.get(&key);
-        if old.is_some_and(|old| {
-            old.value == value && (value != Value::Topic || old.modified == modified)
-        }) {
-            return false;
+        let mut buried_at = None;
+        let updated = self.alter(key, |mut old| {
+            buried_at = old.take_if(|it| it.value == Value::Deleted).map(|it| it.modified);
+            let value = value_after(old.map(Arc::as_ref));
+            if let Some(old) = old
+                && old.value == value
+                && (value != Value::Topic || old.modified == modified)
+            {
+                return (Edit::Keep, Updated { row: Arc::clone(old), is_written: false });
+            }
+            let key = old.map_or(key, |old| &old.key).clone();
+            let created = old.map_or(modified, |old| old.created);
+            let row = Arc::new(Row { key, created, modified, value });
+            (Edit::Set(Arc::clone(&row)), Updated { row, is_written: true })
+        });
+        if let Some(revision) = buried_at {
+            self.unlink(&key::tombstones(revision.0), key);
         }
-        let (key, created) = old.map_or((key, modified), |old| (old.key.clone(), old.created));
-        if matches!(value, Value::Pair(_) | Value::Topic | Value::Deleted) {
-            self.changed.push(key.clone());
+        let is_watched =
+            matches!(updated.row.value, Value::Pair(_) | Value::Topic | Value::Deleted);
+        if updated.is_written && is_watched {
+            self.changed.push(updated.row.key.clone());
         }
-        let old = self.store(Row { key, created, modified, value });
-        if let Some(old) = old.filter(|old| old.value == Value::Deleted) {
-            self.unlink(&key::tombstones(old.modified.0), &old.key);
-        }
-        true
+        updated
     }
 
     /// Changes the value of a row and keeps its revisions, for what no blocking query waits for.
@@ -267,9 +376,7 @@ impl Table {
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) {
-        if self.rows.get(key).is_some() {
-            self.replace(key, Edit::Remove);
-        }
+        self.alter(key, |_| (Edit::Remove, ()));
     }
 
     /// Deletes a pair or a topic, and leaves a tombstone.
@@ -362,12 +469,14 @@ impl Table {
 
     /// Ends a command, and returns the keys that blocking queries may wait for. If there are any, it has a revision.
     pub(super) fn commit(&mut self) -> Vec<Bytes> {
+        self.undo = None;
+        let has_deleted = core::mem::take(&mut self.has_deleted);
         let mut changed = core::mem::take(&mut self.changed);
         if changed.is_empty() {
             return changed;
         }
         self.counters.revision = self.revision().next();
-        if changed.iter().any(|key| self.get(key).is_none()) {
+        if has_deleted && changed.iter().any(|key| self.get(key).is_none()) {
             self.drop_old_tombstones();
         }
         changed.sort_unstable();
@@ -377,7 +486,7 @@ impl Table {
 
     fn drop_old_tombstones(&mut self) {
         let count = self.count(key::TOMBSTONES);
-        let is_over = count > TOMBSTONES_MAX || self.tombstone_bytes > TOMBSTONE_BYTES_MAX;
+        let is_over = count > TOMBSTONES_MAX || self.totals.tombstone_bytes > TOMBSTONE_BYTES_MAX;
         let excess = if is_over { count - count.min(TOMBSTONES_MAX) / 2 } else { 0 };
         for link in self.scan(key::TOMBSTONES).take(excess as usize).cloned().collect::<Vec<_>>() {
             if let Value::Link(key) = &link.value {
@@ -390,12 +499,12 @@ impl Table {
 
     /// The accounted bytes without the tombstones.
     pub(crate) const fn stored_bytes(&self) -> u64 {
-        (self.bytes - self.tombstone_bytes) as u64 + self.timers.bytes_held()
+        (self.totals.bytes - self.totals.tombstone_bytes) as u64 + self.timers.bytes_held()
     }
 
     pub(crate) fn summary(&self) -> Summary {
         let keys = [key::PAIRS, key::SERVICES].map(|table| self.count(table)).iter().sum();
-        let bytes = self.bytes as u64 + self.timers.bytes_held();
+        let bytes = self.totals.bytes as u64 + self.timers.bytes_held();
         Summary { revision: self.revision(), keys, bytes, ..Summary::default() }
     }
 
@@ -406,7 +515,7 @@ impl Table {
             floor.0,
             restored.0,
             last_timer.cast_unsigned(),
-            self.hash,
+            self.totals.hash,
             self.timers.digest(),
         ])
     }
@@ -415,13 +524,15 @@ impl Table {
     pub(super) fn validate(&self) {
         self.rows.validate();
         self.timers.validate(core::iter::empty());
-        for Slot { key, row, hash, bytes } in self.rows.iter() {
-            let is_right = *hash == hash_of(row) && *bytes == bytes_of(row);
-            invariant!(I196, is_right && *key == row.key, "{row:?}");
+        for Slot { row, hash, bytes } in self.rows.iter() {
+            invariant!(I196, *hash == hash_of(row) && *bytes == bytes_of(row), "{row:?}");
         }
         let slots = || self.rows.iter();
-        invariant!(I196, self.hash == slots().map(|it| it.hash).fold(0, u64::wrapping_add));
-        invariant!(I196, self.bytes == slots().map(|it| it.bytes).sum::<usize>());
-        invariant!(I196, self.tombstone_bytes == slots().map(Slot::tombstone_bytes).sum::<usize>());
+        invariant!(I196, self.totals.hash == slots().map(|it| it.hash).fold(0, u64::wrapping_add));
+        invariant!(I196, self.totals.bytes == slots().map(|it| it.bytes).sum::<usize>());
+        invariant!(
+            I196,
+            self.totals.tombstone_bytes == slots().map(Slot::tombstone_bytes).sum::<usize>()
+        );
     }
 }

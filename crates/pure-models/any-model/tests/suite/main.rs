@@ -7,7 +7,10 @@
     reason = "in a test a panic is the message"
 )]
 
+mod counts;
+mod etcd_counts;
 mod of_consul;
 mod of_etcd;
 mod of_zookeeper;
 mod subject;
+mod undo;

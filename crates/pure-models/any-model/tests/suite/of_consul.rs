@@ -58,7 +58,7 @@ fn lists_and_maps_of_short_texts_are_counted_with_their_memory() {
 const SESSION_TTL_MS: u64 = 1000;
 const AGENT_INTERVAL_MS: u64 = 10;
 
-const VERBS: [Verb; 14] = [
+pub(crate) const VERBS: [Verb; 14] = [
     Verb::Set,
     Verb::Cas,
     Verb::Lock,
@@ -75,11 +75,11 @@ const VERBS: [Verb; 14] = [
     Verb::Register,
 ];
 
-fn txn(ops: Vec<Op>) -> Action {
+pub(crate) fn txn(ops: Vec<Op>) -> Action {
     Action::Txn { ops, wants_rows: true }
 }
 
-fn pair(key: &str, value: String, session: u64) -> Target {
+pub(crate) fn pair(key: &str, value: String, session: u64) -> Target {
     Target::Pair {
         key: key.into(),
         value: value.into(),
@@ -88,11 +88,11 @@ fn pair(key: &str, value: String, session: u64) -> Target {
     }
 }
 
-fn node(number: u64) -> Node {
+pub(crate) fn node(number: u64) -> Node {
     Node { name: format!("n{number}"), ..Node::default() }
 }
 
-fn service(node: u64, id: u64, name: u64) -> Target {
+pub(crate) fn service(node: u64, id: u64, name: u64) -> Target {
     Target::Service(
         Service {
             node: format!("n{node}"),
@@ -105,7 +105,7 @@ fn service(node: u64, id: u64, name: u64) -> Target {
 }
 
 /// A check of the first node, or of one of its services.
-fn health_check(id: &str, service_id: &str, status: Health) -> Target {
+pub(crate) fn health_check(id: &str, service_id: &str, status: Health) -> Target {
     Target::Check(
         Check {
             node: "n0".into(),
@@ -119,7 +119,7 @@ fn health_check(id: &str, service_id: &str, status: Health) -> Target {
     )
 }
 
-fn session(id: u64) -> Action {
+pub(crate) fn session(id: u64) -> Action {
     let node_checks = vec!["c0".into()];
     Action::CreateSession(
         Session {

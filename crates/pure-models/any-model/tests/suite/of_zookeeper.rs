@@ -41,11 +41,11 @@ fn long_acls_are_counted_with_their_memory() {
     });
 }
 
-fn connect() -> Command {
+pub(crate) fn connect() -> Command {
     Command::Connect { id: 0, secret: "secret".into(), timeout_ms: 1000, seen: 0, source: 0 }
 }
 
-fn open() -> Acls {
+pub(crate) fn open() -> Acls {
     [Acl::world(permission::ALL)].into()
 }
 
@@ -53,7 +53,7 @@ fn user(number: usize) -> Identity {
     Identity { scheme: Scheme::Sasl, id: format!("{number:0200}").into() }
 }
 
-fn create(path: &str, data: String, acls: Acls, mode: Mode) -> Op {
+pub(crate) fn create(path: &str, data: String, acls: Acls, mode: Mode) -> Op {
     Op::Create {
         path: path.to_owned().into(),
         data: Some(data.into()),
@@ -63,7 +63,11 @@ fn create(path: &str, data: String, acls: Acls, mode: Mode) -> Op {
     }
 }
 
-fn write(session: Attachment, credentials: &Credentials, transactions: Vec<Vec<Op>>) -> Command {
+pub(crate) fn write(
+    session: Attachment,
+    credentials: &Credentials,
+    transactions: Vec<Vec<Op>>,
+) -> Command {
     Command::Write { session, credentials: credentials.clone(), time_ms: 0, transactions }
 }
 

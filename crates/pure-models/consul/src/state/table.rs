@@ -278,11 +278,14 @@ impl Table {
 
     /// The index of a result that depends on these rows.
     pub(super) fn index(&self, keys: &KeyRange, meter: &mut Meter) -> Revision {
-        // The row after a single key is not loaded.
-        let rows = self.rows_from(keys.start()).take(if keys.is_one() { 1 } else { usize::MAX });
-        let rows =
-            rows.take_while(|row| keys.contains(&row.key)).inspect(|_| meter.charge(Meter::STEP));
-        let newest = rows.map(|row| row.modified).max();
+        let mut newest = None;
+        for row in self.rows_from(keys.start()).take_while(|row| keys.contains(&row.key)) {
+            meter.charge(Meter::STEP);
+            newest = newest.max(Some(row.modified));
+            if keys.is_one() || meter.is_interrupted() {
+                break;
+            }
+        }
         // A tombstone is dropped only when the floor is at least its revision, so this never falls.
         newest
             .filter(|_| keys.is_one())

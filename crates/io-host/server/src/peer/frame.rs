@@ -12,7 +12,8 @@ const HEADER_BYTES: usize = 8;
 /// Begins a frame that reports a clock. The node's own frames begin with their version, which is never 0.
 const CLOCK: [u8; 2] = [0, 0];
 
-/// Beyond this, the buffer of a frame grows only as data arrives, so a forged length allocates little.
+/// A frame gets its whole buffer only when so much has arrived, so a forged length alone allocates little. A buffer that
+/// grew in more steps would be copied in each.
 const RESERVED_BYTES_MAX: usize = 64 << 10;
 
 /// Linux's limit on the slices in one vectored write.
@@ -111,11 +112,14 @@ pub(super) async fn read(
     }
     let mut frame = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
     while frame.len() < length {
-        let piece = (length - frame.len()).min(RESERVED_BYTES_MAX);
-        if connection.take(piece as u64).read_to_end(&mut frame).await? < piece {
+        let before = frame.len();
+        if before >= RESERVED_BYTES_MAX {
+            frame.reserve_exact(length - before);
+        }
+        if connection.take((length - before) as u64).read_buf(&mut frame).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        if frame.len() < length {
+        if frame.len() < length && frame.len() / RESERVED_BYTES_MAX > before / RESERVED_BYTES_MAX {
             on_piece();
         }
     }
@@ -175,6 +179,19 @@ mod tests {
             }
             let end = read(&mut connection, || {}).await.unwrap_err();
             assert_eq!(end.kind(), ErrorKind::UnexpectedEof);
+        }
+    }
+
+    /// Entries in the log keep their frame alive, with its spare capacity.
+    #[tokio::test]
+    async fn a_large_frame_gets_a_buffer_of_its_exact_size() {
+        let frames = [Bytes::from(vec![7; 300_000]), Bytes::from_static(b"next")];
+        let bytes = written(&frames, usize::MAX);
+        let mut connection = bytes.as_slice();
+        for frame in frames {
+            let received = Vec::from(read(&mut connection, || {}).await.unwrap());
+            assert!(received == frame);
+            assert_eq!(received.capacity(), frame.len());
         }
     }
 

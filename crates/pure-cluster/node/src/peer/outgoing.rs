@@ -15,8 +15,9 @@ use base::limits::{
 use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
 use consensus::contract::Parcel;
 
-/// A frame is closed before the largest message could overflow it.
-const FRAME_FULL: usize = 5 << 20;
+/// A frame is closed before the largest message could overflow it. A full message of entries closes its frame too:
+/// another one would make the buffer grow, which copies it.
+const FRAME_FULL: usize = PROTOCOL_MESSAGE_BYTES_MAX / 2;
 const _: () = assert!(
     FRAME_FULL + PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX + 1024 <= FRAME_BYTES_MAX,
     "one more message fits"
@@ -154,5 +155,28 @@ impl Outgoing {
     pub(crate) fn flush(&mut self, out: &mut Vec<Action>) {
         let all = self.full.drain(..).chain(self.frames.drain(..));
         out.extend(all.map(|(to, class, frame)| Action::Send { to, class, frame: frame.into() }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_messages_share_a_frame_and_large_ones_do_not() {
+        let frames = |bytes: usize| {
+            let sender = Sender { group: GroupId(1), era: Era(1), incarnation: Incarnation(1) };
+            let mut outgoing = Outgoing::default();
+            for _ in 0..3 {
+                let value = alloc::vec![0; bytes].into();
+                let message = PeerMessage::ValueResponse { name: "name".into(), value };
+                outgoing.send(sender, NodeId(2), message);
+            }
+            let mut actions = Vec::new();
+            outgoing.flush(&mut actions);
+            actions.len()
+        };
+        assert_eq!(frames(10_000), 1);
+        assert_eq!(frames(900_000), 3);
     }
 }

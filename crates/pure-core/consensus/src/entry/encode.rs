@@ -4,7 +4,7 @@
 
 use crate::entry::{Entry, EntryKind, Place};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Format, Read, Reader, Writer, invalid};
+use base::codec::{CodecError, Format, Read, Reader, Writer, invalid, write_list};
 use base::limits::{ENTRY_BYTES_MAX, MESSAGE_ENTRIES_MAX};
 use base::{Ballot, Index, record};
 
@@ -13,6 +13,8 @@ const NUMBER_MAX: u64 = 1 << 62;
 
 /// The minimum encoded size of an entry: five one-byte fields.
 const ENTRY_BYTES_MIN: usize = 5;
+/// Nearly always enough for those fields.
+const ENTRY_HEAD_BYTES: usize = 32;
 
 /// A number that the protocols compute with: a varint of at most [`NUMBER_MAX`].
 pub(crate) struct Counter;
@@ -43,6 +45,12 @@ record!(Ballot as Counter { round: Counter, node });
 pub(crate) struct Position;
 
 record!(Place as Position { ballot: Counter, index: Counter });
+
+/// Writes a list of entries. It makes room first, because a buffer that grows is copied.
+pub(crate) fn write_entries(out: &mut Vec<u8>, entries: &[Entry]) {
+    out.reserve(entries.iter().map(|entry| ENTRY_HEAD_BYTES + entry.body.len()).sum());
+    write_list(out, entries.iter(), write_entry);
+}
 
 /// Omits the index, which follows from the entry's position in the message.
 pub(crate) fn write_entry(out: &mut Vec<u8>, entry: &Entry) {
@@ -92,5 +100,20 @@ pub(crate) fn read_number(reader: &mut Reader, what: &'static str) -> Result<u64
     match reader.varint()? {
         number if number <= NUMBER_MAX => Ok(number),
         number => invalid(what, number),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_buffer_for_large_entries_grows_once() {
+        let body = alloc::vec![7; 100_000].into();
+        let kind = EntryKind::Command;
+        let entry = Entry { index: Index(1), ballot: Ballot::ZERO, kind, log_time: 0, body };
+        let mut out = Vec::new();
+        write_entries(&mut out, &alloc::vec![entry; 9]);
+        assert!(out.capacity() < out.len() + 1000);
     }
 }

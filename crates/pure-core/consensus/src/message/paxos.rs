@@ -5,7 +5,9 @@
 
 use super::table::message_table;
 use crate::entry::Entry;
-use crate::entry::encode::{Counter, read_count, read_entries, read_entry, write_entry};
+use crate::entry::encode::{
+    Counter, read_count, read_entries, read_entry, write_entries, write_entry,
+};
 use alloc::vec::Vec;
 use base::codec::{Format, List, Read, Reader, write_list};
 use base::limits::STRETCHES_MAX;

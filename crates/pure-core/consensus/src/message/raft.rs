@@ -4,7 +4,7 @@
 //! success flag. Numbers are varints; a log position is (round, node, index).
 
 use super::table::message_table;
-use crate::entry::encode::{Counter, Position, read_entries, write_entry};
+use crate::entry::encode::{Counter, Position, read_entries, write_entries};
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
 use base::Index;

@@ -21,7 +21,7 @@ macro_rules! message_table {
                         into.push($tag | flag);
                         Counter::put(&self.$head, into);
                         $(base::field!(put $(, $format)?)($field, into);)*
-                        $(base::codec::write_list(into, $entries.iter(), write_entry);)?
+                        $(write_entries(into, $entries);)?
                     })+
                 }
             }

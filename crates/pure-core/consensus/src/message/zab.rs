@@ -6,7 +6,7 @@
 //! inherited history. Numbers are varints; a log position is (epoch, owner, index).
 
 use super::table::message_table;
-use crate::entry::encode::{Counter, Position, read_entries, write_entry};
+use crate::entry::encode::{Counter, Position, read_entries, write_entries};
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
 use base::codec::{Format, Read, Reader};

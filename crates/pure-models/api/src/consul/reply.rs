@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::limits::TXN_READ_BYTES;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use consul::{DefaultPolicy, Refusal};
 use core::fmt::{self, Write};
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
@@ -154,7 +155,28 @@ impl JsonWriter {
 
     /// Appends a value that is no larger than one row.
     pub(super) fn value(&mut self, value: &impl Serialize) {
-        self.raw(serde_json::to_vec(value).unwrap_or_default());
+        self.is_full = self.is_full
+            || serde_json::to_writer(&mut self.bytes, value).is_err()
+            || self.bytes.len() as u64 > TXN_READ_BYTES;
+    }
+
+    /// Makes room for about so many bytes, so that the text is not copied as it grows.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes.min(TXN_READ_BYTES as usize));
+    }
+
+    /// Appends a string of Base64. It needs no escapes, and a search for them would cost more than the encoding.
+    pub(super) fn base64(&mut self, bytes: &[u8]) {
+        self.raw("\"");
+        let start = self.bytes.len();
+        let end = start + bytes.len().div_ceil(3) * 4;
+        self.is_full |= end as u64 > TXN_READ_BYTES;
+        if !self.is_full {
+            self.bytes.resize(end, 0);
+            let (_, room) = self.bytes.split_at_mut(start);
+            self.is_full = BASE64_STANDARD.encode_slice(bytes, room).is_err();
+        }
+        self.raw("\"");
     }
 
     /// Appends an array. `write` appends one item.

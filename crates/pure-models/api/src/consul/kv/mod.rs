@@ -6,7 +6,7 @@ pub(super) mod session;
 
 use super::call::Call;
 use super::input::{Fields, Request, all_or_nothing, checked_key, items_of};
-use super::reply::{Checked, Reply, bad};
+use super::reply::{Checked, JsonWriter, Reply, bad};
 use super::{definition, format as shape};
 use alloc::boxed::Box;
 use alloc::format;
@@ -17,7 +17,6 @@ use base::limits::TXN_OPS;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use consul::{Action, Failure, Op, Read, Refusal, Response, Row, Target, Uuid, Value, Verb};
-use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 /// The verbs of a transaction. The first five are also for nodes, services and checks.
@@ -37,30 +36,41 @@ const VERBS: [(&str, Verb); 13] = [
     ("delete-tree", Verb::DeleteTree),
 ];
 
-/// The JSON of a pair. This is the most frequent response, so no tree is built for it.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct PairEntry<'a> {
-    lock_index: u64,
-    key: &'a str,
-    flags: u64,
-    value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    session: Option<String>,
-    create_index: u64,
-    modify_index: u64,
+/// The usual size of a pair's JSON without its key and value, rounded up.
+const PAIR_JSON_BYTES: usize = 112;
+
+/// Writes the JSON of a pair. This is the most frequent response, so nothing is allocated for it.
+fn write_pair(out: &mut JsonWriter, row: &Row) {
+    let Some(pair) = row.pair() else { return out.raw("null") };
+    out.raw(r#"{"LockIndex":"#);
+    out.value(&pair.lock_index);
+    out.raw(r#","Key":"#);
+    out.value(&row.pair_key());
+    out.raw(r#","Flags":"#);
+    out.value(&pair.flags);
+    out.raw(r#","Value":"#);
+    if pair.value.is_empty() {
+        out.raw("null");
+    } else {
+        out.base64(&pair.value);
+    }
+    if let Some(id) = pair.session {
+        out.raw(r#","Session":"#);
+        out.value(&format_args!("{id}"));
+    }
+    out.raw(r#","CreateIndex":"#);
+    out.value(&row.created.0);
+    out.raw(r#","ModifyIndex":"#);
+    out.value(&row.modified.0);
+    out.raw("}");
 }
 
-fn entry(row: &Row) -> Option<PairEntry<'_>> {
-    let pair = row.pair()?;
-    Some(PairEntry {
-        lock_index: pair.lock_index,
-        key: row.pair_key(),
-        flags: pair.flags,
-        value: (!pair.value.is_empty()).then(|| BASE64_STANDARD.encode(&pair.value)),
-        session: pair.session.map(|id| format!("{id}")),
-        create_index: row.created.0,
-        modify_index: row.modified.0,
+fn pairs(rows: &[Arc<Row>]) -> Reply {
+    let bytes =
+        |row: &Arc<Row>| Some(PAIR_JSON_BYTES + row.key.len() + row.pair()?.value.len() / 3 * 4);
+    Reply::written(|out| {
+        out.reserve(rows.iter().filter_map(bytes).sum());
+        out.list(rows.iter().filter(|row| row.pair().is_some()), |out, row| write_pair(out, row));
     })
 }
 
@@ -93,7 +103,7 @@ pub(super) fn get(request: &Request) -> Checked<Call> {
             Reply::text(&pair.value[..]).with_header("content-security-policy", "sandbox")
         }
         _ if wants_keys => keys(&response.rows, key.len(), separator.as_deref()),
-        _ => Reply::list(response.rows.iter().filter_map(|row| entry(row))),
+        _ => pairs(&response.rows),
     })
 }
 
@@ -248,13 +258,17 @@ fn describe(op: &Op) -> String {
 }
 
 fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
-    let result = |row: &Arc<Row>| match &row.value {
-        Value::Node(node) => json!({ "Node": shape::indexed(row, shape::node(node, datacenter)) }),
-        Value::Service(service) => {
-            json!({ "Service": shape::indexed(row, shape::service(service)) })
+    let write_result = |out: &mut JsonWriter, row: &Arc<Row>| match &row.value {
+        Value::Node(node) => {
+            out.object([("Node", shape::indexed(row, shape::node(node, datacenter)))])
         }
-        Value::Check(check) => json!({ "Check": shape::indexed(row, shape::check(check)) }),
-        _ => json!({ "KV": entry(row) }),
+        Value::Service(it) => out.object([("Service", shape::indexed(row, shape::service(it)))]),
+        Value::Check(it) => out.object([("Check", shape::indexed(row, shape::check(it)))]),
+        _ => {
+            out.raw(r#"{"KV":"#);
+            write_pair(out, row);
+            out.raw("}");
+        }
     };
     let error = |Failure { op, why }: &Failure| {
         let name = names.get(*op as usize).map_or("", String::as_str);
@@ -276,12 +290,30 @@ fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
             let errors: Vec<Json> = response.failures.iter().map(error).collect();
             Reply::json(&json!({ "Results": null, "Errors": errors })).with_status(409)
         }
-        None => match Reply::list(response.rows.iter().map(result)) {
-            list if list.status == 200 => Reply {
-                body: [b"{\"Results\":", &list.body[..], b",\"Errors\":null}"].concat(),
-                ..list
-            },
-            _ => Reply::without_results(),
-        },
+        None => {
+            let reply = Reply::written(|out| {
+                out.raw(r#"{"Results":"#);
+                out.list(&response.rows, write_result);
+                out.raw(r#","Errors":null}"#);
+            });
+            if reply.status == 200 { reply } else { Reply::without_results() }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::Revision;
+
+    #[test]
+    fn the_json_of_large_pairs_is_written_into_a_buffer_that_never_grows() {
+        let value = alloc::vec![0; 90_000].into();
+        let pair = consul::Pair { value, flags: 0, lock_index: 0, session: None };
+        let value = Value::Pair(pair);
+        let row = Row { key: "kv/k".into(), created: Revision(1), modified: Revision(2), value };
+        let body = pairs(&alloc::vec![Arc::new(row); 3]).body;
+        assert!(body.len() > 360_000);
+        assert!(body.capacity() < body.len() + 3 * PAIR_JSON_BYTES);
     }
 }

@@ -68,8 +68,7 @@ impl ClientSocket {
             self.sent(&outcome);
             match ready!(outcome)? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                // An idle connection keeps no buffer.
-                written => self.collected = self.collected.split_off(written),
+                written => drop(self.collected.drain(..written)),
             }
         }
         Poll::Ready(Ok(()))
@@ -169,6 +168,8 @@ impl AsyncWrite for ClientSocket {
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_write_collected(context))?;
+        // An idle connection keeps no buffer.
+        self.collected = Vec::new();
         while let Some(left) = self.goaway {
             let written = ready!(Pin::new(&mut self.socket).poll_write(context, left))?;
             match left.get(written..) {
@@ -184,5 +185,39 @@ impl AsyncWrite for ClientSocket {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_write_collected(context))?;
         Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::io::AsyncWriteExt;
+
+    #[tokio::test]
+    async fn a_corked_socket_reuses_its_buffer_until_the_last_flush() {
+        let (near, _far) = tokio::io::duplex(1 << 20);
+        let mut socket = ClientSocket {
+            socket: Either::Right(near),
+            start: SniffedPrefix::default(),
+            authority: None,
+            pings: Pings::new(Duration::ZERO),
+            goaway: None,
+            collected: Vec::new(),
+            metrics: None,
+            traffic: Arc::default(),
+            slot: None,
+        };
+        socket.traffic.identify();
+        socket.traffic.cork();
+        for _ in 0..5 {
+            socket.write_all(&[0; COLLECTED_BYTES_MAX / 4]).await.unwrap();
+            socket.flush().await.unwrap();
+        }
+        assert_eq!(socket.traffic.written(), COLLECTED_BYTES_MAX);
+        assert_eq!(socket.collected.capacity(), COLLECTED_BYTES_MAX);
+        assert!(socket.traffic.uncork());
+        socket.flush().await.unwrap();
+        assert_eq!(socket.collected.capacity(), 0);
     }
 }

@@ -33,7 +33,7 @@ pub use request::{
 };
 pub use response::{OpResult, REVISION_OF_SEVERAL, Response, TxnResult};
 pub use snapshot::{ByRevision, StoredVersion};
-pub use store::pair::KeyValue;
+pub use store::pair::{Fields, KeyValue};
 pub use store::{Change, Changes};
 
 /// The state machine of a shard.

@@ -3,6 +3,7 @@
 
 mod admin;
 mod consul;
+mod converters;
 pub(crate) mod dashboard;
 mod endpoint;
 mod etcd;
@@ -13,6 +14,6 @@ mod serve;
 pub(crate) mod zookeeper;
 
 pub(crate) use admin::socket::serve_socket;
-pub(crate) use consul::open_agent;
+pub(crate) use consul::{LoneServer, open_agent};
 pub(crate) use endpoint::Endpoint;
 pub(crate) use serve::{ClientListeners, ServeOptions, serve};

@@ -2,6 +2,7 @@
 //! connection.
 
 use super::consul;
+use super::converters::Converters;
 use super::endpoint::Endpoint;
 use futures_util::FutureExt;
 
@@ -98,7 +99,8 @@ pub(crate) async fn serve(
     dispatcher: Dispatcher,
     options: ServeOptions,
 ) {
-    let (slots, mut closed) = ConnectionSlots::new(files_max(), &dispatcher.metrics().counted);
+    let counted = &dispatcher.metrics().counted;
+    let (slots, mut closed) = ConnectionSlots::new(files_max(), counted);
     if dispatcher.exposure.has_unverified_peers {
         warn!("the peer port verifies no certificates: anyone who reaches it can act as a node");
     }
@@ -109,10 +111,7 @@ pub(crate) async fn serve(
             () = dispatcher.closing() => return,
         }
     }
-    let budgets = Arc::new(Budgets::new(
-        &dispatcher.metrics().counted,
-        dispatcher.settings.request_limits.bytes,
-    ));
+    let budgets = Arc::new(Budgets::new(counted, dispatcher.settings.request_limits.bytes));
     let mut tasks = JoinSet::new();
     let consul = consul::start(
         &mut tasks,
@@ -123,6 +122,8 @@ pub(crate) async fn serve(
         &slots,
         &options.watch_runtime,
     );
+    let converters = || Converters::new(&options.watch_runtime, counted);
+    let grpc_converters = Arc::new(converters());
     let context_of = |endpoint: &Endpoint| {
         let http = HttpRoutes {
             dispatcher: dispatcher.clone(),
@@ -137,6 +138,7 @@ pub(crate) async fn serve(
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),
             watch_runtime: options.watch_runtime.clone(),
+            converters: Arc::clone(&grpc_converters),
             keepalive: options.keepalive,
             trusted_proxies: Arc::clone(&options.trusted_proxies),
         }
@@ -157,14 +159,19 @@ pub(crate) async fn serve(
         &dispatcher,
         &slots,
         &budgets,
+        converters(),
     );
+    start_warnings(&mut tasks, &dispatcher);
+    dispatcher.closing().await;
+    drop((tasks, slots, consul));
+    let _ = closed.recv().await;
+}
+
+fn start_warnings(tasks: &mut JoinSet<()>, dispatcher: &Dispatcher) {
     if dispatcher.exposure.has_unverified_clients {
         tasks.spawn(users::warn_when_open(dispatcher.clone()).boxed());
     }
     tasks.spawn(users::warn_when_closed(dispatcher.clone()).boxed());
-    dispatcher.closing().await;
-    drop((tasks, slots, consul));
-    let _ = closed.recv().await;
 }
 
 async fn serve_administrators(

@@ -63,6 +63,10 @@ live_metrics! {
     exported {
         /// Responses that wait for their connections.
         pub(crate) responses: Gauge = "trimaran_responses_queued",
+        /// Large messages, or parts of them, that were given to threads of low priority.
+        pub(crate) conversions: Counter = "trimaran_conversions",
+        /// Those of trimaran_conversions_total that wait or run.
+        pub(crate) conversions_pending: Gauge = "trimaran_conversions_pending",
         /// Watch streams that are open.
         pub(crate) streams: Gauge = "etcd_debugging_mvcc_watch_stream_total",
         /// Connections of clients.
@@ -81,6 +85,8 @@ live_metrics! {
         pub(crate) slow_applies: Counter = "etcd_server_slow_apply",
         /// Time that the event loop has worked.
         pub(crate) loop_busy: Counter<f64, AtomicU64> = "trimaran_event_loop_busy_seconds",
+        /// CPU time of the event loop's own thread.
+        pub(crate) loop_cpu: Counter<f64, AtomicU64> = "trimaran_event_loop_cpu_seconds",
         /// Checkpoints that were found damaged.
         pub(crate) damaged_checkpoints: Counter = "trimaran_damaged_checkpoints",
         /// 1 if no file with data has plaintext.

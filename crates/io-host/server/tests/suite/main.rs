@@ -16,6 +16,7 @@ mod disk;
 mod faults;
 mod full_disk;
 mod keyspaces;
+mod large;
 mod links;
 mod listeners;
 mod locks;

@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
 /// Starts a node again, with a new port for ZooKeeper's clients.
-fn restart(node: &mut Node) -> SocketAddr {
+pub(crate) fn restart(node: &mut Node) -> SocketAddr {
     node.stop();
     node.config.zookeeper = listener();
     node.config.zookeeper.settings.has_read_only_mode = true;

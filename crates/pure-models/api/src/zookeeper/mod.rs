@@ -12,7 +12,7 @@ mod wire;
 mod words;
 
 pub use auth::name_of as scheme_name;
-pub use connection::{Connection, Disconnect, Login, Peer, Proof, Step};
+pub use connection::{Answer, Connection, Disconnect, Login, Peer, Proof, Step};
 pub use ensemble::{
     RECONFIG_WAIT_MAX, client_address, config_text, parse_server, server_line, wanted_line,
 };

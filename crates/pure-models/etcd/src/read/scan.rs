@@ -4,7 +4,7 @@
 use super::range::{self, RangeResult};
 use crate::request::RangeQuery;
 use crate::store::Store;
-use crate::store::pair::{KeyValue, Pair};
+use crate::store::pair::{Fields, KeyValue, Pair};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::Revision;
@@ -12,6 +12,9 @@ use base::limits::{RANGE_BYTES_AT_ONCE, RANGE_PAIRS_AT_ONCE};
 use bytes::Bytes;
 use model::value::ValueNeeds;
 use model::{KeyRange, Meter};
+
+/// About the size of the numbers of a pair in a response.
+const PAIR_HEAD_BYTES: u64 = 16;
 
 /// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
 #[derive(Clone, Debug)]
@@ -68,47 +71,79 @@ impl Scan {
     pub fn next_part(&mut self, bytes: u64) -> Result<Vec<KeyValue>, ValueNeeds> {
         let part = self.peek(bytes);
         let mut needs = ValueNeeds::default();
-        let kvs = part
-            .iter()
-            .map(|pair| range::answer(pair.clone(), self.keys_only, &mut needs))
-            .collect();
+        let answer = |pair: &&Pair| range::answer(Pair::clone(pair), self.keys_only, &mut needs);
+        let kvs = part.iter().map(answer).collect();
         if !needs.is_met() {
             return Err(needs);
         }
-        self.pass(&part);
+        self.pass(part.len(), part.last().copied().cloned());
         Ok(kvs)
     }
 
-    /// The same with zeros in place of large values, so that a response can be measured without reading them.
-    pub fn next_blank_part(&mut self, bytes: u64) -> Vec<KeyValue> {
+    /// Lends the same pairs to `read`, which costs no allocation for each. `read` also learns whether they are the last.
+    ///
+    /// # Errors
+    /// Large values must be read first. The scan has not moved.
+    pub fn lend_part<T>(
+        &mut self,
+        bytes: u64,
+        read: impl FnOnce(&[Fields<'_>], bool) -> T,
+    ) -> Result<T, ValueNeeds> {
         let part = self.peek(bytes);
-        self.pass(&part);
-        let blank = |pair: Pair| {
-            if self.keys_only {
-                range::answer(pair, true, &mut ValueNeeds::default())
-            } else {
-                pair.into_blank()
+        let mut needs = ValueNeeds::default();
+        let load = |pair: &&Pair| needs.get(pair.large().filter(|_| !self.keys_only)?);
+        let values: Vec<_> = part.iter().map(load).collect();
+        if !needs.is_met() {
+            return Err(needs);
+        }
+        let mut all = Vec::with_capacity(part.len());
+        for (pair, large) in part.iter().zip(&values) {
+            let mut fields = pair.metadata();
+            if let Some(large) = large {
+                fields.value = large.as_ref();
+            } else if self.keys_only {
+                fields.value = &[];
             }
-        };
-        part.into_iter().map(blank).collect()
+            all.push(fields);
+        }
+        let result = read(&all, part.is_empty() || part.len() as u64 == self.left);
+        self.pass(part.len(), part.last().copied().cloned());
+        Ok(result)
     }
 
-    fn peek(&self, bytes: u64) -> Vec<Pair> {
+    /// Passes over up to `count` pairs without reading large values. `measure` gets each with the length that its value
+    /// has in a response. Returns whether more may follow.
+    pub fn measure(&mut self, count: u64, mut measure: impl FnMut(&Fields<'_>, usize)) -> bool {
+        let mut passed = 0;
+        let mut last = None;
+        for pair in self.store.pairs(&self.range, self.at).take(count.min(self.left) as usize) {
+            let fields = pair.metadata();
+            let value_bytes = fields.value.len() + pair.large_bytes() as usize;
+            measure(&fields, if self.keys_only { 0 } else { value_bytes });
+            passed += 1;
+            last = Some(pair);
+        }
+        self.pass(passed, last.cloned());
+        passed as u64 == count
+    }
+
+    fn peek(&self, bytes: u64) -> Vec<&Pair> {
         let mut part = Vec::new();
         let mut sum = 0;
         for pair in self.store.pairs(&self.range, self.at) {
             if part.len() as u64 == self.left || sum >= bytes {
                 break;
             }
-            sum += (pair.bytes() - if self.keys_only { pair.large_bytes() } else { 0 }).max(1);
-            part.push(pair.clone());
+            sum += PAIR_HEAD_BYTES
+                + if self.keys_only { pair.key().len() as u64 } else { pair.bytes() };
+            part.push(pair);
         }
         part
     }
 
-    fn pass(&mut self, part: &[Pair]) {
-        self.left -= part.len() as u64;
-        if let Some(last) = part.last() {
+    fn pass(&mut self, count: usize, last: Option<Pair>) {
+        self.left -= count as u64;
+        if let Some(last) = last.filter(|_| self.left > 0) {
             // The immediate successor of the last key.
             let start = Bytes::from([last.key(), &[0]].concat());
             self.store.forget_below(&start);
@@ -141,7 +176,8 @@ pub(crate) fn answer_or_scan(
         return Ok(range::evaluate(store, query, newest, meter));
     }
     let at = query.revision.unwrap_or(newest);
-    let page = store.range(&query.range, at, range::fetched(query).min(RANGE_PAIRS_AT_ONCE + 1));
+    let limit = range::fetched(query).min(RANGE_PAIRS_AT_ONCE + 1);
+    let page = store.range_within(&query.range, at, limit, meter.visits_to_interrupt());
     meter.charge(Meter::VISIT * page.visited);
     if is_large(query, &page.pairs) {
         return Err(Box::new(Scan::new(store, query, at, page.count)));

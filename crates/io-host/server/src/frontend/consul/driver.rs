@@ -20,6 +20,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 /// heartbeats between nodes.
 pub(super) const INLINE_BYTES_MAX: usize = 32 << 10;
 
+/// The same for a single pair. Its JSON is nearly all Base64, which costs less than two changes of the thread.
+const INLINE_PAIR_BYTES_MAX: usize = 128 << 10;
+
 /// A reply of this size is sent whatever the budget says.
 pub(super) const SHORT_REPLY_BYTES_MAX: usize = 1 << 10;
 /// How long a read waits for the memory of its result.
@@ -111,6 +114,11 @@ fn memory_to_convert(result: &Result<Served, RequestError>) -> Option<usize> {
     (bytes > INLINE_BYTES_MAX).then_some(bytes + bytes / 2)
 }
 
+fn is_one_cheap_pair(served: &Served) -> bool {
+    matches!(&served.response.rows[..], [row] if row.pair().is_some())
+        && served.response.bytes() as usize <= INLINE_PAIR_BYTES_MAX
+}
+
 impl Driver<'_> {
     pub(super) async fn run(&self, mut exchange: Exchange, mut step: Step) -> Ended {
         let deadline = Instant::now() + exchange.time_limit().unwrap_or_default();
@@ -158,18 +166,17 @@ impl Driver<'_> {
         let Some(bytes) = memory_to_convert(&result) else {
             return Some(exchange.on_result(result));
         };
-        let mut reserved = match account.try_take(bytes) {
+        let reserved = match account.try_take(bytes) {
             Some(reserved) => reserved,
             None => {
                 // No budget would count the result while it waits, so it is read again afterwards.
                 drop(result);
-                let reserved = timeout(MEMORY_WAIT_MAX, account.take(bytes)).await.ok()??;
+                let mut reserved = timeout(MEMORY_WAIT_MAX, account.take(bytes)).await.ok()??;
                 result = fetch(read).await;
-                reserved
+                let bytes = memory_to_convert(&result).unwrap_or_default();
+                reserved.try_resize(bytes.min(account.item_max())).then_some(reserved)?
             }
         };
-        let bytes = memory_to_convert(&result).unwrap_or_default();
-        reserved.try_resize(bytes.min(account.item_max())).then_some(())?;
         self.convert(exchange, result, reserved, progress).await
     }
 
@@ -206,9 +213,11 @@ impl Driver<'_> {
         reserved: Reservation,
         progress: &mut Progress,
     ) -> Option<Step> {
+        let is_cheap = result.as_ref().is_ok_and(is_one_cheap_pair);
         let mut moved = std::mem::take(exchange);
         let work = move || (moved.on_result(result), moved, reserved);
-        let (step, moved, reserved) = self.service.converters.run(work).await?;
+        let (step, moved, reserved) =
+            if is_cheap { work() } else { self.service.converters.run(work).await? };
         *exchange = moved;
         progress.charge_reply(exchange.reply_bytes(&step), reserved.amount()).then_some(step)
     }

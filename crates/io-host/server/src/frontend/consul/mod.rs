@@ -1,12 +1,14 @@
 //! Serves Consul's clients. `http` is the API below `/v1/`, and `driver` performs the steps of its calls; `embedded` is the node's agent,
-//! and `dns` answers queries. `service` has what they share.
+//! and `dns` answers queries. `service` has what they share. `lone` answers before the node has a cluster.
 
 mod dns;
 mod driver;
 mod embedded;
 mod http;
+mod lone;
 mod service;
 
+use super::converters::{self, Converters};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::{ConsulKeyspace, setup};
 use crate::transport::listen::DnsSockets;
@@ -15,16 +17,11 @@ use agent_runtime::Runtime;
 use config::ConsulConfig;
 pub(crate) use embedded::open_agent;
 use futures_util::FutureExt;
-use ingress::task::Workers;
+pub(crate) use lone::LoneServer;
 pub(super) use service::ConsulService;
-use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-
-/// The threads for large replies of the HTTP API, and as many for each transport of DNS. Each may be building one of the largest size.
-const WORKERS_MAX: usize = 4;
 
 /// Starts what runs in the background. Returns the HTTP API, if the node serves it.
 pub(super) fn start(
@@ -36,15 +33,14 @@ pub(super) fn start(
     slots: &ConnectionSlots,
     low_priority: &Handle,
 ) -> Option<Arc<ConsulService>> {
-    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
-    let workers = || Workers::new(low_priority.clone(), cores.min(WORKERS_MAX));
+    let workers = || converters::workers(low_priority);
     dns::serve(tasks, sockets, &config, agent.clone(), dispatcher, slots, workers);
     let agent = agent?;
     let service = Arc::new(ConsulService {
         keyspace: ConsulKeyspace::new(dispatcher.clone()),
         settings: config.settings.into(),
         servers_kept: config.servers_kept,
-        converters: workers(),
+        converters: Converters::new(low_priority, &dispatcher.metrics().counted),
         setup: setup(dispatcher),
         node: agent.inspect(|it| it.node().name.clone()),
         agent,

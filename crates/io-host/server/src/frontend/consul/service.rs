@@ -3,9 +3,9 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::ConsulKeyspace;
 use crate::auth::service::setup::KeyspaceSetup;
+use crate::frontend::converters::Converters;
 use agent_runtime::Runtime;
 use config::ConsulSettings;
-use ingress::task::Workers;
 use std::sync::Arc;
 
 /// Consul's side of a node.
@@ -14,7 +14,7 @@ pub(in crate::frontend) struct ConsulService {
     pub(super) keyspace: ConsulKeyspace,
     pub(super) settings: Arc<ConsulSettings>,
     /// They convert large requests and replies.
-    pub(super) converters: Workers,
+    pub(super) converters: Converters,
     pub(super) setup: KeyspaceSetup,
     pub(super) agent: Arc<Runtime>,
     /// The name of the agent's node.

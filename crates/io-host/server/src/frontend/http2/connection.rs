@@ -3,11 +3,12 @@
 
 use super::closed::health_error;
 use super::relay::{HttpRequest, Relay, unknown};
-use super::response::{UnaryResponse, take_in_time};
+use super::response::{Delivery, UnaryResponse, has_many_pairs, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
 use crate::bounds::CALL_BYTES;
+use crate::frontend::converters::Converters;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::check_not_elsewhere;
 use crate::frontend::etcd::watch;
@@ -76,6 +77,7 @@ pub(crate) struct ServiceContext {
     pub(crate) budgets: Arc<Budgets>,
     /// The runtime for connections with watches.
     pub(crate) watch_runtime: Handle,
+    pub(in crate::frontend) converters: Arc<Converters>,
     pub(crate) keepalive: Keepalive,
     pub(crate) trusted_proxies: Arc<[String]>,
 }
@@ -544,14 +546,22 @@ impl Connection {
             self.shared.dispatcher.metrics().counted.served(level);
         }
         let header = self.shared.dispatcher.header_in(term);
+        if has_many_pairs(&response) {
+            if let Some(record) = &mut unary.record {
+                record.end(Ok(()));
+            }
+            let delivery = self.delivery(unary).convert_and_run(response, header);
+            return self.slow.push(Box::pin(delivery.map(|()| Slow::Ended)));
+        }
         let response = UnaryResponse::new(unary.method, response, header);
         if let Some(record) = &mut unary.record {
             record.end(response.as_ref().map(drop));
         }
         response.iter().for_each(|it| it.count(&self.shared.dispatcher.metrics().counted));
+        let bytes = response.as_ref().map_or(0, UnaryResponse::bytes);
         let response = match response {
-            Ok(response) if response.bytes() > SMALL_BYTES => {
-                let delivery = response.deliver(unary, Arc::clone(&self.shared.dispatcher));
+            Ok(response) if bytes > SMALL_BYTES => {
+                let delivery = self.delivery(unary).run(response, bytes);
                 return self.slow.push(Box::pin(delivery.map(|()| Slow::Ended)));
             }
             response => response,
@@ -561,6 +571,11 @@ impl Connection {
             Err(why) if why.cause == Cause::LeaseNotFound => self.look_for_leases(unary),
             Err(why) => unary.refuse(&why),
         }
+    }
+
+    fn delivery(&self, unary: UnaryCall) -> Delivery {
+        let ServiceContext { dispatcher, converters, .. } = &self.shared;
+        Delivery::new(unary, Arc::clone(dispatcher), Arc::clone(converters))
     }
 
     /// Rejects a write with an unknown lease, after checking whether another keyspace has it.

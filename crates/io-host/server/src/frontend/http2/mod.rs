@@ -2,7 +2,8 @@
 
 mod closed;
 pub(crate) mod connection;
-pub(crate) mod pieces;
+pub(crate) mod encoder;
+mod pieces;
 pub(crate) mod relay;
 pub(crate) mod response;
 pub(crate) mod routes;

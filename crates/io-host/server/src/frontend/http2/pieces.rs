@@ -10,8 +10,26 @@ use proto::mvccpb::KeyValue;
 use std::iter::once;
 use std::mem::take;
 
-/// Consecutive pieces of an encoded message. Together they have its `encoded_len`.
-pub(super) type Pieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+/// Consecutive pieces of a message. Together they have its `encoded_len`.
+pub(super) type Pieces = Box<dyn Iterator<Item = Piece> + Send>;
+
+pub(super) enum Piece {
+    Encoded(Vec<u8>),
+    /// A pair as the field with this number.
+    Pair {
+        number: u32,
+        kv: KeyValue,
+    },
+}
+
+impl Piece {
+    pub(super) fn append_to(self, buffer: &mut Vec<u8>) {
+        match self {
+            Self::Encoded(bytes) => buffer.extend(bytes),
+            Self::Pair { number, kv } => prost::encoding::message::encode(number, &kv, buffer),
+        }
+    }
+}
 
 pub(super) fn of_range(mut message: RangeResponse) -> Pieces {
     let kvs = take(&mut message.kvs);
@@ -26,11 +44,11 @@ pub(super) fn of_deletion(mut message: DeleteRangeResponse) -> Pieces {
 pub(super) fn of_txn(mut message: TxnResponse) -> Pieces {
     let operations = take(&mut message.responses).into_iter();
     let operations = operations.flat_map(|it| field(3, it, of_operation));
-    Box::new(once(message.encode_to_vec()).chain(operations))
+    Box::new(whole(&message).chain(operations))
 }
 
 pub(super) fn whole(message: &impl Message) -> Pieces {
-    Box::new(once(message.encode_to_vec()))
+    Box::new(once(Piece::Encoded(message.encode_to_vec())))
 }
 
 fn of_operation(operation: ResponseOp) -> Pieces {
@@ -43,20 +61,20 @@ fn of_operation(operation: ResponseOp) -> Pieces {
 }
 
 fn with_pairs(rest: &impl Message, number: u32, kvs: Vec<KeyValue>) -> Pieces {
-    let pair = move |kv: KeyValue| [prefix(number, &kv), kv.encode_to_vec()];
-    Box::new(whole(rest).chain(kvs.into_iter().flat_map(pair)))
+    Box::new(whole(rest).chain(kvs.into_iter().map(move |kv| Piece::Pair { number, kv })))
 }
 
 /// A nested message as the field with this number.
 fn field<M: Message>(number: u32, message: M, pieces: fn(M) -> Pieces) -> Pieces {
-    Box::new(once(prefix(number, &message)).chain(pieces(message)))
+    let mut prefix = Vec::new();
+    put_prefix(number, message.encoded_len(), &mut prefix);
+    Box::new(once(Piece::Encoded(prefix)).chain(pieces(message)))
 }
 
-fn prefix(number: u32, message: &impl Message) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    encode_key(number, WireType::LengthDelimited, &mut bytes);
-    encode_varint(message.encoded_len() as u64, &mut bytes);
-    bytes
+/// Begins the field with this number, whose content has so many bytes.
+pub(super) fn put_prefix(number: u32, bytes: usize, buffer: &mut Vec<u8>) {
+    encode_key(number, WireType::LengthDelimited, buffer);
+    encode_varint(bytes as u64, buffer);
 }
 
 #[cfg(test)]
@@ -82,7 +100,12 @@ mod tests {
             Response::ResponsePut(PutResponse { prev_kv: Some(kv), ..Default::default() }),
         ]);
         let message = txn(vec![Response::ResponseTxn(inner.clone()), Response::ResponseTxn(inner)]);
-        let pieces: Vec<_> = of_txn(message.clone()).collect();
+        let encoded = |piece: Piece| {
+            let mut bytes = Vec::new();
+            piece.append_to(&mut bytes);
+            bytes
+        };
+        let pieces: Vec<_> = of_txn(message.clone()).map(encoded).collect();
         assert!(pieces.iter().all(|piece| piece.len() < 400));
         assert_eq!(pieces.concat().len(), message.encoded_len());
         assert_eq!(TxnResponse::decode(&pieces.concat()[..]).unwrap(), message);

@@ -1,35 +1,38 @@
 //! Builds and sends the responses to hot calls. Large ones are encoded only once budget is available, and sent with
-//! flow control. Until then they share keys and values with the store.
+//! flow control. Until then they share keys and values with the store. The converters encode and free the largest, but
+//! never touch a stream: a thread of low priority that held the connection's lock would block one of the sockets.
 
-use super::pieces::{self, Pieces};
+use super::encoder::{self, Encoder, PART_BYTES, Step};
+use super::pieces;
 use super::unary::{Method, UnaryCall};
 use crate::auth::dispatcher::Dispatcher;
 use crate::bounds::TRANSFER_TIMEOUT;
+use crate::frontend::converters::Converters;
 use crate::frontend::grpc::deadline;
-use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
+use crate::frontend::grpc::frame::outgoing;
 use crate::frontend::grpc::trailers;
 use crate::metrics::LiveMetrics;
 use crate::transport::budget::{Account, Reservation};
 use crate::transport::http2::send::{Patience, send};
 use api::etcd::error::{Code, Status};
-use api::etcd::header::{Header, pair, signed};
+use api::etcd::header::{Header, signed};
 use api::etcd::kv::response;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use etcd::{OpResult, Scan};
 use h2::SendStream;
 use ingress::budget::guarded;
-use node::event::{Response, ServiceResponse};
+use model::UnknownOutcome;
+use node::event::{RequestError, Response, ServiceResponse};
 use prost::Message;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::response_op::Response as Operation;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-/// The size of the parts in which a streamed range is read.
-const PART_BYTES: u64 = 256 << 10;
+/// A thread of the sockets does not even walk over more pairs.
+const INLINE_PAIRS_MAX: usize = 1024;
 
 /// How long a call that has changed nothing waits for budget.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,8 +43,8 @@ pub(super) enum UnaryResponse {
     Put(wire::PutResponse),
     DeleteRange(wire::DeleteRangeResponse),
     Txn(wire::TxnResponse),
-    /// A range that is read while it is sent.
-    Scan(Box<Scan>, Header),
+    /// A range that is read while it is sent, and the rest of its response.
+    Scan(Box<Scan>, wire::RangeResponse),
     /// The response to `RangeStream`: the pairs that are still to be read, if any, and the rest.
     Parts(Option<Box<Scan>>, wire::RangeResponse),
 }
@@ -55,12 +58,12 @@ impl UnaryResponse {
             _ => return Err(Status::WRONG_RESPONSE),
         };
         if let Ok(OpResult::Scan(scan)) = response.result {
-            if method != Method::RangeStream {
-                return Ok(Self::Scan(scan, header));
-            }
             let header = Some(header.at(scan.revision()).wire());
             let count = signed(scan.count());
             let rest = wire::RangeResponse { header, more: scan.more(), count, kvs: Vec::new() };
+            if method != Method::RangeStream {
+                return Ok(Self::Scan(scan, rest));
+            }
             return Ok(Self::Parts(Some(scan), rest));
         }
         match method {
@@ -91,7 +94,7 @@ impl UnaryResponse {
             Self::Put(message) => message.encoded_len(),
             Self::DeleteRange(message) => message.encoded_len(),
             Self::Txn(message) => message.encoded_len(),
-            Self::Scan(..) | Self::Parts(..) => PART_BYTES as usize,
+            Self::Scan(..) | Self::Parts(..) => PART_BYTES,
         }
     }
 
@@ -116,74 +119,32 @@ impl UnaryResponse {
         }
     }
 
-    /// Its encoding in pieces; none for a streamed range.
-    fn into_pieces(self) -> Pieces {
+    /// `bytes` is its [`Self::bytes`].
+    fn into_encoder(self, bytes: usize) -> Encoder {
         match self {
-            Self::Range(message) => pieces::of_range(message),
-            Self::Put(message) => pieces::whole(&message),
-            Self::DeleteRange(message) => pieces::of_deletion(message),
-            Self::Txn(message) => pieces::of_txn(message),
-            Self::Scan(..) | Self::Parts(..) => Box::new(std::iter::empty()),
+            Self::Range(message) => encoder::of_pieces(bytes, pieces::of_range(message)),
+            Self::Put(message) => encoder::of_pieces(bytes, pieces::whole(&message)),
+            Self::DeleteRange(message) => encoder::of_pieces(bytes, pieces::of_deletion(message)),
+            Self::Txn(message) => encoder::of_pieces(bytes, pieces::of_txn(message)),
+            Self::Scan(scan, rest) => encoder::of_scan(*scan, rest),
+            Self::Parts(Some(scan), rest) => encoder::of_streamed_scan(*scan, rest),
+            Self::Parts(None, range) => encoder::of_streamed_range(range),
         }
     }
+}
 
-    /// Sends the response until it is complete or cancelled.
-    pub(super) async fn deliver(self, mut unary: UnaryCall, dispatcher: Arc<Dispatcher>) {
-        let share = Arc::clone(&unary.share);
-        let bytes = self.bytes();
-        let deadline = unary.call.deadline;
-        let method = unary.method;
-        let unencoded = self.unencoded_bytes();
-        let charged = unary.charge.bytes();
-        let reserve = async {
-            if let Some(reserved) = share.responses.try_take(bytes + unencoded) {
-                return Ok(reserved);
-            }
-            let (timeout, why) = match method {
-                Method::Range | Method::RangeStream => (BUDGET_TIMEOUT, budget_exhausted()),
-                // A write has already taken effect and must not appear rejected.
-                _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
-            };
-            let waiting = unencoded.min(share.calls.account.item_max());
-            if unary.charge.try_resize(charged + waiting).is_err() {
-                return Err(why);
-            }
-            take(&share.responses, bytes + unencoded, deadline, timeout, why).await
-        };
-        let reserved = tokio::select! {
-            biased;
-            reserved = reserve => reserved,
-            _ = poll_fn(|context| unary.respond.poll_reset(context)) => return,
-        };
-        let mut reserved = match reserved {
-            Ok(reserved) => reserved,
-            Err(why) => return unary.refuse(&why),
-        };
-        unary.large = None;
-        unary.charge.resize(charged);
-        let mut delivery = Delivery { unary, stream: None };
-        let outcome = match self {
-            Self::Parts(scan, rest) => {
-                delivery.send_parts(scan, rest, reserved.into(), &dispatcher).await
-            }
-            Self::Scan(scan, header) => {
-                delivery.send_scan(*scan, header, reserved.into(), &dispatcher).await
-            }
-            // The budget counts only a part of it, so it must not be copied as a whole.
-            huge if bytes + unencoded > reserved.amount() => {
-                delivery.send_pieces(bytes, huge.into_pieces(), reserved.into()).await
-            }
-            whole => {
-                let frame = whole.frame();
-                drop(whole);
-                reserved.resize(bytes);
-                match frame {
-                    Ok(frame) => delivery.send(frame, reserved).await,
-                    Err(why) => Err(why),
-                }
-            }
-        };
-        delivery.end(outcome);
+/// Whether it is a success that must take [`Delivery::convert_and_run`].
+pub(super) fn has_many_pairs(response: &Response) -> bool {
+    let Response::Service(ServiceResponse::Etcd(response)) = response else { return false };
+    response.result.as_ref().is_ok_and(|it| pairs_in(it) > INLINE_PAIRS_MAX)
+}
+
+fn pairs_in(result: &OpResult) -> usize {
+    match result {
+        OpResult::Range(range) => range.kvs.len(),
+        OpResult::DeleteRange { previous, .. } => previous.len(),
+        OpResult::Txn(txn) => txn.results.iter().map(pairs_in).sum(),
+        _ => 0,
     }
 }
 
@@ -241,24 +202,155 @@ fn budget_exhausted() -> Status {
     Status::new(Code::ResourceExhausted, text)
 }
 
+fn stopped() -> Status {
+    RequestError::from(UnknownOutcome::Stopped).into()
+}
+
+fn gone() -> Status {
+    Status::new(Code::Canceled, "the client has gone")
+}
+
 /// A response that is sent with flow control.
-struct Delivery {
+pub(super) struct Delivery {
     unary: UnaryCall,
     /// `None` until the headers are sent, with the first data.
     stream: Option<SendStream<Bytes>>,
+    dispatcher: Arc<Dispatcher>,
+    converters: Arc<Converters>,
 }
 
 impl Delivery {
+    pub(super) const fn new(
+        unary: UnaryCall,
+        dispatcher: Arc<Dispatcher>,
+        converters: Arc<Converters>,
+    ) -> Self {
+        Self { unary, stream: None, dispatcher, converters }
+    }
+
+    /// Lets the converters make the wire form of a response, and then sends it. The call's slot for a large response
+    /// covers it meanwhile.
+    pub(super) async fn convert_and_run(self, response: Response, header: Header) {
+        let method = self.unary.method;
+        let convert =
+            move || UnaryResponse::new(method, response, header).map(|it| (it.bytes(), it));
+        match self.converters.run(convert).await.ok_or_else(stopped).and_then(|it| it) {
+            Ok((bytes, response)) => {
+                response.count(&self.dispatcher.metrics().counted);
+                self.run(response, bytes).await;
+            }
+            Err(why) => self.end(Err(why)),
+        }
+    }
+
+    /// Sends a response, whose [`UnaryResponse::bytes`] are given, until it is complete or cancelled.
+    pub(super) async fn run(mut self, response: UnaryResponse, bytes: usize) {
+        let outcome = self.deliver(response, bytes).await;
+        self.end(outcome);
+    }
+
+    async fn deliver(&mut self, response: UnaryResponse, bytes: usize) -> Result<(), Status> {
+        let unencoded = response.unencoded_bytes();
+        let mut reserved = match self.reserve(bytes, unencoded).await {
+            Ok(reserved) => reserved,
+            Err(why) if unencoded < PART_BYTES => return Err(why),
+            Err(why) => {
+                self.converters.run(move || drop(response)).await;
+                return Err(why);
+            }
+        };
+        // If the budget counts only a part of it, it must not be copied as a whole.
+        if bytes + unencoded > reserved.amount()
+            || matches!(response, UnaryResponse::Scan(..) | UnaryResponse::Parts(..))
+        {
+            return self.send_parts(response.into_encoder(bytes), reserved.into()).await;
+        }
+        let encode = move || {
+            let frame = response.frame();
+            drop(response);
+            reserved.resize(bytes);
+            (frame, reserved)
+        };
+        let (frame, reserved) = if bytes + unencoded < PART_BYTES {
+            encode()
+        } else {
+            self.converters.run(encode).await.ok_or_else(stopped)?
+        };
+        self.send(frame?, reserved).await
+    }
+
+    /// Waits for the memory of a response.
+    async fn reserve(&mut self, bytes: usize, unencoded: usize) -> Result<Reservation, Status> {
+        let UnaryCall { method, call, respond, share, charge, large, .. } = &mut self.unary;
+        let charged = charge.bytes();
+        let reserve = async {
+            if let Some(reserved) = share.responses.try_take(bytes + unencoded) {
+                return Ok(reserved);
+            }
+            let (timeout, why) = match method {
+                Method::Range | Method::RangeStream => (BUDGET_TIMEOUT, budget_exhausted()),
+                // A write has already taken effect and must not appear rejected.
+                _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
+            };
+            let waiting = unencoded.min(share.calls.account.item_max());
+            if charge.try_resize(charged + waiting).is_err() {
+                return Err(why);
+            }
+            take(&share.responses, bytes + unencoded, call.deadline, timeout, why).await
+        };
+        let reserved = tokio::select! {
+            biased;
+            reserved = reserve => reserved?,
+            _ = poll_fn(|context| respond.poll_reset(context)) => return Err(gone()),
+        };
+        *large = None;
+        charge.resize(charged);
+        Ok(reserved)
+    }
+
+    /// Encodes each part only when the connection has taken the one before.
+    async fn send_parts(
+        &mut self,
+        encoder: Encoder,
+        reserved: Arc<Reservation>,
+    ) -> Result<(), Status> {
+        let mut unfinished = Some(encoder);
+        let mut values = None;
+        while let Some(mut encoder) = unfinished {
+            let held = values.take();
+            let work = move || {
+                let step = encoder();
+                drop(held);
+                let is_over = matches!(step, Err(_) | Ok(Step::Part { is_last: true, .. }));
+                (step, (!is_over).then_some(encoder))
+            };
+            let (step, rest) = self.converters.run(work).await.ok_or_else(stopped)?;
+            let outcome = match step? {
+                Step::Part { data, .. } => self.send(data, Arc::clone(&reserved)).await,
+                Step::Needs(needs) => {
+                    let loaded = self.dispatcher.load_values(needs).await;
+                    loaded.map(|it| values = Some(it)).map_err(Status::from)
+                }
+                Step::Measuring => Ok(()),
+            };
+            if outcome.is_err() {
+                self.converters.run(move || drop(rest)).await;
+                return outcome;
+            }
+            unfinished = rest;
+        }
+        Ok(())
+    }
+
     /// `reserved` is held until the data is written.
     async fn send(&mut self, data: Bytes, reserved: impl Send + 'static) -> Result<(), Status> {
-        let gone = |_| Status::new(Code::Canceled, "the client has gone");
         let stream = match &mut self.stream {
             Some(stream) => stream,
-            None => self.stream.insert(self.unary.begin().map_err(gone)?),
+            None => self.stream.insert(self.unary.begin().map_err(|_| gone())?),
         };
         send(stream, guarded(data, reserved), &self.unary.share, Patience::Limited)
             .await
-            .map_err(gone)
+            .map_err(|_| gone())
     }
 
     /// A message that is cut off fails the call, whatever the trailers say.
@@ -275,118 +367,4 @@ impl Delivery {
             (None, outcome) => self.unary.refuse(&outcome.err().unwrap_or(Status::WRONG_RESPONSE)),
         }
     }
-
-    /// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
-    async fn send_pieces(
-        &mut self,
-        bytes: usize,
-        pieces: Pieces,
-        reserved: Arc<Reservation>,
-    ) -> Result<(), Status> {
-        let mut buffer = head(bytes)?.to_vec();
-        for piece in pieces {
-            buffer.extend_from_slice(&piece);
-            if buffer.len() >= PART_BYTES as usize {
-                self.send(std::mem::take(&mut buffer).into(), Arc::clone(&reserved)).await?;
-                yield_now().await;
-            }
-        }
-        self.send(buffer.into(), reserved).await
-    }
-
-    /// A message starts with its length, so the range is read twice: once to measure it, without its large values.
-    async fn send_scan(
-        &mut self,
-        mut scan: Scan,
-        header: Header,
-        reserved: Arc<Reservation>,
-        dispatcher: &Dispatcher,
-    ) -> Result<(), Status> {
-        // Protobuf allows a message to be encoded in parts; these are in field order.
-        let header = Some(header.at(scan.revision()).wire());
-        let first = wire::RangeResponse { header, ..Default::default() };
-        let more = scan.more();
-        let count = signed(scan.count());
-        let last = wire::RangeResponse { more, count, ..Default::default() };
-        let mut bytes = first.encoded_len() + last.encoded_len();
-        let mut measured = scan.clone();
-        while let Some(part) = wire_part(measured.next_blank_part(PART_BYTES)) {
-            bytes += part.encoded_len();
-            yield_now().await;
-        }
-        drop(measured);
-        let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
-        buffer.extend_from_slice(&head(bytes)?);
-        first.encode_raw(&mut buffer);
-        while let Some(part) = next_part(&mut scan, dispatcher).await? {
-            buffer.reserve(part.encoded_len());
-            part.encode_raw(&mut buffer);
-            drop(part);
-            self.send(buffer.split().freeze(), Arc::clone(&reserved)).await?;
-        }
-        last.encode_raw(&mut buffer);
-        self.send(buffer.freeze(), reserved).await
-    }
-
-    /// Sends a range as several messages. Only the last one has the header and the count.
-    async fn send_parts(
-        &mut self,
-        mut scan: Option<Box<Scan>>,
-        mut last: wire::RangeResponse,
-        reserved: Arc<Reservation>,
-        dispatcher: &Dispatcher,
-    ) -> Result<(), Status> {
-        let mut pairs = std::mem::take(&mut last.kvs).into_iter();
-        let mut next_kvs = async move || {
-            let mut kvs = Vec::new();
-            let mut bytes = 0;
-            while bytes < PART_BYTES as usize
-                && let Some(kv) = pairs.next()
-            {
-                bytes += kv.encoded_len();
-                kvs.push(kv);
-            }
-            match &mut scan {
-                Some(scan) => {
-                    next_part(scan, dispatcher).await.map(|it| it.map_or(kvs, |part| part.kvs))
-                }
-                None => Ok(kvs),
-            }
-        };
-        let mut kvs = next_kvs().await?;
-        loop {
-            let following = next_kvs().await?;
-            let is_last = following.is_empty();
-            let rest =
-                if is_last { std::mem::take(&mut last) } else { wire::RangeResponse::default() };
-            let part = wire::RangeStreamResponse {
-                range_response: Some(wire::RangeResponse { kvs, ..rest }),
-            };
-            self.send(outgoing(&part)?, Arc::clone(&reserved)).await?;
-            if is_last {
-                return Ok(());
-            }
-            kvs = following;
-            yield_now().await;
-        }
-    }
-}
-
-/// The next pairs of a scan, once their large values are read.
-async fn next_part(
-    scan: &mut Scan,
-    dispatcher: &Dispatcher,
-) -> Result<Option<wire::RangeResponse>, Status> {
-    let mut _held = None;
-    loop {
-        match scan.next_part(PART_BYTES) {
-            Ok(kvs) => return Ok(wire_part(kvs)),
-            Err(needs) => _held = Some(dispatcher.load_values(needs).await?),
-        }
-    }
-}
-
-fn wire_part(kvs: Vec<etcd::KeyValue>) -> Option<wire::RangeResponse> {
-    let kvs: Vec<_> = kvs.into_iter().map(pair).collect();
-    (!kvs.is_empty()).then(|| wire::RangeResponse { kvs, ..Default::default() })
 }

@@ -7,10 +7,11 @@ use crate::auth::service::zookeeper::{log_in, reconfigure};
 use crate::metrics::zookeeper::ClientMeter;
 use crate::os::clock;
 use crate::peer::question::running_participants;
+use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
-use api::zookeeper::{Connection, Disconnect, Login, Peer, Step};
+use api::zookeeper::{Answer, Connection, Disconnect, Login, Peer, Step};
 use base::codec::Codec;
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
@@ -44,6 +45,10 @@ const EXPANSION_BYTES_MAX: usize = 128 << 10;
 const PARTS_BYTES_MAX: usize = 128 << 10;
 /// The size of an idle connection's buffers.
 const BUFFER_BYTES: usize = 2 << 10;
+/// The size of a read from a client that does not wait for its replies. What one read brings shares a turn of the lane.
+const PIPELINED_READ_BYTES: usize = 8 << 10;
+/// The converters encode and free a reply that takes more memory.
+const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// The time limit for a session to begin, and that for the last replies to be sent.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +57,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const BROKEN: Disconnect = Disconnect("the socket was closed");
 const OVER_BUDGET: Disconnect = Disconnect("the client exceeds its budget");
 
-#[derive(Debug)]
 struct Client<'a> {
     service: &'a Service,
     origin: &'a Origin,
@@ -64,13 +68,24 @@ struct Client<'a> {
     output: Vec<u8>,
     /// How much of `output` is written.
     written: usize,
+    /// The reply that follows `output`. No output of the lane is taken until it is encoded, which keeps the order.
+    encoding: Option<BoxFuture<'a, Option<Encoded>>>,
     /// The cost of each request without a response, and their sum.
     requests: VecDeque<usize>,
     request_bytes: usize,
     pings: usize,
     shares: Shares,
+    share: Arc<Share>,
     charges: [Charge; 2],
     meter: ClientMeter<'a>,
+}
+
+/// A reply from the converters.
+struct Encoded {
+    reply: Vec<u8>,
+    /// An error if the connection ends with it.
+    outcome: Result<(), Disconnect>,
+    _reserved: Reservation,
 }
 
 /// What is known of a connection once its first four bytes have been read.
@@ -147,6 +162,7 @@ impl<'a> Client<'a> {
         };
         getrandom::fill(peer.random.as_flattened_mut()).ok()?;
         let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
+        let share = service.dispatcher.gate.share_of(&call, origin, &mut shares);
         Some(Self {
             reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
             protocol: Connection::new(Arc::clone(&service.settings), peer),
@@ -154,11 +170,13 @@ impl<'a> Client<'a> {
             input: BytesMut::from(&prefix[..]),
             output: Vec::new(),
             written: 0,
+            encoding: None,
             requests: VecDeque::new(),
             request_bytes: 0,
             pings: 0,
             meter: service.dispatcher.metrics().zookeeper.open(from),
-            charges: charges_of(&service.dispatcher.gate.share_of(&call, origin, &mut shares)),
+            charges: charges_of(&share),
+            share,
             shares,
             service,
             origin,
@@ -205,7 +223,8 @@ impl<'a> Client<'a> {
                     is_flushed = count == 0 || matches!(writer.flush().now_or_never(), Some(Ok(())));
                     self.on_written(count);
                 }
-                output = self.lane.next() => {
+                Some(encoded) = OptionFuture::from(self.encoding.as_mut()) => self.on_encoded(encoded)?,
+                output = self.lane.next(), if self.encoding.is_none() => {
                     self.on_output(output.unwrap_or(ClientOutput::Closed(CloseReason::Stopped)))?;
                 }
                 read = reader.read_buf(&mut self.input), if is_reading => {
@@ -226,12 +245,14 @@ impl<'a> Client<'a> {
 
     /// Passes the inputs to the lane, which may run on this thread, and takes its outputs. Returns whether it had any.
     fn exchange(&mut self) -> Result<bool, Disconnect> {
-        if self.output.is_empty() {
+        if self.output.is_empty() && self.encoding.is_none() {
             self.lane.on_sent();
         }
         self.lane.flush();
         let mut has_output = false;
-        while let Some(output) = self.lane.try_next() {
+        while self.encoding.is_none()
+            && let Some(output) = self.lane.try_next()
+        {
             self.on_output(output)?;
             has_output = true;
         }
@@ -338,8 +359,8 @@ impl<'a> Client<'a> {
             () = gone => return Err(BROKEN),
         };
         if let Some(call) = user.map_err(|_| Disconnect("its login cannot be checked now"))? {
-            self.charges =
-                charges_of(&dispatcher.gate.share_of(&call, self.origin, &mut self.shares));
+            self.share = dispatcher.gate.share_of(&call, self.origin, &mut self.shares);
+            self.charges = charges_of(&self.share);
             self.call = call;
         }
         Ok(())
@@ -359,10 +380,7 @@ impl<'a> Client<'a> {
             // Its own responses will make room.
             return if self.requests.is_empty() { Err(OVER_BUDGET) } else { Ok(false) };
         }
-        if unread == 0 && self.input.capacity() > 32 * BUFFER_BYTES {
-            self.input = BytesMut::new();
-        }
-        self.input.reserve(wanted.saturating_sub(unread).max(BUFFER_BYTES / 2));
+        make_room(&mut self.input, wanted, self.requests.len() > 1);
         // A whole frame is taken first. It waited for a response, whose reply is now to be written.
         Ok(self.takes_requests() && (wanted == 0 || unread < wanted))
     }
@@ -379,7 +397,7 @@ impl<'a> Client<'a> {
 
     fn on_output(&mut self, output: ClientOutput) -> Result<(), Disconnect> {
         self.meter.on_output(&output);
-        self.reserve(output.bytes() as usize)?;
+        let bytes = output.bytes() as usize;
         match output {
             ClientOutput::Response(response) => {
                 let response = response.and_then(|it| match it {
@@ -387,10 +405,13 @@ impl<'a> Client<'a> {
                     _ => Err(BadRequest::NoSuchKeyspace.into()),
                 });
                 self.request_bytes -= self.requests.pop_front().unwrap_or(0);
-                self.protocol.on_response(response, &mut self.output)?;
+                if let Some(answer) = self.protocol.answer(response, &mut self.output)? {
+                    self.encode(answer, bytes)?;
+                }
             }
             ClientOutput::Event(Change::ZooKeeper(change)) => {
-                self.protocol.on_event(&change, &mut self.output)
+                self.reserve(bytes)?;
+                self.protocol.on_event(&change, &mut self.output);
             }
             ClientOutput::Event(_) => {}
             ClientOutput::Pong => {
@@ -400,6 +421,38 @@ impl<'a> Client<'a> {
             ClientOutput::Closed(reason) => return Err(Disconnect(describe(reason))),
         }
         Ok(())
+    }
+
+    /// Encodes a reply of about so many bytes, or gives it to the converters. It waits for them only if the budget has
+    /// room: the protocol cannot refuse it, and it takes less memory once it is encoded.
+    fn encode(&mut self, answer: Answer, bytes: usize) -> Result<(), Disconnect> {
+        let memory = bytes + answer.list_bytes();
+        let account = &self.share.responses;
+        if memory > INLINE_BYTES_MAX
+            && bytes <= account.item_max()
+            && let Some(reserved) = account.try_take(memory)
+        {
+            self.encoding = Some(Box::pin(self.service.converters.run(move || {
+                let mut reply = Vec::with_capacity(bytes);
+                Encoded { outcome: answer.append_to(&mut reply), reply, _reserved: reserved }
+            })));
+            return Ok(());
+        }
+        self.reserve(bytes)?;
+        answer.append_to(&mut self.output)
+    }
+
+    fn on_encoded(&mut self, encoded: Option<Encoded>) -> Result<(), Disconnect> {
+        self.encoding = None;
+        let encoded = encoded.ok_or(Disconnect(describe(CloseReason::Stopped)))?;
+        let [_, output] = &mut self.charges;
+        output.try_resize(self.output.len() + encoded.reply.len()).map_err(|_| OVER_BUDGET)?;
+        if self.output.is_empty() {
+            self.output = encoded.reply;
+        } else {
+            self.output.extend(encoded.reply);
+        }
+        encoded.outcome
     }
 
     fn on_written(&mut self, count: usize) {
@@ -412,6 +465,18 @@ impl<'a> Client<'a> {
     }
 }
 
+/// Makes room for the next read, and for a frame of `wanted` bytes at the start of `input`.
+fn make_room(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
+    if input.is_empty() && input.capacity() > 32 * BUFFER_BYTES {
+        *input = BytesMut::new();
+    }
+    let needed = wanted.saturating_sub(input.len()).max(BUFFER_BYTES / 2);
+    // Waiting requests keep their buffer alive, so it is used up before the next one is made.
+    if input.capacity() - input.len() < needed {
+        input.reserve(if is_pipelined { needed.max(PIPELINED_READ_BYTES) } else { needed });
+    }
+}
+
 const fn describe(reason: CloseReason) -> &'static str {
     match reason {
         CloseReason::Unconfirmed => "no leader has confirmed its session in time",
@@ -421,5 +486,27 @@ const fn describe(reason: CloseReason) -> &'static str {
         CloseReason::RightsChanged => "a watch event cannot be authorized",
         CloseReason::LeaderFound => "the node is no longer read-only",
         CloseReason::Stopped => "the node stops",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pipelining_client_gets_a_large_buffer_and_it_uses_that_up() {
+        let mut input = BytesMut::new();
+        make_room(&mut input, 0, false);
+        assert!(input.capacity() <= BUFFER_BYTES);
+        let mut frames = Vec::new();
+        let mut buffers = 0;
+        for _ in 0..100 {
+            input.extend([0; 300]);
+            frames.push(input.split().freeze());
+            let before = input.capacity();
+            make_room(&mut input, 0, true);
+            buffers += usize::from(input.capacity() > before);
+        }
+        assert_eq!(buffers, 5);
     }
 }

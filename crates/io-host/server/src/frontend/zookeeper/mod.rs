@@ -4,6 +4,7 @@ mod client;
 mod service;
 mod words;
 
+use super::converters::Converters;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::zookeeper::{keyspace, setup};
 use crate::os::socket::tune_client;
@@ -45,6 +46,7 @@ pub(super) fn serve(
     dispatcher: &Dispatcher,
     slots: &ConnectionSlots,
     budgets: &Arc<Budgets>,
+    converters: Converters,
 ) {
     if listeners.is_empty() {
         return;
@@ -54,6 +56,7 @@ pub(super) fn serve(
         settings: Arc::new(settings),
         slots: slots.clone(),
         budgets: Arc::clone(budgets),
+        converters,
         setup: setup(dispatcher),
     });
     for (listener, port) in listeners {

@@ -2,6 +2,7 @@
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::setup::KeyspaceSetup;
+use crate::frontend::converters::Converters;
 use crate::transport::budget::share::Budgets;
 use crate::transport::slots::ConnectionSlots;
 use api::zookeeper::Settings;
@@ -13,5 +14,6 @@ pub(super) struct Service {
     pub(super) settings: Arc<Settings>,
     pub(super) slots: ConnectionSlots,
     pub(super) budgets: Arc<Budgets>,
+    pub(super) converters: Converters,
     pub(super) setup: KeyspaceSetup,
 }

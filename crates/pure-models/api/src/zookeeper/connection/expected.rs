@@ -39,6 +39,33 @@ pub(super) enum Expected {
     },
 }
 
+/// A reply that is decided but not encoded. It needs nothing of its connection, so another thread can encode it.
+#[derive(Debug)]
+pub struct Answer {
+    pub(super) expected: Expected,
+    pub(super) header: ReplyHeader,
+    pub(super) outcomes: Vec<Outcome>,
+}
+
+impl Answer {
+    /// The memory of its lists, without the names, which they share with the state.
+    #[must_use]
+    pub fn list_bytes(&self) -> usize {
+        let mut bytes = 0;
+        for outcome in &self.outcomes {
+            if let Outcome::Children { names, .. } | Outcome::Paths { paths: names } = outcome {
+                bytes += size_of_val(&names[..]);
+            }
+        }
+        bytes
+    }
+
+    /// Appends the reply. Fails if the connection ends with it.
+    pub fn append_to(self, out: &mut Vec<u8>) -> Result<(), Disconnect> {
+        self.expected.answer(self.header, &self.outcomes, out)
+    }
+}
+
 impl Expected {
     /// The error that the client gets if the node has refused the step.
     pub(super) fn refusal(&self, why: RequestError) -> Result<Option<Code>, Disconnect> {
@@ -75,7 +102,7 @@ impl Expected {
     }
 
     /// Appends the events that were missed, and the reply with this header. Fails if the connection ends with it.
-    pub(super) fn answer(
+    fn answer(
         &self,
         header: ReplyHeader,
         outcomes: &[Outcome],

@@ -23,6 +23,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::{Revision, mutant};
 use bytes::Bytes;
+pub use expected::Answer;
 use expected::Expected;
 use handshake::Handshake;
 use identities::Identities;
@@ -333,6 +334,15 @@ impl Connection {
         response: Result<Response, RequestError>,
         out: &mut Vec<u8>,
     ) -> Result<(), Disconnect> {
+        self.answer(response, out)?.map_or(Ok(()), |answer| answer.append_to(out))
+    }
+
+    /// The same, but it appends only the reply to a handshake. The caller appends any other one before all later output.
+    pub fn answer(
+        &mut self,
+        response: Result<Response, RequestError>,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<Answer>, Disconnect> {
         // A client logs in only when it connects.
         if let Err(RequestError::Forbidden(why)) = response
             && (!self.needed_user || why == Forbidden::TokenInvalid)
@@ -345,7 +355,7 @@ impl Connection {
         if let Phase::Connecting(handshake) = &self.phase {
             let session = handshake.answer(response, &self.settings, out)?;
             self.phase = session.map_or(Phase::ReadOnly, Phase::Session);
-            return Ok(());
+            return Ok(None);
         }
         let (xid, expected) = self.pending.pop_front().ok_or(Disconnect::NO_REQUEST)?;
         let mut served = self.zxid;
@@ -366,7 +376,7 @@ impl Connection {
             && error.is_none()
         {
             self.reconfig = Some((xid, ReconfigStage::Permitted(change)));
-            return Ok(());
+            return Ok(None);
         }
         if matches!(expected, Expected::Watches { is_last: false }) {
             self.earlier_error = error;
@@ -374,7 +384,7 @@ impl Connection {
         let is_hidden = mutant!(ZxidBeforeWatches, expected.may_precede_watches(error), false);
         let zxid = if is_hidden { 0 } else { served };
         self.zxid = self.zxid.max(zxid);
-        expected.answer(ReplyHeader { xid, zxid, error }, &outcomes, out)
+        Ok(Some(Answer { expected, header: ReplyHeader { xid, zxid, error }, outcomes }))
     }
 
     /// Appends a watch event.

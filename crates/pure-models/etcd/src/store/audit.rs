@@ -70,7 +70,7 @@ impl super::Store {
         let mut last = None;
         let mut old = 0;
         let compacted = self.compacted.unwrap_or(Revision::ZERO);
-        for version in entry.versions() {
+        for version in entry.versions_from(Revision::ZERO) {
             let revision = version.modified();
             base::invariant!(I57, last.is_none_or(|last| last < revision));
             base::invariant!(I57, entry.key() == version.key());

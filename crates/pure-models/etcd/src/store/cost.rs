@@ -1,6 +1,5 @@
 //! Memory accounting. The costs are constants because all replicas must compute the same total on every platform and
-//! build. They are upper bounds: at a million keys, a key with its first version and change has 265 bytes of overhead
-//! (accounted as 448), and 145 once its history is compacted.
+//! build. They are upper bounds, about twice the usual overhead.
 
 use super::pair::Pair;
 

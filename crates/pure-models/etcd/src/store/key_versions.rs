@@ -1,15 +1,25 @@
 //! An entry of the key index: one key and its retained versions.
 
-use super::key::{Key, Short};
 use super::pair::Pair;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 use base::Revision;
-use model::tree::{Edit, Item, Tree};
+use model::tree::{Item, KeyBytes, Tree};
+
+/// The most older versions in an array. A write under a snapshot copies the arrays of a whole leaf, but shares its trees.
+const FEW_MAX: usize = 8;
 
 /// A version that is not the newest any more.
 #[derive(Clone, Debug)]
-pub(super) struct Older {
+struct Older {
     revision: Revision,
-    pub(super) pair: Pair,
+    pair: Pair,
+}
+
+impl Older {
+    fn new(pair: Pair) -> Self {
+        Self { revision: pair.modified(), pair }
+    }
 }
 
 impl Item for Older {
@@ -25,29 +35,61 @@ impl Item for Older {
     }
 }
 
-/// The versions of one key. Most keys have one, which then needs no tree.
+/// The versions of a key before its newest, the oldest first.
+#[derive(Clone, Debug)]
+enum OlderVersions {
+    Few(Vec<Pair>),
+    Many(Tree<Older>),
+}
+
+impl OlderVersions {
+    const NONE: Self = Self::Few(Vec::new());
+
+    fn push(&mut self, pair: Pair) {
+        match self {
+            Self::Few(few) if few.len() < FEW_MAX => {
+                // A vector would begin with room for four.
+                few.reserve_exact(if few.len().is_multiple_of(2) { 2 } else { 1 });
+                few.push(pair);
+            }
+            Self::Few(few) => {
+                let mut many = Tree::default();
+                for pair in few.drain(..).chain([pair]) {
+                    many.insert(Older::new(pair));
+                }
+                *self = Self::Many(many);
+            }
+            Self::Many(many) => many.insert(Older::new(pair)),
+        }
+    }
+}
+
+/// The versions of one key.
 #[derive(Clone, Debug)]
 pub(super) struct KeyVersions {
-    /// The key, if it fits inline. A longer key is read from the newest version.
-    short: Option<Short>,
     /// Whether the key exists: the newest version is no deletion.
     live: bool,
     pub(super) last: Pair,
-    pub(super) older: Option<Tree<Older>>,
+    older: OlderVersions,
 }
 
 /// It weighs 1 if the key exists, so that the weight of a range is its count.
 impl Item for KeyVersions {
     type Key = [u8];
-    type Fence = Key;
+    type Fence = Arc<[u8]>;
 
     #[inline]
     fn key(&self) -> &[u8] {
-        self.short.as_ref().map_or_else(|| self.last.key(), Short::bytes)
+        self.last.key()
     }
 
-    fn fence(&self) -> Key {
-        Key::new(self.key())
+    #[inline]
+    fn key_bytes(key: &[u8]) -> Option<KeyBytes<'_>> {
+        Some(KeyBytes::new(key))
+    }
+
+    fn fence(&self) -> Arc<[u8]> {
+        self.key().into()
     }
 
     fn weight(&self) -> u64 {
@@ -57,9 +99,7 @@ impl Item for KeyVersions {
 
 impl KeyVersions {
     pub(super) fn new(last: Pair) -> Self {
-        let short = Short::new(last.key());
-        let live = !last.is_deleted();
-        Self { short, live, last, older: None }
+        Self { live: !last.is_deleted(), last, older: OlderVersions::NONE }
     }
 
     /// The pair as it is now.
@@ -76,7 +116,10 @@ impl KeyVersions {
         if self.last.modified() <= at {
             return Some(&self.last);
         }
-        self.older.as_ref()?.floor(&at).map(|older| &older.pair)
+        match &self.older {
+            OlderVersions::Few(few) => few.iter().rfind(|pair| pair.modified() <= at),
+            OlderVersions::Many(many) => many.floor(&at).map(|older| &older.pair),
+        }
     }
 
     /// Appends a newer version.
@@ -84,42 +127,62 @@ impl KeyVersions {
         let revision = self.last.modified();
         base::invariant!(I56, version.modified() > revision, "{version:?} after {revision}");
         self.live = !version.is_deleted();
-        let pair = core::mem::replace(&mut self.last, version);
-        self.older.get_or_insert_default().insert(Older { revision, pair });
+        self.older.push(core::mem::replace(&mut self.last, version));
     }
 
-    /// Drops the versions before `revision`, and with `drop_deletion` also the tombstone at it, which no watch can
-    /// see any more. Returns whether any version remains.
-    pub(super) fn trim(&mut self, revision: Revision, drop_deletion: bool) -> bool {
-        if let Some(older) = &mut self.older {
-            while let Some(first) = older.first().map(|first| first.revision)
-                && (first < revision || (drop_deletion && first == revision))
-            {
-                older.remove(&first);
+    /// The revision from which the versions are retained: that of the version visible at the compacted revision, or
+    /// the next if that version is an older tombstone.
+    pub(super) fn retained_from(&self, compacted: Revision) -> Revision {
+        match self.version_at(compacted) {
+            Some(version) if !version.is_deleted() || version.modified() == compacted => {
+                version.modified()
             }
-            if older.first().is_none() {
-                self.older = None;
-            }
+            _ => compacted.next(),
         }
-        let gone = drop_deletion && self.last.modified() == revision && !self.live;
-        !gone
+    }
+
+    /// Drops versions that are not retained, the oldest first, for one of `steps` each. Returns whether any version
+    /// remains.
+    pub(super) fn trim(&mut self, compacted: Revision, steps: &mut usize) -> bool {
+        // This spares the cache miss of reading the pair.
+        if self.live && matches!(&self.older, OlderVersions::Few(few) if few.is_empty()) {
+            return true;
+        }
+        let retained_from = base::mutant!(
+            CompactionDropsTombstone,
+            self.retained_from(compacted),
+            self.at(compacted).map_or(compacted.next(), Pair::modified)
+        );
+        let mut first_kept = None;
+        for version in self.versions_from(Revision::ZERO) {
+            if *steps == 0 || version.modified() >= retained_from {
+                first_kept = Some(version.modified());
+                break;
+            }
+            *steps -= 1;
+        }
+        let Some(revision) = first_kept else { return false };
+        match &mut self.older {
+            _ if self.last.modified() == revision => self.older = OlderVersions::NONE,
+            OlderVersions::Few(few) => drop(few.drain(..count_below(few, revision))),
+            OlderVersions::Many(many) => many.forget_below(&revision),
+        }
+        true
     }
 
     /// The versions from revision `from` on, the oldest first.
     pub(super) fn versions_from(&self, from: Revision) -> impl Iterator<Item = &Pair> {
-        let older = self.older.iter().flat_map(move |older| older.iter_from(&from));
+        let (few, many) = match &self.older {
+            OlderVersions::Few(few) => (few.get(count_below(few, from)..), None),
+            OlderVersions::Many(many) => (None, Some(many.iter_from(&from))),
+        };
+        let many = many.into_iter().flatten().map(|older| &older.pair);
         let last = Some(&self.last).filter(|last| last.modified() >= from);
-        older.map(|older| &older.pair).chain(last)
-    }
-
-    /// Every version, the oldest first.
-    pub(super) fn versions(&self) -> impl Iterator<Item = &Pair> {
-        let older = self.older.iter().flat_map(Tree::iter);
-        older.map(|older| &older.pair).chain([&self.last])
+        few.unwrap_or_default().iter().chain(many).chain(last)
     }
 }
 
-/// Keeps a trimmed entry if it still has versions.
-pub(super) const fn keep_if(left: bool) -> Edit<KeyVersions> {
-    if left { Edit::Keep } else { Edit::Remove }
+/// The search is linear, because it usually ends at once and each other pair is a cache miss.
+fn count_below(few: &[Pair], revision: Revision) -> usize {
+    few.iter().take_while(|pair| pair.modified() < revision).count()
 }

@@ -17,7 +17,6 @@
 mod audit;
 mod cost;
 mod kept;
-mod key;
 mod key_versions;
 mod page;
 pub mod pair;
@@ -33,7 +32,7 @@ use base::Revision;
 use base::limits::LARGE_VALUE_BYTES;
 use core::mem::size_of;
 pub(crate) use kept::{KeptVersion, VersionCursor};
-use key_versions::{KeyVersions, Older};
+use key_versions::KeyVersions;
 use model::chunk::SnapshotError;
 use model::digest::digest;
 use model::tree;
@@ -49,8 +48,6 @@ const _: () = assert!(
     2 * (size_of::<KeyVersions>() + size_of::<Pair>()) <= cost::VERSION as usize,
     "the cost covers a version"
 );
-const _: () = assert!(size_of::<KeyVersions>() == 64, "a line of the cache");
-const _: () = assert!(size_of::<Older>() < size_of::<KeyVersions>(), "an older version takes less");
 const _: () = assert!(
     size_of::<RevisionRecord>() + size_of::<Change>() + size_of::<[usize; 2]>()
         <= cost::CHANGE as usize,
@@ -118,6 +115,17 @@ impl Store {
     /// the count of all of them.
     #[must_use]
     pub fn range(&self, range: &KeyRange, at: Revision, limit: usize) -> RangePage {
+        self.range_within(range, at, limit, usize::MAX)
+    }
+
+    /// The same, but the page is void if it has visited `visits_max` keys.
+    pub(crate) fn range_within(
+        &self,
+        range: &KeyRange,
+        at: Revision,
+        limit: usize,
+        visits_max: usize,
+    ) -> RangePage {
         if let KeyRange::One(key) = range {
             return page(self.get(key, at).into_iter(), limit);
         }
@@ -126,11 +134,11 @@ impl Store {
         }
         if at < self.newest {
             let mut visited = 0;
-            let entries = self.entries(range, false).inspect(|_| visited += 1);
+            let entries = self.entries(range, false).take(visits_max).inspect(|_| visited += 1);
             let page = page(entries.filter_map(|entry| entry.at(at)), limit);
             return RangePage { visited, ..page };
         }
-        let pairs: Vec<_> = self.pairs(range, at).take(limit).cloned().collect();
+        let pairs: Vec<_> = self.pairs(range, at).take(limit.min(visits_max)).cloned().collect();
         RangePage {
             visited: pairs.len() as u64,
             pairs,
@@ -273,11 +281,13 @@ impl Store {
         base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
         let before = self.sums_at(revision.prev());
         let at = self.sums_at(revision);
+        if self.is_swept() {
+            // Each later change may have left a deleted key in the index.
+            let keys = self.keys() + self.sums.replaced - at.replaced;
+            self.sweep.begin(revision, at.replaced - self.floor.at.replaced, keys);
+        }
         self.floor = CompactedSums { at, written_before: before.written };
         self.sampled.begin_at(revision, at);
-        if self.is_swept() {
-            self.sweep.clear_debt();
-        }
         self.compacted = Some(revision);
         self.sweep.restart_revision();
         self.history.alter(&revision, |record| {
@@ -328,7 +338,7 @@ impl Store {
         if revision == self.newest { self.sums } else { self.sampled.at(revision, &self.history) }
     }
 
-    /// Frees about `budget` compacted changes and returns whether more remain. Reads are unaffected.
+    /// Frees compacted changes for as long as `budget` searches take, and returns whether more remain. Reads are unaffected.
     pub fn sweep(&mut self, budget: usize) -> bool {
         let Some(to) = self.compacted else { return false };
         self.sweep.advance(to, &mut self.index, &mut self.history, budget)

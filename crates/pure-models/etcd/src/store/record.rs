@@ -68,6 +68,8 @@ pub(super) struct Sums {
     pub(super) written_large: u64,
     /// The same of `live_bytes`.
     pub(super) live_large: u64,
+    /// The number of pairs that were overwritten or deleted.
+    pub(super) replaced: u64,
 }
 
 /// A version's contribution to the sums.
@@ -98,6 +100,7 @@ impl Sums {
             self.live = self.live.wrapping_sub(over.digest);
             self.live_bytes -= over.bytes;
             self.live_large -= over.large;
+            self.replaced += 1;
         }
         if !deleted {
             self.add_live(new);

@@ -23,7 +23,7 @@ impl Store {
     /// The version of `key` that `revision` wrote, if it is retained. Sweep progress does not affect the result.
     pub(crate) fn kept(&self, key: &[u8], revision: Revision) -> Option<&Pair> {
         let entry = self.index.get(key)?;
-        let is_retained = revision >= retained_from(entry, self.compacted.unwrap_or_default());
+        let is_retained = revision >= entry.retained_from(self.compacted.unwrap_or_default());
         entry.version_at(revision).filter(|it| is_retained && it.modified() == revision)
     }
 
@@ -50,27 +50,11 @@ fn kept_of(
     compacted: Option<Revision>,
 ) -> impl Iterator<Item = KeptVersion<'_>> {
     let compacted = compacted.unwrap_or_default();
-    let retained_from = retained_from(entry, compacted);
-    let first = first_at(entry, retained_from);
+    let retained_from = entry.retained_from(compacted);
+    let first = entry.versions_from(retained_from).next().map(Pair::modified);
     entry.versions_from(from.max(retained_from)).map(move |version| KeptVersion {
-        first: version.modified() == first,
+        first: Some(version.modified()) == first,
         sub_revision: if version.modified() >= compacted { version.sub_revision() } else { 0 },
         version,
     })
-}
-
-/// The revision from which a key's versions are retained: that of the version visible at the compacted revision, or
-/// the next if that version is an older tombstone.
-fn retained_from(entry: &KeyVersions, compacted: Revision) -> Revision {
-    match entry.version_at(compacted) {
-        Some(version) if !version.is_deleted() || version.modified() == compacted => {
-            version.modified()
-        }
-        _ => compacted.next(),
-    }
-}
-
-fn first_at(entry: &KeyVersions, retained_from: Revision) -> Revision {
-    let older = entry.older.as_ref().and_then(|older| older.iter_from(&retained_from).next());
-    older.map_or_else(|| entry.last.modified(), |older| older.pair.modified())
 }

@@ -1,8 +1,11 @@
 //! What is forgotten, and what is not.
 
-use crate::build::{Keyspace, all, at, delete, one, put, span, story, text};
+use crate::build::{
+    Keyspace, all, at, delete, one, op_delete, op_put, put, span, story, text, txn,
+};
 use crate::shortcuts::Shortcuts;
 use base::Revision;
+use base::prng::Prng;
 use etcd::{Command, Compact, KvError, OpResult, Response, WatchFilter};
 use model::contract::{DataModel, NotRetained};
 use std::collections::BTreeSet;
@@ -108,7 +111,11 @@ fn a_watch_may_start_at_the_compacted_revision_and_not_before() {
 #[test]
 fn hashes_and_size_do_not_depend_on_sweep_progress() {
     let mut one = sample();
-    let mut other = sample();
+    // With more keys the index is not walked, which would take only one slice.
+    for key in 'd'..='m' {
+        one.put(put(&key.to_string(), "1"));
+    }
+    let mut other = Keyspace(one.0.clone());
     for revision in [4, 6, 7] {
         compact(&mut one, revision);
         compact(&mut other, revision);
@@ -159,19 +166,20 @@ fn compaction_frees_space() {
 /// A large deletion is one revision; a sweep must not take it as one slice.
 #[test]
 fn sweep_can_pause_inside_a_revision_and_resume_after_a_new_compaction() {
-    let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "1"), ("c", "1"), ("d", "1")]);
+    let mut keyspace = Keyspace::new();
+    keyspace.txn_ok(txn(Vec::from_iter(('a'..='z').map(|it| op_put(&it.to_string(), "1")))));
     keyspace.delete(delete(all()));
     keyspace.put(put("a", "2"));
-    compact(&mut keyspace, 6);
+    compact(&mut keyspace, 3);
     let mut slices = 0;
     while keyspace.0.sweep(1) {
         slices += 1;
         keyspace.0.validate();
-        // The goal moves while the deletions at 6 may be half seen.
+        // The goal moves while the deletions at 3 may be half seen.
         let mut moved = Keyspace(keyspace.0.clone());
-        compact(&mut moved, 7);
+        compact(&mut moved, 4);
         sweep(&mut moved, 1);
-        assert_eq!(text(&moved.range(&at(7, all())).kvs), "a=2");
+        assert_eq!(text(&moved.range(&at(4, all())).kvs), "a=2");
     }
     assert!(slices > 5, "{slices} slices");
 }
@@ -179,18 +187,48 @@ fn sweep_can_pause_inside_a_revision_and_resume_after_a_new_compaction() {
 /// However small the slices of a sweep are, it keeps pace with the writers.
 #[test]
 fn sweep_finishes_within_about_half_as_many_new_writes() {
-    let mut keyspace = Keyspace::with(&[("a", "1")]);
-    let write = |keyspace: &mut Keyspace| {
-        (0..10).for_each(|_| _ = keyspace.put(put("a", "2")));
-    };
-    (0..40).for_each(|_| write(&mut keyspace));
-    compact(&mut keyspace, 400);
-    let turns = (1..).find(|_| {
-        write(&mut keyspace);
-        !keyspace.0.sweep(1)
-    });
-    assert!(turns.is_some_and(|it| (15..=21).contains(&it)), "{turns:?} turns of 10 writes");
-    keyspace.0.validate();
+    // The index is walked if there is one key, and not if all writes create keys.
+    for (keys, expected) in [(1, 4..=6), (u64::MAX, 15..=21)] {
+        let mut keyspace = Keyspace::new();
+        let write = |keyspace: &mut Keyspace| {
+            let first = 10 * keyspace.0.revision().0;
+            for number in first..first + 10 {
+                let command = Command::Put(put(&(number % keys).to_string(), "1"));
+                keyspace.0.run(0, &keyspace.0.encode_own(&command)).unwrap();
+            }
+        };
+        (0..40).for_each(|_| write(&mut keyspace));
+        compact(&mut keyspace, 400);
+        let turns = (1..).find(|_| {
+            write(&mut keyspace);
+            !keyspace.0.sweep(1)
+        });
+        assert!(turns.is_some_and(|it| expected.contains(&it)), "{turns:?} turns of 10 writes");
+        keyspace.0.validate();
+    }
+}
+
+/// Walks and searches are interrupted by writes and compactions. The validation finds both lost versions and garbage.
+#[test]
+fn interrupted_sweeps_remove_exactly_the_garbage_of_hot_and_cold_keys() {
+    let mut prng = Prng::new(1);
+    let mut keyspace = Keyspace::new();
+    for _ in 0..300 {
+        let writes = if prng.chance(1, 4) { 60 } else { 2 };
+        for _ in 0..writes {
+            let keys = if prng.chance(1, 2) { 2 } else { 80 };
+            let key = prng.below(keys).to_string();
+            let op = if prng.chance(1, 3) { op_delete(one(&key)) } else { op_put(&key, "1") };
+            keyspace.0.run(0, &keyspace.0.encode_own(&Command::Txn(txn([op])))).unwrap();
+        }
+        let revision = keyspace.0.revision().0.saturating_sub(prng.below(5));
+        compact(&mut keyspace, revision);
+        let slices = if prng.chance(1, 2) { 1000 } else { prng.below(8) };
+        for _ in 0..slices {
+            keyspace.0.sweep(1);
+        }
+        keyspace.0.validate();
+    }
 }
 
 /// A compaction in the middle halves what is not data, whatever the changes take.

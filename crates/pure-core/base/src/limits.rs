@@ -38,8 +38,20 @@ pub const TXN_COPY_BYTES_MAX: u64 = 32 << 20;
 pub const TXN_OLD_RANGES_MAX: u64 = 2 * TXN_OPS as u64;
 
 /// The metered work after which a keyspace applies no further entry in a turn of the event loop, and that after which it
-/// serves no further read. It takes one or two milliseconds.
-pub const WORK_PER_TURN: u64 = 2 << 20;
+/// serves no further read. It takes about a millisecond.
+pub const WORK_PER_TURN: u64 = 1 << 20;
+/// The same in a short turn, whose thread also serves sockets or the log.
+pub const WORK_PER_SHORT_TURN: u64 = 128 << 10;
+/// The largest entry that a short turn applies.
+pub const SHORT_TURN_ENTRY_BYTES_MAX: usize = 2 << 10;
+/// A larger entry is applied only after the messages of its turn have left.
+pub const PROMPT_ENTRY_BYTES_MAX: usize = 16 << 10;
+/// How long a keyspace yields to the requests of others after a costly entry, at most.
+pub const YIELD_TIME_MAX: Duration = Duration::from_millis(100);
+/// The metered work of one read in the event loop, about 400 rows. A read that needs more runs on a snapshot, in a job.
+pub const READ_WORK_INLINE: u64 = 128 << 10;
+/// The jobs of such reads that a node has at one time.
+pub const READ_SNAPSHOTS_MAX: usize = 4;
 /// Bytes of committed entries that wait for their turn in one replica. Beyond that they are applied at once.
 /// A leader stops proposing at half of it, so only a slower follower gets there.
 pub const UNAPPLIED_BYTES_MAX: usize = 2 * UNCOMMITTED_BYTES_MAX;
@@ -184,8 +196,8 @@ pub const TAIL_ENTRIES: usize = 4096;
 pub const TAIL_BYTES: usize = 4 << 20;
 
 /// Entry bytes that an in-memory log keeps after its newest checkpoint even though all replicas have them, so that a
-/// new leader can serve slow followers.
-pub const HELD_BYTES: usize = 32 << 20;
+/// new leader can serve slow followers. Those that a member is known to lack stay longer: see [`BACKLOG_BYTES`].
+pub const HELD_BYTES: usize = 8 << 20;
 
 /// The bytes of writes that all logs of a node also keep for members that are absent or lag. Their entries may take a sixteenth more.
 pub const BACKLOG_BYTES: usize = 64 << 20;

@@ -68,14 +68,15 @@ impl Trim {
         let had = followers.map_or(log.commit(), PeerMap::min_matched);
         let evictable = self.evictable.max(log.evictable_over(self.limits.held_bytes).min(had));
         let pin = followers.and_then(|all| all.pin(now, timing));
-        let mut upto = pin.map_or(evictable, |pin| pin.min(evictable));
-        if let Some(end) = self.backlog_after.filter(|_| upto >= log.first()) {
-            log.extend_backlog(upto);
-            // The tail below `end` stays too: a crash may have cost the member its last entries, or a new leader replaces them.
-            upto = upto.min(log.evictable(end, self.limits));
-        }
-        if log.forget(upto) {
+        let upto = pin.map_or(evictable, |pin| pin.min(evictable));
+        let backlog_after = self.backlog_after.filter(|_| upto >= log.first());
+        // The tail below `end` stays too: a crash may have cost the member its last entries, or a new leader replaces them.
+        if log.forget(backlog_after.map_or(upto, |end| upto.min(log.evictable(end, self.limits)))) {
             sometimes!(LogTrimmed);
+        }
+        // This copies the entries, so it comes after the eviction. Under load, every heartbeat shows a shorter log.
+        if backlog_after.is_some() {
+            log.extend_backlog(upto);
         }
     }
 }

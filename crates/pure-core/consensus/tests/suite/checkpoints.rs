@@ -128,6 +128,22 @@ fn log_over_the_memory_limit_is_trimmed_but_the_leader_keeps_unreplicated_entrie
     assert_eq!(status(&mut world, 1).first, Index(14));
 }
 
+/// Under load a peer's last heartbeat is always behind, and every entry was copied for a backlog just before its eviction.
+#[test]
+fn log_keeps_a_few_mebibytes_and_copies_no_entry_that_it_evicts() {
+    const ENTRY_BYTES: usize = 1_000_000;
+    let mut world = led(0);
+    for _ in 0..10 {
+        world.propose(1, &"x".repeat(ENTRY_BYTES));
+        world.settle();
+    }
+    let commit = status(&mut world, 1).commit;
+    world.replica(1).keep_backlog(Some(commit.prev()));
+    let allocated = allocation_counter::measure(|| tick(&mut world)).bytes_total;
+    assert_eq!(commit.next().0 - status(&mut world, 1).first.0, 8);
+    assert!(allocated < ENTRY_BYTES as u64, "{allocated} bytes");
+}
+
 #[test]
 fn trim_keeps_entries_above_the_checkpoint() {
     let mut world = led(0);

@@ -17,7 +17,7 @@ use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
 use model::transfer::{TransferCursor, TransferPage};
 use model::value::{ValueChunk, ValueHandle, ValueNeeds};
-use model::{LargeValues, Limits, Meter, Metered, Summary, Unavailable, Version};
+use model::{LargeValues, Limits, Meter, Metered, Summary, Unavailable, Unfinished, Version};
 
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
@@ -62,28 +62,47 @@ impl State {
     }
 
     /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has alarms, so its
-    /// query lists those of every service. The error names large values that must be read first.
+    /// query lists those of every service.
     #[must_use]
     pub fn query(
         &self,
         query: &Query,
-    ) -> Option<Result<Metered<ServiceResponse>, Metered<ValueNeeds>>> {
+        interrupt_after: Option<u64>,
+    ) -> Option<Metered<Result<ServiceResponse, Unfinished>>> {
         if matches!(query, Query::Etcd(etcd::Query::Alarms)) {
             let value = self.etcd_response(etcd::OpResult::Alarms(self.summary().alarms));
-            return Some(Ok(Metered { value, work: Meter::VISIT }));
+            return Some(Metered { value: Ok(value), work: Meter::VISIT });
         }
         each!(State(it) = self, Query(query) = query => {
             let mut meter = it.meter();
-            let value = it.evaluate(query, &mut meter).into();
+            meter.interrupt_after = interrupt_after;
+            let response = it.evaluate(query, &mut meter).into();
+            if let Some(most) = interrupt_after.filter(|_| meter.is_interrupted()) {
+                // Some work is charged before it is done.
+                return Some(Metered { value: Err(Unfinished::Interrupted), work: Meter::VISIT + most });
+            }
             let work = Meter::VISIT + meter.work();
-            Some(if meter.needs.is_met() { Ok(Metered { value, work }) } else { Err(Metered { value: meter.needs, work }) })
+            let value = if meter.needs.is_met() { Ok(response) } else { Err(Unfinished::Values(meter.needs)) };
+            Some(Metered { value, work })
         }, else None)
+    }
+
+    /// A cheap copy that answers every query alike.
+    #[must_use]
+    pub fn clone_for_reads(&self) -> Self {
+        each!(State(it) = self => it.clone_for_reads().into())
     }
 
     /// The large values that the next entry needs.
     #[must_use]
     pub fn needs(&self, body: &Bytes, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         each!(State(it) = self => it.needs(body, is_awaited))
+    }
+
+    /// Whether an entry has a command whose size bounds its work.
+    #[must_use]
+    pub fn has_bounded_work(&self, body: &Bytes) -> bool {
+        each!(State(it) = self => it.has_bounded_work(body))
     }
 
     /// The part of the state that stays on disk.

@@ -242,6 +242,16 @@ impl Command {
 }
 
 impl contract::Command for Command {
+    fn has_bounded_work(&self) -> bool {
+        let Action::Txn { ops, .. } = &self.action else {
+            return matches!(self.action, Action::Renew { new_leader: false, .. });
+        };
+        ops.iter().all(|op| {
+            matches!(op.target, Target::Pair { .. })
+                && !matches!(op.verb, Verb::GetTree | Verb::DeleteTree)
+        })
+    }
+
     fn name(&self) -> &'static str {
         match &self.action {
             Action::Txn { wants_rows: true, .. } => "Txn",

@@ -62,6 +62,12 @@ pub trait Command: Operation {
     /// The most bytes that applying it stores beyond its own size.
     fn copied_bytes(&self) -> usize;
 
+    /// Whether its own size bounds its work in any state. That of a range or of the end of a session depends on the state.
+    /// `false` is always allowed, and costs the wake-up of a thread.
+    fn has_bounded_work(&self) -> bool {
+        false
+    }
+
     /// Roughly how many bytes of keys and values it has, so that its entry is allocated once. 0 is always allowed.
     fn size_hint(&self) -> usize {
         0
@@ -263,7 +269,14 @@ pub trait DataModel: Checkpoint + Transfer + Default + Clone + Debug {
     }
 
     /// Reads the state as it is, and charges `meter` in the same way. The response is void if a large value is missing.
+    /// It must return soon once [`Meter::is_interrupted`].
     fn evaluate(&self, query: &Self::Query, meter: &mut Meter) -> Self::Response;
+
+    /// A copy that answers every query alike. Its cost must not grow with the state.
+    #[must_use]
+    fn clone_for_reads(&self) -> Self {
+        self.freeze()
+    }
 
     /// The meter for one request to this state.
     fn meter(&self) -> Meter {

@@ -166,6 +166,14 @@ impl Operation for Command {
 }
 
 impl contract::Command for Command {
+    fn has_bounded_work(&self) -> bool {
+        let Self::Write { transactions, .. } = self else {
+            return matches!(self, Self::Renew { new_leader: false, .. });
+        };
+        // A change of an ACL hashes the znode's data again.
+        !transactions.iter().flatten().any(|op| matches!(op, Op::SetAcl { .. }))
+    }
+
     fn size_hint(&self) -> usize {
         let bytes = |op: &Op| match op {
             Op::Create { data: Some(data), .. } | Op::SetData { data: Some(data), .. } => {

@@ -8,8 +8,12 @@ use std::fmt;
 
 /// A lane and its driver, as seen by the thread that runs them.
 pub(crate) trait EventLoop: Send {
-    /// Runs one turn with all items in `batch` and performs its actions.
-    fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError>;
+    /// Runs one turn with all items in `batch` and performs its actions. An inline turn does no costly work.
+    fn turn(
+        &mut self,
+        execution: Execution,
+        batch: &mut VecDeque<InboxItem>,
+    ) -> Result<LoopControl, ServerError>;
 
     /// The latest time at which the next turn must run.
     fn deadline(&self) -> Option<Time>;

@@ -52,6 +52,7 @@ pub(crate) struct Driver {
     pub(crate) log: SyncSender<DiskOp>,
     pub(crate) work: Sender<Job>,
     pub(crate) reads: Sender<Job>,
+    pub(crate) queries: Sender<Job>,
     pub(crate) peers: Arc<PeerConnections>,
     pub(crate) node_view: Arc<NodeView>,
     pub(crate) authenticator: Arc<Authenticator>,
@@ -86,9 +87,17 @@ pub(crate) struct Waiters {
 }
 
 impl EventLoop for Driver {
-    fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
+    fn turn(
+        &mut self,
+        execution: Execution,
+        batch: &mut VecDeque<InboxItem>,
+    ) -> Result<LoopControl, ServerError> {
         let now = clock::now();
         self.waiting.times.begin_turn(now);
+        let is_short = execution == Execution::Inline;
+        if is_short {
+            self.lane.step(now, Event::ShortTurn, &mut self.out);
+        }
         for item in batch.drain(..) {
             let Some(event) = self.waiting.register(item) else {
                 // The log thread finishes what it was given before it exits.
@@ -103,35 +112,19 @@ impl EventLoop for Driver {
         }
         if self.lane.deadline().is_some_and(|deadline| deadline <= now) {
             self.lane.step(now, Event::Timeout, &mut self.out);
+            if !is_short {
+                // This clock needs a system call, so not every turn reads it.
+                let counter = &self.metrics.counted.loop_cpu;
+                counter.inc_by(clock::thread_cpu().as_secs_f64() - counter.get());
+            }
         }
-        self.lane.step(now, Event::TurnEnd, &mut self.out);
-        let took = self.waiting.times.end_turn(clock::now());
-        if took > self.slow_apply && !self.slow_apply.is_zero() {
-            self.metrics.counted.slow_applies.inc();
-            warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
-        }
-        let applied = self.lane.applied(GroupId::METADATA);
-        if now.since(self.viewed_at) >= LaneView::INTERVAL || applied != self.viewed_index {
-            self.viewed_at = now;
-            self.viewed_index = applied;
-            let view = LaneView::of(&self.lane, now);
-            self.node_view.starter.input(|it, now| it.on_view(now, view));
-        }
-        self.perform()?;
-        self.metrics.counted.loop_busy.inc_by(clock::now().since(now).as_secs_f64());
-        for (peer, took) in self.lane.take_round_trips() {
-            self.metrics.counted.round_trip(peer, took);
-            self.metrics.counted.failure_timeout(peer, self.lane.failure_timeout(now, peer));
-        }
-        self.last_turn = now;
-        if !*self.ready.borrow() {
-            self.metrics.counted.copied_entries.set(self.lane.copied_entries());
-        }
-        let ordered = self.waiting.clients.len().min(self.lane.pending_requests());
-        if self.waiting.requests.len() + ordered > IDLE_REQUESTS_MAX
-            || self.writing > IDLE_WRITE_BYTES_MAX
-        {
-            self.under_load_until = now + LOAD_HOLD_TIME;
+        self.end_turn(now, now)?;
+        if !is_short && self.lane.has_postponed_work(now) {
+            // The lane keeps its time. At a later one, peers whose heartbeats are in the inbox would seem silent.
+            let begun = clock::now();
+            self.waiting.times.begin_turn(begun);
+            self.lane.step(now, Event::Resume, &mut self.out);
+            self.end_turn(begun, now)?;
         }
         Ok(LoopControl::Turn)
     }
@@ -146,6 +139,40 @@ impl EventLoop for Driver {
 }
 
 impl Driver {
+    /// Ends the turn that has run since `begun`, and performs its actions.
+    fn end_turn(&mut self, begun: Time, now: Time) -> Result<(), ServerError> {
+        self.lane.step(now, Event::TurnEnd, &mut self.out);
+        let took = self.waiting.times.end_turn(clock::now());
+        if took > self.slow_apply && !self.slow_apply.is_zero() {
+            self.metrics.counted.slow_applies.inc();
+            warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
+        }
+        let applied = self.lane.applied(GroupId::METADATA);
+        if now.since(self.viewed_at) >= LaneView::INTERVAL || applied != self.viewed_index {
+            self.viewed_at = now;
+            self.viewed_index = applied;
+            let view = LaneView::of(&self.lane, now);
+            self.node_view.starter.input(|it, now| it.on_view(now, view));
+        }
+        self.perform()?;
+        self.metrics.counted.loop_busy.inc_by(clock::now().since(begun).as_secs_f64());
+        for (peer, took) in self.lane.take_round_trips() {
+            self.metrics.counted.round_trip(peer, took);
+            self.metrics.counted.failure_timeout(peer, self.lane.failure_timeout(now, peer));
+        }
+        self.last_turn = now;
+        if !*self.ready.borrow() {
+            self.metrics.counted.copied_entries.set(self.lane.copied_entries());
+        }
+        let ordered = self.waiting.clients.len().min(self.lane.pending_requests());
+        if self.waiting.requests.len() + ordered > IDLE_REQUESTS_MAX
+            || self.writing > IDLE_WRITE_BYTES_MAX
+        {
+            self.under_load_until = now + LOAD_HOLD_TIME;
+        }
+        Ok(())
+    }
+
     /// Performs all actions of the turn, then returns an error if the lane has halted.
     fn perform(&mut self) -> Result<(), ServerError> {
         let mut halted = Ok(());
@@ -164,6 +191,7 @@ impl Driver {
                     drop(self.log.send(op));
                 }
                 Action::Job(work) if work.is_urgent_read() => drop(self.reads.send(work)),
+                Action::Job(work) if work.is_query() => drop(self.queries.send(work)),
                 Action::Job(work) => drop(self.work.send(work)),
                 Action::Send { to, class, frame } => self.peers.send(execution, to, class, frame),
                 Action::Identity(identity) => self.authenticator.set(identity),

@@ -1,5 +1,6 @@
 //! The interface of a lane: input events and output actions.
 
+mod client;
 mod start_status;
 
 use crate::job::{Job, JobDone, JobKind};
@@ -16,6 +17,7 @@ pub use any_model::{Change, Command, Events, Filter, Query, ServiceResponse};
 use base::cipher::{Key, KeyId};
 use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
+pub use client::{ClientInput, ClientOutput, CloseReason};
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use core::time::Duration;
@@ -26,7 +28,6 @@ use metadata::rebuild::RebuildStage;
 pub use metadata::users::Caller;
 use metadata::users::Identity;
 pub use metadata::version::{Supported, Unsupported, Version};
-use model::contract::{Change as _, Response as _};
 pub use model::session::ConnectionId;
 use model::value::ValueNeeds;
 pub use model::{
@@ -43,6 +44,11 @@ pub use start_status::{LinkStatus, Progress, StartStatus};
 pub enum Event {
     /// The deadline may have passed.
     Timeout,
+    /// Begins a turn on a thread that has other duties. The lane postpones all work that may be costly.
+    ShortTurn,
+    /// Goes on with postponed work. If `Lane::has_postponed_work` after a turn that was not short, the driver performs that
+    /// turn's actions, and then runs one turn with only this event, at the same time.
+    Resume,
     /// The turn is over.
     TurnEnd,
     /// The disk operation in flight ended.
@@ -212,66 +218,6 @@ pub enum Action {
 impl Action {
     pub(crate) const fn job(kind: JobKind) -> Self {
         Self::Job(Job::new(kind))
-    }
-}
-
-/// An input of an ordered connection. Its requests take effect and are answered in the order in which they came, and a
-/// watch event comes before any response that shows its change.
-#[derive(Clone, Debug)]
-pub enum ClientInput {
-    /// The connection begins.
-    Open(KeyspaceId),
-    /// A write or a read of that keyspace's service. The driver bounds how many have no response yet.
-    Request(Box<Request>),
-    /// The client is alive, and wants to hear that its session is.
-    Ping,
-    /// The client has received outputs with so many [`ClientOutput::bytes`].
-    Credit(u64),
-    /// The connection has ended. Its session goes on, and a write that was begun may still take effect.
-    Close,
-}
-
-/// An output of an ordered connection.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ClientOutput {
-    /// The response to the oldest request without one. After an error the request has had no effect.
-    Response(Result<ServiceResponse, RequestError>),
-    /// A watch has fired.
-    Event(Change),
-    /// The response to a ping.
-    Pong,
-    /// The node has ended the connection. The requests without a response may have taken effect.
-    Closed(CloseReason),
-}
-
-/// Why a node ends an ordered connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CloseReason {
-    /// No leader has confirmed the session for two thirds of its timeout.
-    Unconfirmed,
-    /// The session has expired, or another connection has taken it up.
-    Detached,
-    /// The outcome of a write is unknown, so no later request may begin.
-    OutcomeUnknown,
-    /// Watch events were lost, or the client does not take them.
-    EventsLost,
-    /// A watch has fired, and the caller must log in again, or the node cannot confirm its rights.
-    RightsChanged,
-    /// It began without a leader, and now there is one.
-    LeaderFound,
-    /// This node has stopped serving.
-    Stopped,
-}
-
-impl ClientOutput {
-    /// The credit that it takes.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        match self {
-            Self::Response(Ok(response)) => response.bytes(),
-            Self::Event(change) => change.bytes(),
-            Self::Response(Err(_)) | Self::Pong | Self::Closed(_) => size_of::<Self>() as u64,
-        }
     }
 }
 

@@ -94,7 +94,7 @@ impl ReplicaHost {
             disk,
             quotas: Quotas::new(factory.space),
             requests: Requests::new(request_timeout),
-            budget: TurnBudget::new(factory.limits.work_per_turn),
+            budget: TurnBudget::new(factory.limits.work_per_turn, factory.limits.read_work_inline),
             meter: LoadMeter::default(),
             delays: Delays::default(),
             votes: VoteProgress::default(),
@@ -184,11 +184,23 @@ impl ReplicaHost {
 
     /// Goes on with the work that has waited for this turn.
     pub(crate) fn resume_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
+        self.budget.resume(now);
         while self.halt.is_none()
             && let Some((group, kind)) = self.budget.next_waiting()
         {
             self.with_replica(now, out, group, |replica, turn| replica.resume(turn, kind));
         }
+    }
+
+    /// Ends a turn. A request takes several turns, and each could wait for another costly entry. So such entries yield while
+    /// other keyspaces have requests in flight, unless their own backlog would cause refusals.
+    pub(crate) fn schedule_postponed_work(&mut self, now: Time) {
+        let Self { budget, groups, .. } = self;
+        budget.end_turn(now, groups.metadata());
+        let is_costly = |it: &Replica| budget.is_costly(it.log.sender.group);
+        budget.is_yielding = budget.has_costly_keyspace()
+            && groups.awake().any(|it| !is_costly(it) && it.has_requests_in_flight())
+            && !groups.awake().any(|it| is_costly(it) && it.has_long_backlog(now));
     }
 
     /// Quiesces the replicas that have decided to in this turn.

@@ -33,8 +33,10 @@ use crate::host::defrag::Defragmentation;
 use crate::host::groups::Selection;
 use crate::host::space::measure_space;
 use crate::host::status::StatusTracker;
+use crate::job::{JobDone, Outcome};
 use crate::pipeline::authorizer::{Authorizer, confirm_rights, users_are_trusted};
 use crate::pipeline::connection::{Clients, Context};
+use crate::pipeline::costly_reads::CostlyReads;
 use crate::pipeline::protection::start::ClosingCheck;
 use crate::pipeline::revocations::Revocations;
 use crate::pipeline::router::Router;
@@ -64,6 +66,7 @@ pub struct Lane {
     router: Router,
     revocations: Revocations,
     subrequests: Subrequests,
+    costly_reads: CostlyReads,
     watches: WatchTable,
     statuses: StatusTracker,
     defragmentation: Defragmentation,
@@ -103,6 +106,7 @@ impl Lane {
             router: Router::new(host.net.round_trips.own_process()),
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),
+            costly_reads: CostlyReads::default(),
             watches: WatchTable::default(),
             statuses: StatusTracker::default(),
             defragmentation: Defragmentation::default(),
@@ -174,12 +178,11 @@ impl Lane {
             }
             Event::Frame { from, frame } => self.on_frame(now, from, frame, out),
             Event::Disk(done) => host.on_disk(now, done, out),
+            Event::ShortTurn => host.budget.begin_short_turn(),
+            Event::Resume => host.resume_replicas(now, out),
             Event::TurnEnd => self.end_turn(now, out),
             Event::Timeout => self.on_timeout(now, out),
-            Event::JobDone(done) => match done.0 {
-                Ok(outcome) => self.scheduler.on_done(host, control, now, outcome, out),
-                Err(error) => host.halt = Some(Halt::Disk(error)),
-            },
+            Event::JobDone(done) => self.on_job_done(now, done, out),
             Event::Link { peer, up } => {
                 if on_link(host, now, peer, up, out) && !up {
                     self.detector.suspicions.forget(peer);
@@ -223,6 +226,18 @@ impl Lane {
         }
     }
 
+    fn on_job_done(&mut self, now: Time, done: JobDone, out: &mut Vec<Action>) {
+        let Self { host, control, .. } = self;
+        match done.0 {
+            Ok(Outcome::Queried(read)) => {
+                self.costly_reads.on_done(&mut host.requests, *read, out);
+                self.start_costly_reads(out);
+            }
+            Ok(outcome) => self.scheduler.on_done(host, control, now, outcome, out),
+            Err(error) => host.halt = Some(Halt::Disk(error)),
+        }
+    }
+
     /// The disk operation that the driver performs last when the node stops, after the one in flight. It lets the next
     /// start notice if the log has lost any record since.
     pub fn close(&mut self) -> Option<DiskOp> {
@@ -254,6 +269,12 @@ impl Lane {
         ]
         .into_iter()
         .fold(Some(net.links.deadline()), earliest)
+    }
+
+    /// Whether [`Event::Resume`] is due.
+    #[must_use]
+    pub fn has_postponed_work(&self, now: Time) -> bool {
+        self.host.budget.deadline().is_some_and(|due| due <= now)
     }
 
     fn on_timeout(&mut self, now: Time, out: &mut Vec<Action>) {
@@ -332,7 +353,6 @@ impl Lane {
         self.clients.begin_turn_end();
         values::resume(&mut self.host, &mut self.router.remote, now, out);
         values::ask_peers(&mut self.host, now, out);
-        self.host.resume_replicas(now, out);
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
             self.run_subrequests(now, out);
@@ -358,7 +378,7 @@ impl Lane {
         self.authorizer.publish_identity(&host.groups, out);
         self.authorizer.enforcer.publish(host, now, users_are_trusted(host), out);
         host.groups.end_turn(now);
-        host.budget.end_turn(host.groups.metadata());
+        host.schedule_postponed_work(now);
         self.control.check_shutdown(host, now, out);
         let (leader, term) = host.leaders().default_leader(now).unzip();
         self.default_term = term.unwrap_or(self.default_term);
@@ -395,6 +415,7 @@ impl Lane {
     /// Stops for good. Every waiting request and watch gets an error.
     fn halt(&mut self, why: Halt, out: &mut Vec<Action>) {
         self.lifecycle = Lifecycle::Halted;
+        self.host.requests.fail_deferred(STOPPED);
         let waiting =
             self.host.requests.drain().into_iter().chain(self.host.disk.values.requests());
         for id in waiting.filter(|id| !Subrequests::is_subrequest(*id)) {

@@ -71,6 +71,8 @@ pub(crate) struct Limits {
     pub(crate) sweep_per_turn: usize,
     /// See [`base::limits::WORK_PER_TURN`].
     pub(crate) work_per_turn: u64,
+    /// See [`base::limits::READ_WORK_INLINE`].
+    pub(crate) read_work_inline: u64,
     /// Proposals are rejected while more bytes than this wait for the disk.
     pub(crate) pending_bytes: usize,
 }
@@ -300,16 +302,16 @@ impl Replica {
                 log.defer(turn.now, state.machine.applied(), commit);
                 break;
             }
-            if !turn.budget.allows(group, WorkKind::Entries)
-                && !self.replaying
-                && !log.unapplied.is_full()
+            let index = state.machine.applied().next();
+            let next = log.unapplied.first().or_else(|| log.protocol().entry(index));
+            if !self.replaying
+                && let (Some(service), Some(entry)) = (state.service(), next)
+                && !turn.budget.allows_entry(group, service, entry, log.unapplied.is_full())
             {
                 log.defer(turn.now, state.machine.applied(), commit);
                 turn.budget.wait(group, WorkKind::Entries);
                 break;
             }
-            let index = state.machine.applied().next();
-            let next = log.unapplied.first().or_else(|| log.protocol().entry(index));
             let needs_if = |may_respond| {
                 next.map_or(ValueNeeds::NONE, |entry| {
                     state.machine.needs(entry, &|| may_respond && writes.pending.awaits(entry))

@@ -100,6 +100,17 @@ impl Replica {
         *self.state.handed_over.get_or_insert(turn.now) >= self.log.lead_since
     }
 
+    /// Whether a request of this node or an entry of any node waits for a further turn.
+    pub(crate) fn has_requests_in_flight(&self) -> bool {
+        !self.reads.is_idle() || !self.writes.is_idle() || self.unapplied_entries().next().is_some()
+    }
+
+    /// Whether its committed entries are close to the delay or the size at which a leader refuses writes.
+    pub(crate) fn has_long_backlog(&self, now: Time) -> bool {
+        let unapplied = &self.log.unapplied;
+        unapplied.delay(now) > self.log.election_timeout * 3 / 4 || unapplied.is_quarter_full()
+    }
+
     /// The nodes that get this replica's heartbeats, if they get the node's.
     pub(crate) fn heartbeat_recipients(&self) -> Vec<NodeId> {
         let mut all = self.log.participants();

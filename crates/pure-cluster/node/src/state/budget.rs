@@ -4,15 +4,22 @@
 //! One thread runs all groups of a lane, so the costly requests of one keyspace could delay the others, and delay
 //! heartbeats until peers begin an election.
 //!
-//! In one turn a keyspace begins entries until they have cost the budget, and likewise reads and events. The rest waits for the next
-//! turn, which follows at once. Heartbeats, timers and the other keyspaces run in between.
+//! In one turn a keyspace begins entries until they have cost the budget, and likewise reads and events. The rest is postponed to a
+//! turn of its own, which follows once the messages have left. Heartbeats, timers and the other keyspaces run in between.
 
 use super::machine::GroupMachine;
 use crate::request::StateQuery;
+use crate::request::deferred::Requester;
 use crate::request::response::Response;
 use alloc::collections::{BTreeMap, BTreeSet};
+use any_model::State;
+use base::limits::{
+    PROMPT_ENTRY_BYTES_MAX, SHORT_TURN_ENTRY_BYTES_MAX, WORK_PER_SHORT_TURN, YIELD_TIME_MAX,
+};
 use base::{GroupId, Index, Time};
+use consensus::entry::{Entry, EntryKind};
 use core::ops::Bound::{Excluded, Unbounded};
+use core::time::Duration;
 use metadata::state::Metadata;
 use model::Metered;
 
@@ -25,11 +32,28 @@ pub(crate) enum WorkKind {
     Events,
 }
 
+/// What the running turn may do.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+enum TurnKind {
+    /// It handles what has arrived.
+    #[default]
+    Ordinary,
+    /// Likewise, on a thread that has other duties.
+    Short,
+    /// It goes on with postponed work.
+    Resumed,
+}
+
 /// The work of each keyspace in the running turn.
 #[derive(Debug, Default)]
 pub(crate) struct TurnBudget {
     work_max: u64,
-    /// By the first group of a keyspace. Only those that have worked in this turn, or wait, are here.
+    /// See [`base::limits::READ_WORK_INLINE`].
+    pub(crate) read_work_inline: u64,
+    turn: TurnKind,
+    /// The costly keyspaces wait for the requests of others.
+    pub(crate) is_yielding: bool,
+    /// By the first group of a keyspace. Only those that have worked in this turn, wait or are costly are here.
     accounts: BTreeMap<(GroupId, WorkKind), Account>,
     /// For each further shard of a keyspace, the group of its first one.
     first_groups: BTreeMap<GroupId, GroupId>,
@@ -44,17 +68,68 @@ struct Account {
     waiting: BTreeSet<GroupId>,
     /// The group that was resumed last. They take turns.
     resumed: Option<GroupId>,
-    /// The budget of this turn is for the groups that have waited since the last one.
+    /// No work begins until the account is resumed.
     is_reserved: bool,
+    costly: Option<CostlyEntry>,
+}
+
+/// An entry that took more than a whole budget. Its keyspace is costly for as long again.
+#[derive(Clone, Copy, Debug)]
+enum CostlyEntry {
+    /// The running turn has applied it.
+    Applied {
+        work: u64,
+    },
+    /// The clock stands still in a turn, so only the next one shows how long it took.
+    Unmeasured {
+        work: u64,
+        since: Time,
+    },
+    Measured {
+        costly_until: Time,
+    },
+}
+
+impl Account {
+    /// When it needs another turn.
+    fn deadline(&self, is_yielding: bool) -> Option<Time> {
+        match self.costly {
+            Some(CostlyEntry::Unmeasured { .. }) => Some(Time::ZERO),
+            _ if self.waiting.is_empty() => None,
+            Some(CostlyEntry::Measured { costly_until }) if is_yielding => Some(costly_until),
+            _ => Some(Time::ZERO),
+        }
+    }
+
+    fn end_turn(&mut self, now: Time, turn: TurnKind) {
+        self.is_reserved = true;
+        self.costly = match self.costly {
+            Some(CostlyEntry::Applied { work }) => {
+                Some(CostlyEntry::Unmeasured { work, since: now })
+            }
+            Some(CostlyEntry::Unmeasured { work, since }) if turn != TurnKind::Resumed => {
+                let estimate = Duration::from_nanos(work);
+                let took = now.since(since).max(estimate);
+                Some(CostlyEntry::Measured { costly_until: now + took.min(YIELD_TIME_MAX) })
+            }
+            Some(CostlyEntry::Measured { costly_until }) if costly_until <= now => None,
+            unchanged => unchanged,
+        };
+    }
 }
 
 impl TurnBudget {
-    pub(crate) fn new(work_max: u64) -> Self {
-        Self { work_max, ..Self::default() }
+    pub(crate) fn new(work_max: u64, read_work_inline: u64) -> Self {
+        Self { work_max, read_work_inline, ..Self::default() }
+    }
+
+    /// The group that stands for the keyspace of this one.
+    pub(crate) fn first_group(&self, group: GroupId) -> GroupId {
+        self.first_groups.get(&group).copied().unwrap_or(group)
     }
 
     fn key(&self, group: GroupId, kind: WorkKind) -> (GroupId, WorkKind) {
-        (self.first_groups.get(&group).copied().unwrap_or(group), kind)
+        (self.first_group(group), kind)
     }
 
     /// Whether a group may begin another entry, read or event in this turn. Events may also do as much as the turn's
@@ -62,25 +137,57 @@ impl TurnBudget {
     pub(crate) fn allows(&self, group: GroupId, kind: WorkKind) -> bool {
         let account = |kind| self.accounts.get(&self.key(group, kind));
         let entries = (kind == WorkKind::Events).then(|| account(WorkKind::Entries)).flatten();
-        let work_max = self.work_max.saturating_add(entries.map_or(0, |it| it.used));
+        let work_of_entries = entries.filter(|it| !it.is_reserved).map_or(0, |it| it.used);
+        let work_max = match self.turn {
+            TurnKind::Short => self.work_max.min(WORK_PER_SHORT_TURN),
+            _ => self.work_max.saturating_add(work_of_entries),
+        };
         account(kind).is_none_or(|it| !it.is_reserved && it.used < work_max)
+    }
+
+    /// Whether a group may apply its next entry in this turn. `is_backlog_full` overrides the budget.
+    pub(crate) fn allows_entry(
+        &self,
+        group: GroupId,
+        state: &State,
+        entry: &Entry,
+        is_backlog_full: bool,
+    ) -> bool {
+        let has_budget = self.allows(group, WorkKind::Entries);
+        let bytes = entry.body.len();
+        match self.turn {
+            TurnKind::Short => {
+                has_budget
+                    && bytes <= SHORT_TURN_ENTRY_BYTES_MAX
+                    && (entry.kind != EntryKind::Command || state.has_bounded_work(&entry.body))
+            }
+            TurnKind::Ordinary => is_backlog_full || has_budget && bytes <= PROMPT_ENTRY_BYTES_MAX,
+            TurnKind::Resumed => is_backlog_full || has_budget,
+        }
     }
 
     pub(crate) fn charge(&mut self, group: GroupId, kind: WorkKind, work: u64) {
         if work > 0 {
             let account = self.accounts.entry(self.key(group, kind)).or_default();
             account.used = account.used.saturating_add(work);
+            if kind == WorkKind::Entries && work > self.work_max {
+                account.costly = Some(CostlyEntry::Applied { work });
+            }
         }
     }
 
-    /// Answers a query from the state of a group, and charges its work.
+    /// Answers a query from the state of a group or defers it, and charges its work.
     pub(crate) fn read(
         &mut self,
         group: GroupId,
         machine: &GroupMachine,
         query: &StateQuery,
+        requester: impl FnOnce() -> Requester,
     ) -> Response {
-        let Metered { value, work } = machine.query(query);
+        let Metered { mut value, work } = machine.query(query, Some(self.read_work_inline));
+        if let Response::Deferred(read) = &mut value {
+            read.requester = requester();
+        }
         self.charge(group, WorkKind::Reads, work);
         value
     }
@@ -90,28 +197,57 @@ impl TurnBudget {
         self.accounts.entry(self.key(group, kind)).or_default().waiting.insert(group);
     }
 
+    pub(crate) const fn begin_short_turn(&mut self) {
+        self.turn = TurnKind::Short;
+    }
+
+    /// Begins a turn of postponed work, and renews the budgets of the keyspaces that are due. Each carries over what it has
+    /// used beyond the least used account, so costly requests get no larger share than cheap ones (deficit round robin:
+    /// Shreedhar and Varghese, 1995).
+    pub(crate) fn resume(&mut self, now: Time) {
+        self.turn = TurnKind::Resumed;
+        let is_due = |it: &Account| {
+            !matches!(it.costly, Some(CostlyEntry::Unmeasured { .. }))
+                && it.deadline(self.is_yielding).is_some_and(|due| due <= now)
+        };
+        let least = self.accounts.values().filter(|it| is_due(it)).map(|it| it.used).min();
+        let renewal = least.unwrap_or_default().max(self.work_max);
+        for account in self.accounts.values_mut().filter(|it| is_due(it)) {
+            account.used = account.used.saturating_sub(renewal);
+            account.is_reserved = false;
+        }
+    }
+
     /// Takes a group that has waited and may go on now.
     pub(crate) fn next_waiting(&mut self) -> Option<(GroupId, WorkKind)> {
         self.accounts.iter_mut().find_map(|((_, kind), account)| {
-            account.is_reserved = false;
             let after = account.resumed.map_or(Unbounded, Excluded);
             let next = account.waiting.range((after, Unbounded)).next().or(account.waiting.first());
-            let group = next.copied().filter(|_| account.used < self.work_max)?;
+            let group =
+                next.copied().filter(|_| !account.is_reserved && account.used < self.work_max)?;
             account.waiting.remove(&group);
             account.resumed = Some(group);
             Some((group, *kind))
         })
     }
 
-    /// Renews the budgets. A keyspace that waits carries over what it has used beyond the least used account, so costly
-    /// requests get no larger share than cheap ones (deficit round robin: Shreedhar and Varghese, 1995).
-    pub(crate) fn end_turn(&mut self, metadata: Option<&Metadata>) {
-        self.accounts.retain(|_, account| !account.waiting.is_empty());
-        let least = self.accounts.values().map(|it| it.used).min().unwrap_or_default();
-        for account in self.accounts.values_mut() {
-            account.used = account.used.saturating_sub(least.max(self.work_max));
-            account.is_reserved = true;
-        }
+    /// Whether the keyspace of a group has just applied a costly entry. Its next ones are postponed whatever their size.
+    pub(crate) fn is_costly(&self, group: GroupId) -> bool {
+        let account = self.accounts.get(&self.key(group, WorkKind::Entries));
+        account.is_some_and(|it| it.costly.is_some())
+    }
+
+    pub(crate) fn has_costly_keyspace(&self) -> bool {
+        self.accounts.values().any(|it| it.costly.is_some())
+    }
+
+    /// Forgets the keyspaces that neither wait nor are costly. The others begin no work until [`TurnBudget::resume`].
+    pub(crate) fn end_turn(&mut self, now: Time, metadata: Option<&Metadata>) {
+        let turn = core::mem::take(&mut self.turn);
+        self.accounts.retain(|_, account| {
+            account.end_turn(now, turn);
+            !account.waiting.is_empty() || account.costly.is_some()
+        });
         let Some(metadata) = metadata.filter(|it| it.applied() != self.reconciled_index) else {
             return;
         };
@@ -124,9 +260,9 @@ impl TurnBudget {
         }
     }
 
-    /// The next turn is due at once if a group has work left.
+    /// When postponed work is due.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.accounts.values().any(|it| !it.waiting.is_empty()).then_some(Time::ZERO)
+        self.accounts.values().filter_map(|it| it.deadline(self.is_yielding)).min()
     }
 }
 
@@ -138,7 +274,7 @@ mod tests {
     #[test]
     fn the_shards_of_a_keyspace_share_one_budget_and_take_turns() {
         let shards = [2, 3, 4].map(GroupId);
-        let mut budget = TurnBudget::new(10);
+        let mut budget = TurnBudget::new(10, 10);
         budget.first_groups = shards.map(|it| (it, shards[0])).into();
         budget.charge(shards[1], Entries, 10);
         assert!(shards.iter().all(|it| !budget.allows(*it, Entries) && budget.allows(*it, Reads)));
@@ -146,29 +282,58 @@ mod tests {
         shards.iter().for_each(|it| budget.wait(*it, Entries));
         for group in shards.into_iter().cycle().take(7) {
             assert_eq!(budget.next_waiting(), None);
-            budget.end_turn(None);
+            budget.end_turn(Time::ZERO, None);
             assert_eq!(budget.deadline(), Some(Time::ZERO));
             assert!(!budget.allows(group, Entries), "new work does not overtake");
+            budget.resume(Time::ZERO);
             assert_eq!(budget.next_waiting(), Some((group, Entries)));
             budget.charge(group, Entries, 10);
             budget.wait(group, Entries);
         }
     }
 
+    #[test]
+    fn a_costly_keyspace_yields_for_as_long_as_its_entry_took_and_within_a_bound() {
+        let group = GroupId(2);
+        for took in [YIELD_TIME_MAX / 2, YIELD_TIME_MAX * 2] {
+            let mut budget = TurnBudget::new(10, 10);
+            budget.resume(Time::ZERO);
+            budget.charge(group, Entries, 11);
+            budget.wait(group, Entries);
+            budget.end_turn(Time::ZERO, None);
+            let now = Time::ZERO + took;
+            budget.end_turn(now, None);
+            assert_eq!(budget.deadline(), Some(Time::ZERO), "alone it never idles");
+            budget.is_yielding = true;
+            let due = now + took.min(YIELD_TIME_MAX);
+            assert_eq!(budget.deadline(), Some(due));
+            budget.resume(now);
+            assert_eq!(budget.next_waiting(), None);
+            budget.end_turn(now, None);
+            budget.resume(due);
+            assert_eq!(budget.next_waiting(), Some((group, Entries)));
+            budget.end_turn(due, None);
+            assert!(budget.accounts.is_empty());
+        }
+    }
+
     /// Without the carry-over, the costly keyspace would get ten times the share of the other.
     #[test]
     fn keyspaces_that_both_wait_get_equal_work() {
-        let mut budget = TurnBudget::new(10);
+        let mut budget = TurnBudget::new(10, 10);
         let mut work = BTreeMap::<GroupId, u64>::new();
         [2, 3].into_iter().for_each(|it| budget.wait(GroupId(it), Entries));
         for _ in 0..100 {
+            budget.resume(Time::ZERO);
             while let Some((group, kind)) = budget.next_waiting() {
                 let cost = if group == GroupId(2) { 100 } else { 1 };
                 *work.entry(group).or_default() += cost;
                 budget.charge(group, kind, cost);
                 budget.wait(group, kind);
             }
-            budget.end_turn(None);
+            budget.end_turn(Time::ZERO, None);
+            // The turn of the messages renews nothing.
+            budget.end_turn(Time::ZERO, None);
         }
         assert_eq!(Vec::from_iter(work.into_values()), [1000, 1000]);
     }

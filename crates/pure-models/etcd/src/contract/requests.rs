@@ -13,7 +13,7 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::{self, Operation};
 use model::session::{ALL_SESSIONS, SessionStatus, marked_id};
-use model::{Access, BadRequest, Need, Route, SeveralShards, Shards, Version};
+use model::{Access, BadRequest, KeyRange, Need, Route, SeveralShards, Shards, Version};
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
@@ -57,6 +57,17 @@ impl Operation for Command {
 }
 
 impl contract::Command for Command {
+    fn has_bounded_work(&self) -> bool {
+        match self {
+            Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_) => {
+                let mut is_bounded = self.copied_bytes() == 0;
+                self.each_range(|range, _| is_bounded &= matches!(*range, KeyRange::One(_)));
+                is_bounded
+            }
+            _ => matches!(self, Self::LeaseGrant(_) | Self::LeaseRenew { new_leader: false, .. }),
+        }
+    }
+
     fn size_hint(&self) -> usize {
         let Self::Put(put) = self else { return 0 };
         put.key.len() + put.value.as_deref().map_or(0, <[u8]>::len)

@@ -119,6 +119,17 @@ impl<M: DataModel> Machine<M> {
         meter.needs
     }
 
+    /// Whether an entry has a command whose size bounds its work.
+    pub fn has_bounded_work(&self, body: &Bytes) -> bool {
+        matches!(self.decode(body), Ok((_, Payload::Command(it))) if it.has_bounded_work())
+    }
+
+    /// See [`DataModel::clone_for_reads`].
+    #[must_use]
+    pub fn clone_for_reads(&self) -> Self {
+        Self { sequences: self.sequences.clone(), data: self.data.clone_for_reads(), ..*self }
+    }
+
     /// Calls [`DataModel::set_large_value_bytes`].
     pub fn set_large_value_bytes(&mut self, bytes: usize) {
         self.data.set_large_value_bytes(bytes);

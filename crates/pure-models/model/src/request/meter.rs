@@ -1,6 +1,6 @@
 //! Counts the work and the response of one request, for every data model (docs/decisions/0070-meter.md).
 //!
-//! The unit of work is one byte that is read or copied, which takes about half a nanosecond. All costs are constants, so
+//! The unit of work is one byte that is read or copied. A request takes about a nanosecond for each. All costs are constants, so
 //! every replica counts alike, and refuses the same commands.
 
 use crate::chunk::value::ValueNeeds;
@@ -28,6 +28,15 @@ pub struct Metered<T> {
     pub work: u64,
 }
 
+/// Why a read has no response yet.
+#[derive(Clone, Debug)]
+pub enum Unfinished {
+    /// These large values must be read first.
+    Values(ValueNeeds),
+    /// See [`Meter::is_interrupted`].
+    Interrupted,
+}
+
 /// What one request has cost so far, and what it may still do.
 ///
 /// A charge never fails. A data model calls [`Meter::check`] wherever it can still refuse the request without an effect,
@@ -38,6 +47,8 @@ pub struct Meter {
     allowance: Allowance,
     response_bytes: u64,
     response_bytes_max: u64,
+    /// The work after which a read is interrupted. Commands never have it, because replicas may differ in it.
+    pub interrupt_after: Option<u64>,
     /// The large values that it has asked for.
     pub needs: ValueNeeds,
     /// Whether the response is kept for a repetition of the request, so that every replica must build it.
@@ -61,6 +72,7 @@ impl Meter {
             allowance,
             response_bytes: 0,
             response_bytes_max,
+            interrupt_after: None,
             needs: ValueNeeds::NONE,
             keeps_response: false,
         }
@@ -96,17 +108,31 @@ impl Meter {
     pub const fn check(&self) -> Result<(), Exceeded> {
         if self.response_bytes > self.response_bytes_max {
             Err(Exceeded::Response)
-        } else if self.allowance.0 < 0 {
+        } else if self.allowance.0 < 0 || self.is_interrupted() {
             Err(Exceeded::Work)
         } else {
             Ok(())
         }
     }
 
+    /// Whether a read should stop, to begin again on another thread. Its response is then void. The bytes of that do not count:
+    /// it shares them with the state.
+    #[must_use]
+    pub const fn is_interrupted(&self) -> bool {
+        matches!(self.interrupt_after, Some(most) if self.work - self.response_bytes > most)
+    }
+
+    /// A number of visits that certainly interrupts it, so that a scan may stop there.
+    #[must_use]
+    pub fn visits_to_interrupt(&self) -> usize {
+        self.interrupt_after.map_or(usize::MAX, |most| (most / Self::VISIT) as usize + 1)
+    }
+
     /// How many more rows it may visit.
     #[must_use]
     pub fn visits_left(&self) -> usize {
-        usize::try_from(self.allowance.0).unwrap_or(0) / Self::VISIT as usize
+        let allowed = usize::try_from(self.allowance.0).unwrap_or(0) / Self::VISIT as usize;
+        allowed.min(self.visits_to_interrupt())
     }
 
     /// What is left. Pass it to [`Meter::restore`] after work that must count, but must not cause a refusal. Final deletions

@@ -288,13 +288,21 @@ impl Host {
         self.options.joining.as_ref().is_some_and(|it| it.me != self.id)
     }
 
-    /// One turn with everything that arrived.
-    pub(crate) fn turn(&mut self, now: Time, actions: &mut Vec<Action>) {
+    /// One turn with everything that arrived and, unless it is short, one for postponed work.
+    pub(crate) fn turn(&mut self, now: Time, is_short: bool, actions: &mut Vec<Action>) {
         let now = local(now, self);
         self.awake = false;
         let Some(lane) = &mut self.lane else { return };
+        let is_short = is_short && lane.deadline().is_none_or(|due| now < due);
+        if is_short {
+            lane.step(now, Event::ShortTurn, actions);
+        }
         self.inbox.drain(..).for_each(|event| lane.step(now, event, actions));
         lane.step(now, Event::TurnEnd, actions);
+        if !is_short && lane.has_postponed_work(now) {
+            lane.step(now, Event::Resume, actions);
+            lane.step(now, Event::TurnEnd, actions);
+        }
     }
 
     /// Visits the entries applied since the last call, except those covered by an installed checkpoint.
@@ -406,6 +414,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         cache_bytes: params.cache_bytes,
         sweep_per_turn: params.sweep_per_turn,
         work_per_turn: params.work_per_turn,
+        read_work_inline: params.read_work_inline,
         // A disk that hangs is far behind soon.
         pending_bytes: pending_bytes(params),
         master_keys: None,

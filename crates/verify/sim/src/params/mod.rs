@@ -210,6 +210,10 @@ pub struct Params {
     pub sweep_per_turn: usize,
     /// The work of a keyspace in one turn. With 1, every further entry and read waits for the next turn.
     pub work_per_turn: u64,
+    /// The work beyond which a read runs on a snapshot.
+    pub read_work_inline: u64,
+    /// A turn with one event is short, as in an idle server.
+    pub has_short_turns: bool,
     /// Whether the disks are encrypted.
     pub encryption: Encryption,
     /// How much faster or slower than the world a node's clock may run, in thousandths.
@@ -412,6 +416,8 @@ impl Params {
             cache_bytes: base::limits::CACHE_BYTES,
             sweep_per_turn: one_of(prng, &[1, 10, 2_048]),
             work_per_turn: base::limits::WORK_PER_TURN,
+            read_work_inline: base::limits::READ_WORK_INLINE,
+            has_short_turns: false,
             encryption: Encryption::Never,
             clocks: one_of(prng, &[0, 0, 1, 50, 100]),
             quota: prng.chance(1, 8).then(|| prng.between(40_000, 200_000)),
@@ -452,9 +458,20 @@ impl Params {
     }
 
     /// The simulated requests are too cheap to use up a turn. So with every eighth seed from 100 on, each one does.
+    /// Every fourth has short turns.
     pub(crate) const fn choose_turn_budget(&mut self, seed: u64) {
+        self.has_short_turns = seed >= 100 && seed % 4 == 3;
         if seed >= 100 && seed % 8 == 7 {
             self.work_per_turn = 1;
+        }
+    }
+
+    /// With every fourth seed from 100 on, a read runs on a snapshot if it visits any row, or more than two.
+    pub(crate) const fn choose_read_allowance(&mut self, seed: u64) {
+        match seed % 8 {
+            1 if seed >= 100 => self.read_work_inline = 0,
+            5 if seed >= 100 => self.read_work_inline = 2 * model::Meter::VISIT,
+            _ => {}
         }
     }
 

@@ -36,7 +36,7 @@ impl World {
         let host = self.hosts.at_mut(node);
         let remembers = host.lane.as_ref().is_some_and(|it| it.remembers(GroupId::DEFAULT));
         host.recovered_at = remembers.then(|| host.recovered_at.unwrap_or(now));
-        host.turn(now, &mut actions);
+        host.turn(now, self.params.has_short_turns && host.inbox.len() == 1, &mut actions);
         let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
         self.counts.turns += 1;
         self.counts.steps += steps;
@@ -75,6 +75,13 @@ impl World {
     fn perform(&mut self, node: usize, process: u64, action: Action) {
         match action {
             Action::Disk(op) => self.disks().begin(node, process, op, DiskIssuer::Log),
+            Action::Job(job) if job.is_query() => {
+                // A thread of low priority is sometimes very late, and entries overtake its read.
+                let longest_ms = if self.scheduler.prng.chance(1, 8) { 100 } else { 2 };
+                let wait =
+                    self.scheduler.prng.span(Duration::ZERO, Duration::from_millis(longest_ms));
+                self.scheduler.queue(wait, WorldEvent::Query { node, process, job: job.into() });
+            }
             Action::Job(work) => self.disks().schedule_job(node, process, work),
             Action::Send { to, class, frame } => {
                 let Some(&to) = self.hosts.nodes.get(&to) else { return };

@@ -8,6 +8,7 @@ use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution};
 use crate::lane::item::InboxItem;
 use crate::metrics::InboxDepth;
+use crate::os::clock;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
@@ -20,6 +21,8 @@ use tokio::sync::Semaphore;
 /// until it runs is written, synced and sent as one batch.
 const INLINE_ITEMS_MAX: usize = 4;
 const INLINE_BYTES_MAX: usize = 1 << 10;
+/// The inline turns that one thread runs in a row. The acknowledgements of a write often arrive during the first.
+const INLINE_TURNS_MAX: usize = 2;
 
 /// The request was rejected because the queue is full. It had no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +52,8 @@ struct InboxState {
     requests: usize,
     request_bytes: usize,
     frame_bytes: [usize; Class::COUNT],
+    /// One of the items must not run inline.
+    has_deferred: bool,
     /// A thread is running a turn and will check for new items afterwards.
     running: bool,
     /// Set if the lane's thread must be woken. Otherwise it checks the queue before it sleeps.
@@ -83,10 +88,15 @@ impl InboxState {
         Ok(())
     }
 
-    /// Whether a turn would take only microseconds and no further items are expected to batch with it.
+    /// Whether a turn would take only microseconds and no further items are expected to batch with it. Timers may be costly,
+    /// and postponed work is.
     fn can_run_inline(&self) -> bool {
         let bytes = self.request_bytes + self.frame_bytes.iter().sum::<usize>();
-        self.items.len() <= INLINE_ITEMS_MAX && bytes <= INLINE_BYTES_MAX && !self.under_load
+        self.items.len() <= INLINE_ITEMS_MAX
+            && bytes <= INLINE_BYTES_MAX
+            && !self.has_deferred
+            && !self.under_load
+            && self.deadline.is_none_or(|due| clock::now() < due)
     }
 }
 
@@ -181,6 +191,7 @@ impl Inbox {
     pub(crate) fn take(&self, batch: &mut VecDeque<InboxItem>) {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.items, batch);
+        queue.has_deferred = false;
         queue.requests = 0;
         queue.request_bytes = 0;
         let taken = std::mem::take(&mut queue.frame_bytes);

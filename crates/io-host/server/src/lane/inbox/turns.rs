@@ -1,7 +1,7 @@
 //! Decides which thread runs the event loop: the calling thread if the loop is idle and the request is small,
 //! otherwise the lane's own thread.
 
-use super::{Driven, Inbox, InboxState, Sleep};
+use super::{Driven, INLINE_TURNS_MAX, Inbox, InboxState, Sleep};
 use crate::error::ServerError;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
 use crate::os::clock;
@@ -16,40 +16,45 @@ use tokio::sync::Semaphore;
 impl Inbox {
     /// Handles a new item: if the loop is idle, runs a turn inline or wakes the lane's thread. Only the first item of
     /// a batch does either.
-    pub(super) fn added(&self, mut queue: MutexGuard<'_, InboxState>, execution: Execution) {
-        if queue.running || queue.asleep.is_none() || queue.items.is_empty() {
+    pub(super) fn added<'a>(&'a self, mut queue: MutexGuard<'a, InboxState>, execution: Execution) {
+        queue.has_deferred |= execution == Execution::Deferred;
+        if queue.running || queue.asleep.is_none() {
             return;
         }
-        if execution == Execution::Inline && queue.can_run_inline() {
+        for _ in 0..INLINE_TURNS_MAX {
+            if queue.items.is_empty() || queue.exit.is_some() || !queue.can_run_inline() {
+                break;
+            }
             queue.running = true;
             drop(queue);
-            self.turn();
-        } else {
-            self.wake_lane_thread(queue);
+            queue = self.turn(Execution::Inline);
         }
+        self.wake_lane_thread(queue);
     }
 
+    /// Wakes the lane's thread if it has work before it would wake by itself.
     fn wake_lane_thread(&self, mut queue: MutexGuard<'_, InboxState>) {
-        let sleeps = queue.asleep.take().is_some();
-        drop(queue);
-        if sleeps {
+        let Some(Sleep { until }) = queue.asleep else { return };
+        let is_due_sooner = queue.deadline.is_some_and(|due| until.is_none_or(|it| due < it));
+        if !queue.items.is_empty() || queue.exit.is_some() || is_due_sooner {
+            queue.asleep = None;
+            drop(queue);
             self.waker.notify_one();
         }
     }
 
-    /// Runs one turn. Items that arrive meanwhile are left to the lane's thread, so that no other thread runs the
-    /// loop for long.
-    fn turn(&self) {
+    /// Runs one turn, and releases the loop.
+    fn turn(&self, execution: Execution) -> MutexGuard<'_, InboxState> {
         let panic_guard = PanicGuard(self);
         let mut driven = self.event_loop.lock();
-        let Some(Driven { event_loop, batch }) = &mut *driven else { return };
+        let Some(Driven { event_loop, batch }) = &mut *driven else { return self.queue.lock() };
         self.take(batch);
-        let outcome = event_loop.turn(batch);
+        let outcome = event_loop.turn(execution, batch);
         let deadline = event_loop.deadline();
         let under_load = event_loop.is_under_load();
         drop(driven);
         drop(panic_guard);
-        self.release_loop(outcome, deadline, under_load);
+        self.release_loop(outcome, deadline, under_load)
     }
 
     fn release_loop(
@@ -57,7 +62,7 @@ impl Inbox {
         outcome: Result<LoopControl, ServerError>,
         deadline: Option<Time>,
         under_load: bool,
-    ) {
+    ) -> MutexGuard<'_, InboxState> {
         let mut queue = self.queue.lock();
         queue.running = false;
         queue.deadline = deadline;
@@ -67,11 +72,7 @@ impl Inbox {
             Ok(LoopControl::Stop) => Some(Ok(())),
             Err(why) => Some(Err(why)),
         };
-        let sooner =
-            |sleep: Sleep| deadline.is_some_and(|due| sleep.until.is_none_or(|it| due < it));
-        if !queue.items.is_empty() || queue.exit.is_some() || queue.asleep.is_some_and(sooner) {
-            self.wake_lane_thread(queue);
-        }
+        queue
     }
 
     /// Blocks until an item is queued or the deadline passes, then claims the loop. Returns the loop's result if it
@@ -114,7 +115,8 @@ struct PanicGuard<'a>(&'a Inbox);
 impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if panicking() {
-            self.0.release_loop(Err(ServerError::BrokeDown("lane")), None, false);
+            let queue = self.0.release_loop(Err(ServerError::BrokeDown("lane")), None, false);
+            self.0.wake_lane_thread(queue);
         }
     }
 }
@@ -139,7 +141,7 @@ impl LaneEnd {
             if let Some(exit) = self.0.wait() {
                 return exit;
             }
-            self.0.turn();
+            drop(self.0.turn(Execution::Deferred));
         }
     }
 }
@@ -196,7 +198,7 @@ mod tests {
     enum Then {
         Due(Time),
         Crowd(bool),
-        Bring(Arc<Inbox>),
+        Bring(Arc<Inbox>, Execution),
         Stop,
         Panic,
     }
@@ -205,20 +207,27 @@ mod tests {
     #[derive(Debug)]
     struct Script {
         then: VecDeque<Then>,
+        /// The thread that brings the items.
+        caller: ThreadId,
         reports: Sender<(ThreadId, usize)>,
         deadline: Option<Time>,
         under_load: bool,
     }
 
     impl EventLoop for Script {
-        fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
+        fn turn(
+            &mut self,
+            execution: Execution,
+            batch: &mut VecDeque<InboxItem>,
+        ) -> Result<LoopControl, ServerError> {
+            assert_eq!(execution == Execution::Inline, current().id() == self.caller);
             let _ = self.reports.send((current().id(), batch.drain(..).count()));
             self.deadline = None;
             match self.then.pop_front() {
                 Some(Then::Due(due)) => self.deadline = Some(due),
                 Some(Then::Crowd(under_load)) => self.under_load = under_load,
-                Some(Then::Bring(inbox)) => {
-                    inbox.push_with(Execution::Inline, InboxItem::Forget(RequestId(2)))
+                Some(Then::Bring(inbox, execution)) => {
+                    inbox.push_with(execution, InboxItem::Forget(RequestId(2)))
                 }
                 Some(Then::Stop) => return Ok(LoopControl::Stop),
                 Some(Then::Panic) => panic!("as the script says"),
@@ -239,7 +248,13 @@ mod tests {
     fn script(then: impl IntoIterator<Item = Then>) -> (Script, Receiver<(ThreadId, usize)>) {
         let (reports, turns) = channel();
         (
-            Script { then: then.into_iter().collect(), reports, deadline: None, under_load: false },
+            Script {
+                then: then.into_iter().collect(),
+                caller: current().id(),
+                reports,
+                deadline: None,
+                under_load: false,
+            },
             turns,
         )
     }
@@ -306,8 +321,25 @@ mod tests {
     }
 
     #[test]
-    fn items_that_arrive_during_an_inline_turn_run_on_the_lane_thread() {
-        let lane = Sleeping::with(|inbox| vec![Then::Bring(Arc::clone(inbox))]);
+    fn due_timers_and_postponed_work_run_on_the_lane_thread() {
+        let lane = Sleeping::with(|_| Vec::new());
+        lane.inbox.queue.lock().deadline = Some(Time::ZERO);
+        lane.bring(Execution::Inline);
+        assert!(lane.next().0);
+    }
+
+    #[test]
+    fn small_items_that_arrive_during_an_inline_turn_get_one_more() {
+        let bring = |inbox: &Arc<Inbox>| Then::Bring(Arc::clone(inbox), Execution::Inline);
+        let lane = Sleeping::with(|inbox| vec![bring(inbox), bring(inbox)]);
+        lane.bring(Execution::Inline);
+        assert_eq!([lane.next(), lane.next(), lane.next()], [(false, 1), (false, 1), (true, 1)]);
+    }
+
+    #[test]
+    fn deferred_items_that_arrive_during_an_inline_turn_run_on_the_lane_thread() {
+        let lane =
+            Sleeping::with(|inbox| vec![Then::Bring(Arc::clone(inbox), Execution::Deferred)]);
         lane.bring(Execution::Inline);
         assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 1)]);
     }

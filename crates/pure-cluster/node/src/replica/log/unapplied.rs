@@ -56,6 +56,11 @@ impl Unapplied {
         self.bytes >= UNAPPLIED_BYTES_MAX / 2
     }
 
+    /// Whether they take too much memory to yield to other keyspaces.
+    pub(crate) const fn is_quarter_full(&self) -> bool {
+        self.bytes >= UNAPPLIED_BYTES_MAX / 4
+    }
+
     /// How long the oldest one has waited.
     pub(crate) fn delay(&self, now: Time) -> Duration {
         self.entries.front().map_or(Duration::ZERO, |(_, since)| now.since(*since))

@@ -81,6 +81,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         backlog_bytes: base::limits::BACKLOG_BYTES,
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
+        read_work_inline: base::limits::READ_WORK_INLINE,
         pending_bytes: base::limits::LOG_PENDING_BYTES_MAX,
         master_keys: None,
         seed,
@@ -131,6 +132,8 @@ pub(crate) struct Cluster {
     /// The next job that comes to such an operation waits for [`Cluster::resume_job`].
     pub(crate) pauses_job_at: Option<fn(&DiskOp) -> bool>,
     paused_job: Option<(usize, Job, DiskOp)>,
+    /// While this is set, the jobs of costly reads wait in it.
+    pub(crate) queries: Option<VecDeque<(usize, Job)>>,
     /// A node that no message reaches or leaves.
     pub(crate) cut: Option<usize>,
     /// A node whose messages all come twice.
@@ -164,6 +167,9 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     fn run_job(&mut self, at: usize, mut job: Job) {
+        if let Some(queries) = self.queries.as_mut().filter(|_| job.is_query()) {
+            return queries.push_back((at, job));
+        }
         while let Some(op) = job.next_op() {
             if self.pauses_job_at.take_if(|pauses| pauses(&op)).is_some() {
                 return self.paused_job = Some((at, job, op));
@@ -171,6 +177,17 @@ impl Cluster {
             job.on_done(self.perform(at, op));
         }
         self.outgoing.push_back((at, Event::JobDone(job.finish())));
+    }
+
+    /// Runs until so many jobs of costly reads wait.
+    pub(crate) fn await_queries(&mut self, count: usize) {
+        self.run(|it| it.queries.as_ref().unwrap().len() == count);
+    }
+
+    /// Runs the oldest of those.
+    pub(crate) fn finish_query(&mut self) {
+        let (at, job) = self.queries.as_mut().unwrap().pop_front().unwrap();
+        self.step(at, Event::JobDone(job.finish()));
     }
 
     pub(crate) fn resume_job(&mut self) {
@@ -232,6 +249,7 @@ impl Cluster {
             disks_work: true,
             pauses_job_at: None,
             paused_job: None,
+            queries: None,
             sick: None,
             halts: Vec::new(),
             stalled: BTreeSet::new(),
@@ -373,9 +391,17 @@ impl Cluster {
         self.turn(at, [event]);
     }
 
+    /// One turn of a node with all these events, and one for the work that it postpones.
+    pub(crate) fn turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
+        self.single_turn(at, events);
+        if self.nodes[at].as_ref().is_some_and(|it| it.lane.has_postponed_work(self.now)) {
+            self.single_turn(at, [Event::Resume]);
+        }
+    }
+
     /// One turn of a node with all these events.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
-    pub(crate) fn turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
+    pub(crate) fn single_turn(&mut self, at: usize, events: impl IntoIterator<Item = Event>) {
         let Some(node) = &mut self.nodes[at] else { return };
         let mut actions = Vec::new();
         events.into_iter().for_each(|event| node.lane.step(self.now, event, &mut actions));

@@ -6,6 +6,7 @@ use super::{Client, Keyspace, Site, WayIn, rows};
 use crate::harness::options;
 use crate::scaling::lane;
 use base::RequestId;
+use base::limits::READ_SNAPSHOTS_MAX;
 use model::Unavailable;
 use model::contract::Response as _;
 use node::event::{
@@ -14,17 +15,25 @@ use node::event::{
 use std::time::Duration;
 
 rows!(
+    a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in,
+    few_costly_reads_have_a_snapshot_and_their_callers_take_turns,
+    a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response,
     a_request_beyond_the_meter_gets_a_typed_error_by_every_way_in,
     costly_reads_of_one_keyspace_delay_another_by_one_turn,
     costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write,
     a_leader_refuses_writes_while_its_committed_entries_wait_too_long,
     a_lease_outlives_the_entries_that_its_renewal_waits_for,
+    the_commit_of_a_large_entry_reaches_the_followers_before_the_leader_applies_it,
+    a_short_turn_applies_only_entries_that_are_cheap_in_any_state,
+    costly_entries_yield_to_all_steps_of_a_request_of_another_keyspace,
 );
 
 const VALUE_BYTES: usize = 32 << 10;
 /// A request that reads the value so often takes a whole turn.
 const COSTLY: usize = WORK_PER_TURN as usize / VALUE_BYTES + 1;
 const FLOOD: usize = 64;
+/// So many reads exceed the allowance of the event loop, however small the value is.
+const MANY: usize = 500;
 
 fn fill(site: &mut Site, keyspace: Keyspace) -> Client {
     let client = site.client(keyspace, WayIn::Leader).unwrap();
@@ -145,6 +154,58 @@ fn costly_reads_of_one_keyspace_delay_another_by_one_turn(site: &mut Site) {
     }
 }
 
+fn a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in(site: &mut Site) {
+    site.cluster.queries = Some([].into());
+    for client in site.clients() {
+        client.write(site, KEY, "earlier").unwrap();
+        let id = site.cluster.ask(client.at, read(client, MANY));
+        site.cluster.await_queries(1);
+        client.write(site, KEY, "later").unwrap();
+        assert!(client.read(site, KEY, Consistency::LINEARIZABLE).unwrap().is_some());
+        assert_eq!(answered(site, &[id]), 0, "{client:?}");
+        site.cluster.finish_query();
+        site.cluster.run(|it| it.responses.contains_key(&id));
+        let response = format!("{:?}", site.cluster.responses.remove(&id));
+        assert_eq!(response.matches("earlier").count(), MANY, "{client:?}");
+    }
+}
+
+fn few_costly_reads_have_a_snapshot_and_their_callers_take_turns(site: &mut Site) {
+    let client = site.client(Keyspace::Consul, WayIn::Leader).unwrap();
+    site.cluster.queries = Some([].into());
+    let from = |host: u8| Request { from: Some([10, 0, 0, host].into()), ..read(client, MANY) };
+    let greedy = flood(site, client.at, vec![from(1); 20]);
+    let other = site.cluster.ask(client.at, from(2));
+    site.wait(Duration::from_millis(100));
+    assert_eq!(site.cluster.status(client.at).queues.costly_reads, 21);
+    client.write(site, KEY, "later").unwrap();
+    while answered(site, &[other]) == 0 {
+        assert_eq!(site.cluster.queries.as_ref().unwrap().len(), READ_SNAPSHOTS_MAX);
+        site.cluster.finish_query();
+    }
+    assert_eq!(answered(site, &greedy), READ_SNAPSHOTS_MAX + 1);
+    let served = &site.cluster.served;
+    assert!(served[&other].index > served[&greedy[0]].index, "it kept no state while it waited");
+}
+
+fn a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response(site: &mut Site) {
+    let client = site.client(Keyspace::Default, WayIn::Leader).unwrap();
+    site.cluster.queries = Some([].into());
+    let deadline = site.cluster.now + Duration::from_millis(200);
+    let ids = flood(site, client.at, vec![Request { deadline, ..read(client, MANY) }; 10]);
+    site.wait(Duration::from_millis(300));
+    for id in ids {
+        let timed_out = Response::Error(model::UnknownOutcome::TimedOut.into());
+        assert_eq!(site.cluster.responses[&id], timed_out);
+    }
+    // The reads that had no job yet never run.
+    for _ in 0..2 * READ_SNAPSHOTS_MAX {
+        site.cluster.finish_query();
+    }
+    assert!(site.cluster.queries.as_ref().unwrap().is_empty());
+    assert_eq!(site.cluster.status(client.at).queues.costly_reads, 0);
+}
+
 /// Each node takes all that has arrived in one turn, as in the server.
 fn turn_all_nodes(site: &mut Site) {
     let arrived = std::mem::take(&mut site.cluster.outgoing);
@@ -251,6 +312,96 @@ fn a_lease_outlives_the_entries_that_its_renewal_waits_for(site: &mut Site) {
             matches!(result, Ok(etcd::OpResult::Lease { status, .. }) if status.ttl_s > 0),
             "{result:?}"
         );
+    }
+}
+
+/// Sends a request, and delivers all that follows from it. No node goes on with postponed work.
+fn send_without_resuming(
+    site: &mut Site,
+    at: usize,
+    request: Request,
+    is_short: bool,
+) -> RequestId {
+    site.cluster.asks += 1;
+    let id = RequestId(site.cluster.asks);
+    site.cluster.outgoing.push_back((at, Event::Request { id, request: request.into() }));
+    while let Some((at, event)) = site.cluster.outgoing.pop_front() {
+        site.cluster
+            .single_turn(at, is_short.then_some(Event::ShortTurn).into_iter().chain([event]));
+    }
+    id
+}
+
+fn nodes_with_postponed_work(site: &Site) -> usize {
+    let nodes = site.cluster.nodes.iter().flatten();
+    nodes.filter(|it| it.lane.has_postponed_work(site.cluster.now)).count()
+}
+
+fn the_commit_of_a_large_entry_reaches_the_followers_before_the_leader_applies_it(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        let client = site.client(keyspace, WayIn::Leader).unwrap();
+        let request = client.write_request(site, KEY, &"x".repeat(VALUE_BYTES)).unwrap();
+        let ids = [send_without_resuming(site, client.at, request, false)];
+        assert_eq!(answered(site, &ids), 0, "{keyspace:?}");
+        assert!(nodes_with_postponed_work(site) >= 3, "{keyspace:?}");
+        assert_all_succeed(site, &ids);
+        site.wait(Duration::from_millis(200));
+    }
+}
+
+/// A small entry whose work depends on the state.
+fn unbounded_write(site: &mut Site, client: Client) -> Request {
+    match client.keyspace {
+        Keyspace::ZooKeeper => costly_write(site, client),
+        Keyspace::Consul => {
+            let mut ops = consul_ops(1);
+            ops[0].verb = consul::Verb::DeleteTree;
+            let command = consul::Command::from(consul::Action::Txn { ops, wants_rows: false });
+            client.request(Body::Write(command.into()))
+        }
+        _ => {
+            let delete =
+                etcd::DeleteRange { range: KeyRange::From(KEY.into()), want_previous: false };
+            client.request(Body::Write(etcd::Command::DeleteRange(delete).into()))
+        }
+    }
+}
+
+/// Followers applied large entries on the threads of their sockets, because the notice of a commit is small.
+fn a_short_turn_applies_only_entries_that_are_cheap_in_any_state(site: &mut Site) {
+    for keyspace in [Keyspace::Default, Keyspace::ZooKeeper, Keyspace::Consul] {
+        let client = site.client(keyspace, WayIn::Leader).unwrap();
+        let small = client.write_request(site, KEY, "small").unwrap();
+        let ids = [send_without_resuming(site, client.at, small, true)];
+        assert_eq!(answered(site, &ids), 1, "{keyspace:?}");
+        let large = client.write_request(site, KEY, &"x".repeat(4096)).unwrap();
+        for request in [large, unbounded_write(site, client)] {
+            let ids = [send_without_resuming(site, client.at, request, true)];
+            assert_eq!(answered(site, &ids), 0, "{keyspace:?}");
+            assert!(nodes_with_postponed_work(site) >= 3, "{keyspace:?}");
+            assert_all_succeed(site, &ids);
+            site.wait(Duration::from_millis(200));
+        }
+    }
+}
+
+/// Each step of the request waited for another costly entry.
+fn costly_entries_yield_to_all_steps_of_a_request_of_another_keyspace(site: &mut Site) {
+    for keyspace in [Keyspace::ZooKeeper, Keyspace::Consul] {
+        let client = fill(site, keyspace);
+        let other = Client { keyspace: Keyspace::Default, ..client };
+        let request = costly_write(site, client);
+        let write = other.write_request(site, KEY, "meanwhile").unwrap();
+        let ids = flood(site, client.at, vec![request; FLOOD]);
+        site.cluster.run(|it| it.responses.contains_key(&ids[8]));
+        for request in [write, read(other, 1)] {
+            let before = answered(site, &ids);
+            let id = site.cluster.ask(client.at, request);
+            assert_all_succeed(site, &[id]);
+            // One entry follows the turn of the response.
+            assert!(answered(site, &ids) <= before + 1, "{keyspace:?}");
+        }
+        assert_all_succeed(site, &ids);
     }
 }
 

@@ -8,7 +8,7 @@ use base::Revision;
 use consul::{Health, Target, Verb};
 use model::contract::{DataModel, Response};
 use model::tree::count_searches;
-use zookeeper::{Attachment, Command, Mode, Op, Query, Read};
+use zookeeper::{Acl, Attachment, Code, Command, Mode, Op, Query, Read, permission};
 
 const ROWS: u64 = 4000;
 const SESSION: Attachment = Attachment { id: 1, owner: Revision(1) };
@@ -123,5 +123,27 @@ fn the_undo_of_a_transaction_holds_a_bounded_part_of_the_rows_that_it_rewrites()
         let command = txn((0..count).map(|name| set(service(0, 0, name))).collect()).into();
         let peak = allocation_counter::measure(|| drop(subject.apply(&command))).bytes_max;
         assert!(peak < 3 << 20, "{peak}");
+    });
+}
+
+#[test]
+fn a_caller_that_may_not_write_causes_no_search_for_quotas() {
+    for_seeds(0..1, 20, |_, depth| {
+        let add = |path: &str| create(path, String::new(), open(), Mode::Persistent);
+        let path = |depth: u64| "/a".repeat(depth as usize);
+        let mut subject = Subject::<zookeeper::Data>::new();
+        subject.apply(&connect());
+        subject.apply(&multi((1..=depth).map(|it| add(&path(it)))));
+        let acls = [Acl::world(permission::READ)].into();
+        let protect = Op::SetAcl { path: path(depth).into(), acls, version: -1 };
+        subject.apply(&multi([add("/zookeeper/quota/a"), protect]));
+        let set = Op::SetData { path: path(depth).into(), data: Some("new".into()), version: -1 };
+        let mut machine = subject.machine;
+        let body = machine.encode_own(&multi([set]));
+        let searches = count_searches(|| {
+            let applied = machine.apply(machine.applied().next(), 0, &body, &|| true);
+            assert_eq!(applied.unwrap().unwrap().unwrap().failure(), Some(Code::NoAuth));
+        });
+        assert!(searches <= 3, "{searches}");
     });
 }

@@ -3,7 +3,8 @@
 use super::work::work_of;
 use super::znodes::{Znode, own_acls};
 use super::{Data, FIXED, TRANSACTION_BYTES_MAX};
-use crate::acl::{self, Acls, Identity, permission};
+use crate::acl::permission::{ADMIN, CREATE, DELETE, READ, WRITE};
+use crate::acl::{self, Acls, Identity};
 use crate::path::Path;
 use crate::request::{Attachment, Mode, Op};
 use crate::response::{Code, Event, Outcome, Stat};
@@ -92,7 +93,7 @@ impl Data {
             Op::Create { path, data, acls, mode, is_sequential } => {
                 let parent = self.znodes.get(&path.parent());
                 charge(parent)?;
-                let parent = permitted(parent, caller, permission::CREATE)?;
+                let parent = permitted(parent, caller, CREATE)?;
                 let new = Znode { mode: *mode, ..parent.child(path, *is_sequential, acls)? };
                 self.create(context, parent.mode, new, data.as_deref())
             }
@@ -101,7 +102,7 @@ impl Data {
                 charge(parent)?;
                 let is_fixed = FIXED.iter().any(|it| path.bytes() == it);
                 refuse_if(is_fixed || !path.bytes().contains(&b'/'), Code::BadArguments)?;
-                permitted(parent, caller, permission::DELETE)?;
+                permitted(parent, caller, DELETE)?;
                 self.write(path, Event::Deleted, |old| {
                     let stat = old.ok_or(Code::NoNode)?.stat;
                     next_version(stat.version, *version)?;
@@ -111,14 +112,15 @@ impl Data {
                 Ok(Outcome::Done)
             }
             Op::SetData { path, data, version } => {
-                // Only a znode that exists bounds the depth of the path, and so the work for its quotas.
-                let old = self.znodes.has_quotas.then(|| self.znodes.get(path)).flatten();
+                // The quotas of a deep path are costly, so only a caller that may write has them checked.
+                let old = self.znodes.has_quotas.then(|| self.find(path, caller, WRITE).ok());
+                let old = old.flatten();
                 let growth = old.map_or(0, |it| op.stored_bytes().saturating_sub(it.length()));
                 let quota = self.check_quota(path, 0, growth);
                 let zxid = self.next_zxid();
                 let stat = self.write(path, Event::Data, |old| {
                     charge(old)?;
-                    let mut new = target(path, old, caller, permission::WRITE)?.without_data();
+                    let mut new = target(path, old, caller, WRITE)?.without_data();
                     quota?;
                     new.stat.version = next_version(new.stat.version, *version)?;
                     new.stat.mzxid = zxid;
@@ -131,7 +133,7 @@ impl Data {
             Op::SetAcl { path, acls, version } => {
                 let stat = self.write(path, Event::Other, |old| {
                     charge(old)?;
-                    let mut new = target(path, old, caller, permission::ADMIN)?.clone();
+                    let mut new = target(path, old, caller, ADMIN)?.clone();
                     new.stat.aversion = next_version(new.stat.aversion, *version)?;
                     new.acls = own_acls(acls, None);
                     new.content = new.hash_content();
@@ -142,10 +144,7 @@ impl Data {
             Op::Check { path, version } => {
                 let znode = self.znodes.get(path);
                 charge(znode)?;
-                next_version(
-                    target(path, znode, caller, permission::READ)?.stat.version,
-                    *version,
-                )?;
+                next_version(target(path, znode, caller, READ)?.stat.version, *version)?;
                 Ok(Outcome::Done)
             }
             Op::Fail { code } => charge(None).and(Err(*code)),
@@ -297,7 +296,7 @@ const fn next_version(current: i32, expected: i32) -> Result<i32, Code> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acl::Acl;
+    use crate::acl::{Acl, permission};
     use crate::request::Command;
     use base::Revision;
     use bytes::Bytes;

@@ -246,9 +246,10 @@ impl contract::Command for Command {
         let Action::Txn { ops, .. } = &self.action else {
             return matches!(self.action, Action::Renew { new_leader: false, .. });
         };
+        // Any deletion may drop thousands of old tombstones.
         ops.iter().all(|op| {
-            matches!(op.target, Target::Pair { .. })
-                && !matches!(op.verb, Verb::GetTree | Verb::DeleteTree)
+            let deletes = op.verb.writes() && !op.verb.stores();
+            matches!(op.target, Target::Pair { .. }) && op.verb != Verb::GetTree && !deletes
         })
     }
 

@@ -147,3 +147,13 @@ fn a_caller_that_may_not_write_causes_no_search_for_quotas() {
         assert!(searches <= 3, "{searches}");
     });
 }
+
+/// The deletion that exceeds the limit of tombstones drops half of them.
+#[test]
+fn the_size_of_a_deletion_does_not_bound_its_work() {
+    let is_bounded = |verb| {
+        let op = consul::Op::new(verb, pair("k", String::new(), 0));
+        model::contract::Command::has_bounded_work(&consul::Command::from(txn(vec![op])))
+    };
+    assert_eq!([Verb::Set, Verb::Delete, Verb::DeleteCas].map(is_bounded), [true, false, false]);
+}

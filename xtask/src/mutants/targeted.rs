@@ -170,6 +170,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         test: "crates/pure-cluster/node/tests/suite/connections.rs",
         protocol: "",
     },
+    TargetedMutant {
+        name: "WatchMissesChangesDuringRead",
+        test: "crates/pure-cluster/node/tests/suite/connections.rs",
+        protocol: "",
+    },
     lost("RequestToOldProcessExecuted"),
     turnover("OldReplicaVoteForgotten"),
     turnover("ReplicaRemovedBeforeMove"),

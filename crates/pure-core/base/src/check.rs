@@ -236,6 +236,14 @@ marks! {
     BatchSplit,
     /// A read of an ordered connection was repeated, because changes had overtaken it.
     OvertakenReadRepeated,
+    /// A costly read ran on a snapshot.
+    ReadOnSnapshot,
+    /// A costly read waited for a job, and got a later state.
+    CostlyReadWaited,
+    /// A job encoded the response to the read of another node.
+    RoutedReadOnSnapshot,
+    /// A change waited for the read of an ordered connection.
+    EventAwaitedRead,
     /// An output of an ordered connection waited until its session was confirmed.
     OutputHeld,
     /// Another connection took up a ZooKeeper session.

@@ -427,6 +427,8 @@ AgentRemovesNothing,
     PipelinedWritesNotNumbered,
     /// A read is answered, and sets its watch, although later changes have been passed to the watches.
     OvertakenReadNotRepeated,
+    /// A watch misses the changes that happen while the read which sets it runs on a snapshot.
+    WatchMissesChangesDuringRead,
     /// A ZooKeeper client learns a zxid before all its watches are set again.
     ZxidBeforeWatches,
 

@@ -96,13 +96,28 @@ impl Subscriptions {
         }
     }
 
-    /// Calls `notify` once for each connection that must learn of a change. Returns the work, as a meter counts it.
+    /// See [`zookeeper::Watches::pause`].
+    pub fn pause(&mut self, id: ConnectionId, query: &Query) -> bool {
+        if let Query::ZooKeeper(query) = query { self.0.pause(id, query) } else { true }
+    }
+
+    /// See [`zookeeper::Watches::resume`].
+    pub fn resume(&mut self, id: ConnectionId) {
+        self.0.resume(id);
+    }
+
+    /// See [`zookeeper::Watches::on_change`].
     pub fn on_change(
         &mut self,
         change: &Change,
+        only: Option<ConnectionId>,
         notify: &mut dyn FnMut(ConnectionId, Notice),
     ) -> u64 {
-        if let Change::ZooKeeper(change) = change { self.0.on_change(change, notify) } else { 0 }
+        if let Change::ZooKeeper(change) = change {
+            self.0.on_change(change, only, notify)
+        } else {
+            0
+        }
     }
 
     /// Whether a connection has any watch.

@@ -31,7 +31,7 @@ pub use request::error::{
     BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome,
 };
 pub use request::key_range::KeyRange;
-pub use request::meter::{Allowance, Exceeded, Meter, Metered};
+pub use request::meter::{Allowance, Exceeded, Meter, Metered, Unfinished};
 pub use request::rights::{Access, Need};
 pub use request::servers;
 pub use request::shards::{Route, Shards};

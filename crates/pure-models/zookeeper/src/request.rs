@@ -246,11 +246,17 @@ impl Query {
 
     /// Whether it may set a watch, which must then see every change after the state that answered.
     pub fn sets_watches(&self) -> bool {
-        self.reads().iter().any(|read| match read {
-            Read::Exists { watch, .. }
-            | Read::Data { watch, .. }
-            | Read::Children { watch, .. } => *watch,
-            _ => matches!(read, Read::Watch { .. }),
+        self.watches().next().is_some()
+    }
+
+    /// The watches that it sets if all its reads succeed.
+    pub(crate) fn watches(&self) -> impl Iterator<Item = (&Path, WatchKind)> {
+        self.reads().iter().filter_map(|read| match read {
+            Read::Exists { path, watch: true } => Some((path, WatchKind::Exists)),
+            Read::Data { path, watch: true } => Some((path, WatchKind::Data)),
+            Read::Children { path, watch: true } => Some((path, WatchKind::Children)),
+            Read::Watch { path, kind, .. } => Some((path, *kind)),
+            _ => None,
         })
     }
 }

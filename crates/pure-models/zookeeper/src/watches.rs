@@ -6,7 +6,7 @@ use crate::request::{Query, Read, WatchKind};
 use crate::response::{Change, Code, Event, Outcome, Response};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{Revision, invariant};
+use base::{Revision, invariant, mutant};
 use bytes::Bytes;
 use model::Meter;
 use model::contract::Response as _;
@@ -26,6 +26,8 @@ const RECURSIVE: u8 = 8;
 pub enum Notice {
     /// A watch has fired.
     Event,
+    /// A watch may fire, but the connection is paused. The change must be passed again after [`Watches::resume`].
+    Postponed,
     /// The connection has lost its session.
     Detached,
 }
@@ -49,6 +51,8 @@ pub struct Watches {
     /// The kinds of watches that each connection has on each path.
     by_path: BTreeMap<(Bytes, ConnectionId), u8>,
     watchers: BTreeMap<ConnectionId, Watcher>,
+    /// The paused connections, each with the kinds that it had on the paths of its read.
+    paused: BTreeMap<ConnectionId, BTreeMap<Bytes, u8>>,
     /// The connections of each session, and the zxid at which each took it up.
     sessions: BTreeMap<(i64, ConnectionId), Revision>,
     /// How many of `by_path` are recursive. Without any, a change looks only at its own path.
@@ -138,11 +142,39 @@ impl Watches {
         }
     }
 
-    /// Calls `notify` once for each connection that must learn of a change. Returns the work, in the units of a
-    /// [`Meter`].
+    /// Lets no watch of a connection fire while its read runs. The watches that the read may set are there meanwhile, so that
+    /// their changes are found. Returns false, and has no effect, if they do not fit.
+    pub fn pause(&mut self, connection: ConnectionId, query: &Query) -> bool {
+        self.watchers.entry(connection).or_default();
+        let mut before = BTreeMap::new();
+        let mut fits = true;
+        for (path, kind) in
+            query.watches().filter(|_| mutant!(WatchMissesChangesDuringRead, true, false))
+        {
+            before.entry(path.bytes().clone()).or_insert(self.kinds(connection, path));
+            fits = fits && self.add(connection, path, bit(kind)).is_ok();
+        }
+        let earlier = self.paused.insert(connection, before);
+        invariant!(I189, earlier.is_none(), "{connection:?} is paused twice");
+        if !fits {
+            self.resume(connection);
+        }
+        fits
+    }
+
+    /// Gives a paused connection the watches that it had before.
+    pub fn resume(&mut self, connection: ConnectionId) {
+        for (path, kinds) in self.paused.remove(&connection).unwrap_or_default() {
+            self.set(connection, &path, kinds);
+        }
+    }
+
+    /// Calls `notify` once for each connection that must learn of a change, or for `only` one to which it was postponed.
+    /// Returns the work, in the units of a [`Meter`].
     pub fn on_change(
         &mut self,
         change: &Change,
+        only: Option<ConnectionId>,
         notify: &mut dyn FnMut(ConnectionId, Notice),
     ) -> u64 {
         let kinds = match change.event {
@@ -158,17 +190,22 @@ impl Watches {
                 return Meter::VISIT;
             }
         };
+        if self.by_path.is_empty() {
+            return Meter::VISIT;
+        }
         let mut fired = BTreeSet::new();
-        let on_own_path: Vec<_> = self.on_path(&change.path).collect();
+        let on_own_path: Vec<_> = self.on_path(&change.path, only).collect();
         let mut visits = 1 + on_own_path.len();
         for (connection, held) in on_own_path.into_iter().filter(|(_, held)| held & kinds != 0) {
-            self.set(connection, change.path.bytes(), held & !(kinds & (DATA | CHILDREN)));
+            if !self.paused.contains_key(&connection) {
+                self.set(connection, change.path.bytes(), held & !(kinds & (DATA | CHILDREN)));
+            }
             fired.insert(connection);
         }
         if self.recursive > 0 && kinds & RECURSIVE != 0 {
             for path in change.path.ancestors().skip(1) {
                 visits += 1;
-                for (connection, held) in self.on_path(&path) {
+                for (connection, held) in self.on_path(&path, only) {
                     visits += 1;
                     fired.extend((held & RECURSIVE != 0).then_some(connection));
                 }
@@ -177,13 +214,19 @@ impl Watches {
         visits += fired.len() * change.acls.len();
         // An event reveals a path (CVE-2024-23944).
         let may_read = |it: &Watcher| acl::allows(&change.acls, &it.credentials, permission::READ);
-        fired.retain(|connection| self.watchers.get(connection).is_some_and(may_read));
-        fired.into_iter().for_each(|connection| notify(connection, Notice::Event));
+        for connection in fired {
+            if self.paused.contains_key(&connection) {
+                notify(connection, Notice::Postponed);
+            } else if self.watchers.get(&connection).is_some_and(may_read) {
+                notify(connection, Notice::Event);
+            }
+        }
         visits as u64 * Meter::VISIT
     }
 
     /// Forgets a connection.
     pub fn remove(&mut self, connection: ConnectionId) {
+        self.paused.remove(&connection);
         while let Some(path) =
             self.watchers.get(&connection).and_then(|it| it.paths.first().cloned())
         {
@@ -209,10 +252,16 @@ impl Watches {
         let recursive = self.by_path.values().filter(|kinds| **kinds & RECURSIVE != 0);
         invariant!(I189, self.recursive == recursive.count());
         invariant!(I189, self.sessions.keys().all(|(_, it)| self.watchers.contains_key(it)));
+        invariant!(I189, self.paused.keys().all(|it| self.watchers.contains_key(it)));
     }
 
-    fn on_path(&self, path: &Path) -> impl Iterator<Item = (ConnectionId, u8)> {
-        let [first, last] = [0, u64::MAX].map(|id| (path.bytes().clone(), ConnectionId(id)));
+    fn on_path(
+        &self,
+        path: &Path,
+        only: Option<ConnectionId>,
+    ) -> impl Iterator<Item = (ConnectionId, u8)> {
+        let [first, last] =
+            [0, u64::MAX].map(|id| (path.bytes().clone(), only.unwrap_or(ConnectionId(id))));
         self.by_path.range(first..=last).map(|((_, connection), held)| (*connection, *held))
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn write(state: &mut State, command: &Command) -> Option<ServiceRespo
 /// Evaluates a query; `None` if it is for another service.
 pub(crate) fn read(state: &State, query: &Query) -> Option<ServiceResponse> {
     assert_round_trip(query);
-    let response = state.query(query)?.ok()?.value;
+    let response = state.query(query, None)?.value.ok()?;
     assert_round_trip(&response);
     Some(response)
 }

@@ -45,6 +45,7 @@ pub(crate) fn failure(response: &Response) -> Option<Status> {
         | Response::Snapshot(_)
         | Response::Values(_)
         | Response::Deferred(_)
+        | Response::Encoded(_)
         | Response::Done => None,
     }
 }

@@ -178,6 +178,7 @@ impl Scrape {
             ("etcd_debugging_mvcc_watcher_total", "Open watches", lane.watches),
             ("trimaran_watches_relayed", "Watches of shards on other nodes", lane.watches_relayed),
             ("trimaran_response_part_bytes", "Large responses between nodes", lane.part_bytes),
+            ("trimaran_costly_reads", "Reads outside the event loop", lane.costly_reads),
             ("trimaran_watches_max", "Limit of open watches", WATCHES_MAX),
             ("etcd_debugging_mvcc_slow_watcher_total", "Slow watches", lane.watches_stalled),
             ("trimaran_inbox_frame_bytes_max", "Limit for each class", INBOX_FRAME_BYTES_MAX),

@@ -17,18 +17,25 @@ thread_local! {
 
 /// The runtime of connections with watches.
 pub(crate) fn watch_runtime() -> io::Result<Runtime> {
-    let cores = available_parallelism().map_or(1, NonZeroUsize::get);
     Builder::new_multi_thread()
         .thread_name("watches")
-        .worker_threads((cores / 2).max(1))
-        .on_thread_start(|| {
-            HERE.set(true);
-            // On Linux this affects only the calling thread. A failure costs only fairness.
-            let nice = getpriority_process(None);
-            let _ = nice.and_then(|nice| setpriority_process(None, nice + NICER));
-        })
+        .worker_threads(low_priority_threads())
+        .on_thread_start(lower_priority)
         .enable_all()
         .build()
+}
+
+/// How many threads a pool of low priority may have.
+pub(crate) fn low_priority_threads() -> usize {
+    (available_parallelism().map_or(1, NonZeroUsize::get) / 2).max(1)
+}
+
+/// Gives the calling thread the low priority.
+pub(crate) fn lower_priority() {
+    HERE.set(true);
+    // On Linux this affects only the calling thread. A failure costs only fairness.
+    let nice = getpriority_process(None);
+    let _ = nice.and_then(|nice| setpriority_process(None, nice + NICER));
 }
 
 /// Yields the CPU if this is a thread of the watch runtime. The nice value is not enough: the kernel does not preempt

@@ -10,7 +10,7 @@ use crate::auth::service::consul::ConsulKeyspace;
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::dashboard::{Dashboard, keep_sampling};
-use crate::frontend::{ClientListeners, Endpoint, ServeOptions};
+use crate::frontend::{ClientListeners, Endpoint, LoneServer, ServeOptions};
 use crate::lane::inbox::Inbox;
 use crate::lane::inbox::turns::LaneEnd;
 use crate::lane::item::InboxItem;
@@ -30,7 +30,7 @@ use crate::runtime::driver::{DIVERGED, Driver, Waiters};
 use crate::runtime::log_thread;
 use crate::runtime::server_file::{FileFollower, ReadServers};
 use crate::runtime::start_driver::{Next, Seeds, StartDriver, error_of};
-use crate::runtime::work_thread;
+use crate::runtime::work_thread::{self, Readers};
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use crate::transport::listen;
 use crate::transport::listen::{Bound, Listeners};
@@ -228,7 +228,10 @@ impl Server {
             metrics.clone(),
             breakdown.clone(),
         )?;
-        let (reads, mut threads) = work_thread::start_readers(&disk, &inbox, &breakdown)?;
+        let start_readers = |kind| work_thread::start_readers(kind, &disk, &inbox, &breakdown);
+        let (reads, mut threads) = start_readers(Readers::Values)?;
+        let (queries, query_threads) = start_readers(Readers::Queries)?;
+        threads.extend(query_threads);
         let (log, log_thread) =
             log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())?;
         let starter = Arc::clone(&node_view.starter);
@@ -237,6 +240,7 @@ impl Server {
             log,
             work,
             reads,
+            queries,
             peers,
             node_view,
             authenticator,
@@ -545,6 +549,7 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         )),
         sweep_per_turn: base::limits::SWEEP_PER_TURN,
         work_per_turn: base::limits::WORK_PER_TURN,
+        read_work_inline: base::limits::READ_WORK_INLINE,
         pending_bytes: base::limits::LOG_PENDING_BYTES_MAX,
         master_keys,
         seed: clock::random(),
@@ -616,6 +621,7 @@ fn client_listeners(
         serves_consul: has_consul,
         ..probes.clone()
     };
+    let lone_server = Arc::new(LoneServer::new(config));
     for (all, kind) in [
         (
             listeners.client,
@@ -632,6 +638,7 @@ fn client_listeners(
                 keyspace,
                 serves_consul: kind.serves_consul && keyspace == KeyspaceId::DEFAULT,
                 dashboard: dashboard.clone().filter(|_| kind.has_gateway),
+                lone_server: kind.is_of_agent.then(|| Arc::clone(&lone_server)),
                 ..kind
             };
             endpoints.push((listener, endpoint));

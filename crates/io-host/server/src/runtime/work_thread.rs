@@ -1,11 +1,13 @@
 //! The thread that runs the lane's background jobs round-robin, one disk operation at a time, and the threads that read
-//! large values. Those never wait for a sync.
+//! large values or run costly reads. Those never wait for a sync.
 
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::metrics::Metrics;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
+use crate::os::watch_runtime::{low_priority_threads, lower_priority};
+use base::limits::READ_SNAPSHOTS_MAX;
 use data_dir::RealDisk;
 use journal::disk::{Disk, DiskOp};
 use node::event::Event;
@@ -20,12 +22,26 @@ use std::time::Instant;
 /// The threads that read large values. A disk serves several reads at a time.
 const READERS: usize = 4;
 
-/// Starts those threads. They exit when the sender is dropped.
+/// What a pool of threads reads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Readers {
+    /// Large values from the disk.
+    Values,
+    /// Snapshots, at low priority.
+    Queries,
+}
+
+/// Starts a pool. Its threads exit when the sender is dropped.
 pub(crate) fn start_readers(
+    kind: Readers,
     disk: &RealDisk,
     inbox: &Arc<Inbox>,
     breakdown: &Breakdown,
 ) -> io::Result<(Sender<Job>, Vec<Handle>)> {
+    let (name, count) = match kind {
+        Readers::Values => ("read", READERS),
+        Readers::Queries => ("query", low_priority_threads().min(READ_SNAPSHOTS_MAX)),
+    };
     let (reads, waiting) = channel::<Job>();
     let waiting = Arc::new(Mutex::new(waiting));
     let start = |_| {
@@ -33,7 +49,10 @@ pub(crate) fn start_readers(
         let inbox = Arc::clone(inbox);
         let waiting = Arc::clone(&waiting);
         let next = move || waiting.lock().recv();
-        threads::spawn("read", breakdown.clone(), move || {
+        threads::spawn(name, breakdown.clone(), move || {
+            if kind == Readers::Queries {
+                lower_priority();
+            }
             while let Ok(mut job) = next() {
                 while let Some(op) = job.next_op() {
                     job.on_done(disk.perform(op));
@@ -42,7 +61,7 @@ pub(crate) fn start_readers(
             }
         })
     };
-    Ok((reads, (0..READERS).map(start).collect::<io::Result<_>>()?))
+    Ok((reads, (0..count).map(start).collect::<io::Result<_>>()?))
 }
 
 /// Starts the thread for all other jobs. When the sender is dropped, it finishes the current operation and exits. The lane bounds the

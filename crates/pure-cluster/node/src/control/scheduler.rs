@@ -230,7 +230,8 @@ impl JobScheduler {
             }),
             Outcome::KeysStored => self.rotation.on_stored(host, Ok(()), out),
             Outcome::Surveyed(found) => self.on_surveyed(host, now, found, out),
-            Outcome::Nothing => {}
+            // The lane takes the results of reads itself.
+            Outcome::Nothing | Outcome::Queried(_) => {}
         }
         if was_full {
             report_free_space(&host.disk, out);

@@ -3,7 +3,7 @@
 //!
 //! The lane starts a job with [`crate::event::Action::Job`]. The driver performs the job's operations in order,
 //! concurrently with those of the log, and passes [`Job::finish`] back as [`crate::event::Event::JobDone`]. Expensive
-//! work (encoding, hashing, building a state) happens in [`Job::next_op`] and [`Job::on_done`], outside the lane's
+//! work (encoding, hashing, building a state) happens in the methods of [`Job`], outside the lane's
 //! turns.
 //!
 //! Jobs may use `state` and `request`.
@@ -13,6 +13,7 @@ mod install;
 mod measure;
 mod outcome;
 mod plan;
+mod query;
 mod transfer;
 pub(crate) mod values;
 mod verify;
@@ -24,11 +25,13 @@ pub(crate) use outcome::{
     BuiltState, FailedWrite, InstallError, Outcome, StoredCheckpoint, Unplanned,
 };
 pub(crate) use plan::{FillCost, MemberRoom, PlanScope, Planning};
+pub(crate) use query::SnapshotQuery;
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 pub use values::read_values;
 use values::{ChunkCheck, ValueReads};
 pub(crate) use verify::Verification;
 
+use crate::request::response::Response;
 use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -92,6 +95,10 @@ pub(crate) enum JobKind {
     Measure(Measurement),
     /// Computes shard placement.
     Plan(Box<Planning>),
+    /// Runs a costly read.
+    Query(SnapshotQuery),
+    /// Frees the memory of a response that nobody wants.
+    DropResponse(Box<Response>),
 }
 
 /// The result of a job.
@@ -107,6 +114,12 @@ impl Job {
     #[must_use]
     pub const fn is_urgent_read(&self) -> bool {
         matches!(self.kind, JobKind::ReadValues(..))
+    }
+
+    /// Whether it belongs to a costly read. It has no disk operation, and [`Job::finish`] should run at low priority.
+    #[must_use]
+    pub const fn is_query(&self) -> bool {
+        matches!(self.kind, JobKind::Query(_) | JobKind::DropResponse(_))
     }
 
     /// Whether it saves or installs a checkpoint of another node.
@@ -143,7 +156,7 @@ impl Job {
             JobKind::Healed(Some(ops))
             | JobKind::Clear(_, Some(ops))
             | JobKind::Discard(_, Some(ops)) => ops.pop_front(),
-            JobKind::Plan(_) => None,
+            JobKind::Plan(_) | JobKind::Query(_) | JobKind::DropResponse(_) => None,
             JobKind::Drop(machine) => {
                 drop(machine.take());
                 None
@@ -215,6 +228,11 @@ impl Job {
             JobKind::Discard(group, _) => Outcome::Discarded(group),
             JobKind::Measure(job) => job.finish(),
             JobKind::Plan(job) => job.finish(),
+            JobKind::Query(job) => job.finish(),
+            JobKind::DropResponse(response) => {
+                drop(response);
+                Outcome::Nothing
+            }
         }))
     }
 }

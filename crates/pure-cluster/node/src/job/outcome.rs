@@ -1,6 +1,7 @@
 //! The results that background jobs report to the lane.
 
 use super::values::{CheckedChunk, ReadValue, StoredValues, ValueChunks};
+use crate::request::admission::QueuedResponse;
 use crate::state::machine::GroupMachine;
 use crate::state::restore::StateRestoreError;
 use alloc::boxed::Box;
@@ -27,6 +28,8 @@ pub(crate) enum Outcome {
     Checkpoint(StoredCheckpoint, StoredValues),
     /// The values of the job with this number were read.
     ValuesRead { job: u64, values: Vec<ReadValue> },
+    /// A costly read has run.
+    Queried(Box<QueuedResponse>),
     /// A chunk of values was checked.
     Checked(CheckedChunk),
     /// The first checkpoints of these new replicas are on disk.

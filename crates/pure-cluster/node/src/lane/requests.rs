@@ -8,6 +8,7 @@
 use super::{Lane, diverged};
 use crate::event::{Action, Load, NO_TERM, Response, Served, WatchEvent, WatchOpen};
 use crate::host::ReplicaHost;
+use crate::job::{JobKind, SnapshotQuery};
 use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::execute;
 use crate::pipeline::execute::{ExecuteResult, Execution};
@@ -148,6 +149,7 @@ impl Lane {
         let stuck = groups.iter().filter(|(_, it)| it.lacks_value(&disk.values));
         status.queues.values = disk.values.counts(stored.sum(), stuck.count());
         status.queues.backlog_bytes = groups.backlog_bytes();
+        status.queues.costly_reads = self.costly_reads.count();
         status.queues.part_bytes = self.router.remote.part_bytes();
         Ok(Some(Response::Status(Box::new(status))))
     }
@@ -226,9 +228,11 @@ impl Lane {
     /// Passes each response to its client, or to the continuation of its subrequest.
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(queued) = self.host.requests.next_response() {
+            let Some(queued) = values::complete(&mut self.host, now, queued) else { continue };
             let Some(QueuedResponse { id, served, response }) =
-                values::complete(&mut self.host, now, queued)
+                self.costly_reads.admit(&mut self.host, now, queued)
             else {
+                self.start_costly_reads(out);
                 continue;
             };
             if !Subrequests::is_subrequest(id) {
@@ -237,6 +241,21 @@ impl Lane {
                 self.continue_with(now, continuation, served, response, out);
                 self.run_subrequests(now, out);
             }
+        }
+    }
+
+    /// Starts the jobs of costly reads that there is room for.
+    pub(super) fn start_costly_reads(&mut self, out: &mut Vec<Action>) {
+        while let Some(read) = self.costly_reads.start(&mut self.host) {
+            let mut job = SnapshotQuery { read: Box::new(read), encoded_bytes_max: None };
+            match self.subrequests.continuation(job.read.id) {
+                Some(Continuation::Peer { .. }) => {
+                    job.encoded_bytes_max = Some(self.router.remote.room_for_read());
+                }
+                Some(Continuation::Client(id)) => self.clients.pause_events(*id),
+                _ => {}
+            }
+            out.push(Action::job(JobKind::Query(job)));
         }
     }
 

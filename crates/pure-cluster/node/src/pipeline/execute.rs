@@ -18,6 +18,7 @@ use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
 
+use crate::request::deferred::Requester;
 use crate::request::rights::check_change;
 use crate::request::{Body, Request, StateQuery};
 use crate::state::budget::{TurnBudget, WorkKind};
@@ -326,25 +327,24 @@ pub(crate) fn read_if_fresh(
     }
     let start = read_start(groups, now, request, replica);
     let freshness = reads.progress(state).freshness(start)?;
-    let auth_revision = request.auth_revision.unwrap_or_default();
     let is_ready = freshness.meets(consistency.first().level)
         && budget.allows(request.group(), WorkKind::Reads);
-    is_ready.then(|| read_state(budget, replica, auth_revision, query, freshness))
+    is_ready.then(|| read_state(budget, replica, Requester::of(request), query, freshness))
 }
 
 /// Answers a query from the state of a shard, which is known to have this freshness.
 pub(crate) fn read_state(
     budget: &mut TurnBudget,
     replica: &Replica,
-    auth_revision: u64,
+    requester: Requester,
     query: &StateQuery,
     freshness: Freshness,
 ) -> (Option<Served>, Response) {
-    if auth_revision < replica.state.fence() {
+    if requester.auth_revision < replica.state.fence() {
         return (None, Response::Error(Unavailable::RightsChanged.into()));
     }
     let served = replica.log.served(replica.machine().applied(), freshness);
-    (Some(served), budget.read(replica.log.sender.group, replica.machine(), query))
+    (Some(served), budget.read(replica.log.sender.group, replica.machine(), query, || requester))
 }
 
 /// Rejects a request that was authorized before the replica's fence.
@@ -360,7 +360,7 @@ fn read_locally(
     query: &StateQuery,
 ) -> Result<Response, RequestError> {
     check_fence(request, replica)?;
-    Ok(budget.read(replica.log.sender.group, replica.machine(), query))
+    Ok(budget.read(replica.log.sender.group, replica.machine(), query, || Requester::of(request)))
 }
 
 /// The status of this node and its replica of `group`.

@@ -3,6 +3,7 @@
 
 pub(crate) mod authorizer;
 pub(crate) mod connection;
+pub(crate) mod costly_reads;
 pub(crate) mod execute;
 pub(crate) mod protection;
 mod relays;

@@ -134,6 +134,10 @@ impl Subrequests {
         self.continuations.remove(&id)
     }
 
+    pub(crate) fn continuation(&self, id: RequestId) -> Option<&Continuation> {
+        self.continuations.get(&id)
+    }
+
     /// Whether this is an attempt of another request.
     pub(crate) fn is_attempt(&self, id: RequestId) -> bool {
         matches!(self.continuations.get(&id), Some(Continuation::Attempt(_)))

@@ -13,14 +13,12 @@ use crate::peer::wire::PeerMessage;
 use crate::pipeline::router::remote::RemoteCalls;
 use crate::replica::Replica;
 use crate::request::admission::{QueuedResponse, Requests};
-use crate::request::deferred::DeferredRead;
 use crate::request::poll::HistoryGap;
 use crate::state::budget::WorkKind;
-use crate::state::read::try_read;
+use crate::state::read::read_again;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use bytes::Bytes;
-use model::Metered;
 use model::contract::Change as _;
 use model::value::{ValueHandle, ValueNeeds};
 
@@ -28,7 +26,7 @@ use model::value::{ValueHandle, ValueNeeds};
 const REPORTED_ATTEMPT: u32 = 3;
 const REPORTED_PER_TURN_MAX: usize = 4;
 
-/// Returns the response if it is complete, and otherwise suspends it.
+/// Returns the response if it lacks no value, and otherwise suspends it.
 #[inline]
 pub(crate) fn complete(
     host: &mut ReplicaHost,
@@ -65,12 +63,16 @@ pub(crate) fn resume(
     now: Time,
     out: &mut Vec<Action>,
 ) {
-    while let Some(Resumed { work, outcome, held: _held }) = host.disk.values.next_resumed() {
+    while let Some(Resumed { work, outcome, held }) = host.disk.values.next_resumed() {
         match (work, outcome) {
             (Suspended::Entry(group) | Suspended::Replica(group), _) => {
                 host.with_replica(now, out, group, Replica::on_values_loaded);
             }
-            (Suspended::Response(queued, deadline), Ok(())) => {
+            (Suspended::Response(mut queued, deadline), Ok(())) => {
+                if let Response::Deferred(read) = &mut queued.response {
+                    // A costly read needs them until its job has run.
+                    read.needs.held = held;
+                }
                 if let Some(it) = complete_by(host, deadline, *queued) {
                     host.requests.respond(it.id, it.served, it.response);
                 }
@@ -119,21 +121,12 @@ fn fill(
 ) -> Option<ValueNeeds> {
     let mut needs = ValueNeeds::default();
     match response {
-        Response::Deferred(read) => {
-            let DeferredRead { state, query, needs: first } = &mut **read;
-            if !first.is_met() {
-                return Some(core::mem::take(first));
-            }
-            match try_read(state, query) {
-                Ok(Metered { value, work }) => {
-                    served
-                        .iter()
-                        .for_each(|it| host.budget.charge(it.group, WorkKind::Reads, work));
-                    *response = value;
-                    None
-                }
-                Err(Metered { value: needs, .. }) => Some(needs),
-            }
+        Response::Deferred(read) if !read.needs.is_met() => Some(core::mem::take(&mut read.needs)),
+        Response::Deferred(read) if !read.is_costly => {
+            let work = read_again(response, Some(host.budget.read_work_inline));
+            served.iter().for_each(|it| host.budget.charge(it.group, WorkKind::Reads, work));
+            // It has finished, is costly, or lacks further values.
+            fill(host, served, response)
         }
         Response::Changes(poll) => {
             let (changes, next) = poll.changes.as_mut().ok()?;

@@ -6,6 +6,7 @@
 //! otherwise evade the limits.
 
 use super::Request;
+use super::deferred::Requester;
 use super::response::{Response, Served};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -49,10 +50,8 @@ struct PendingRequest {
     growth: u64,
     /// Its client is gone. The group may hold it until it times out.
     abandoned: bool,
-    /// Its entry in `deadlines`.
-    deadline: Option<Time>,
-    /// The auth revision at which it was authorized.
-    auth_revision: u64,
+    /// Its deadline is its entry in `deadlines`.
+    requester: Requester,
     /// Kept only for the metadata group, which checks its rights again.
     caller: Option<Caller>,
 }
@@ -79,7 +78,11 @@ impl Requests {
 
     /// The auth revision of a pending request.
     pub(crate) fn auth_revision(&self, id: RequestId) -> u64 {
-        self.held.get(&id).map_or(0, |held| held.auth_revision)
+        self.requester(id).auth_revision
+    }
+
+    pub(crate) fn requester(&self, id: RequestId) -> Requester {
+        self.held.get(&id).map(|held| held.requester).unwrap_or_default()
     }
 
     /// Admits a request that holds `bytes` while it waits for `group`, unless a limit is reached.
@@ -99,19 +102,11 @@ impl Requests {
         }
         self.bytes += bytes;
         let deadline = Some(request.deadline).filter(|it| *it < now + self.timeout);
-        let auth_revision = request.auth_revision.unwrap_or_default();
+        let requester = Requester { deadline, ..Requester::of(request) };
         let caller = (group == GroupId::METADATA).then(|| request.caller.clone());
         self.held.insert(
             id,
-            PendingRequest {
-                group,
-                bytes,
-                growth: 0,
-                abandoned: false,
-                deadline,
-                auth_revision,
-                caller,
-            },
+            PendingRequest { group, bytes, growth: 0, abandoned: false, requester, caller },
         );
         self.timeouts.push_back((now + self.timeout, id));
         self.deadlines.extend(deadline.map(|it| (it, id)));
@@ -164,6 +159,16 @@ impl Requests {
         self.respond(id, None, Response::Error(why.into()));
     }
 
+    /// Fails the deferred reads among the queued responses, which a lane that stops would never finish.
+    pub(crate) fn fail_deferred(&mut self, why: RequestError) {
+        for queued in &mut self.responses {
+            if matches!(queued.response, Response::Deferred(_)) {
+                queued.served = None;
+                queued.response = Response::Error(why);
+            }
+        }
+    }
+
     /// Takes the oldest queued response.
     pub(crate) fn next_response(&mut self) -> Option<QueuedResponse> {
         self.responses.pop_front()
@@ -199,7 +204,7 @@ impl Requests {
                 self.growth.remove(&held.group);
             }
         }
-        if let Some(deadline) = held.deadline {
+        if let Some(deadline) = held.requester.deadline {
             self.deadlines.remove(&(deadline, id));
         }
         base::invariant!(I70, !self.held.is_empty() || self.bytes == 0);

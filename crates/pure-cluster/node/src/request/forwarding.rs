@@ -180,6 +180,7 @@ pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> B
     };
     Bytes::from(match (served, response) {
         (_, Response::Error(why)) => error(*why),
+        (_, Response::Encoded(body)) => return body.clone(),
         (Some(served), Response::Done) => begin(DONE, served, &|_| {}),
         (Some(served), Response::Service(it)) => begin(SERVICE, served, &|out| it.put(out)),
         (Some(served), Response::Exported(it)) => begin(EXPORTED, served, &|out| it.put(out)),

@@ -11,6 +11,7 @@ use any_model::connection::WatchReport;
 use any_model::{Events, ServiceResponse};
 use base::consistency::{Freshness, Positions};
 use base::{ClusterIdentity, GroupId, Index, NodeId, Revision, WatchKey};
+use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
@@ -20,6 +21,7 @@ use metadata::rebuild::Rebuild;
 use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
 use metadata::version::{Supported, Version, VersionReport};
+use model::contract::Response as _;
 use model::servers::ServerList;
 use model::value::ValueNeeds;
 pub use model::{BadRequest, RequestError, Summary};
@@ -110,8 +112,10 @@ pub enum Response {
     Changes(Box<PollResponse>),
     /// Large values that are in memory while this is held.
     Values(ValueNeeds),
-    /// A read that waits for large values. It does not leave the lane.
+    /// A read that waits for a job or for large values. It does not leave the lane.
     Deferred(Box<DeferredRead>),
+    /// A response that a job has encoded for another node. It does not reach the driver.
+    Encoded(Bytes),
     /// The request succeeded and has no data to return.
     Done,
     /// The request failed, or its outcome is unknown.
@@ -125,6 +129,17 @@ pub struct ShardName {
     pub keyspace: String,
     /// Its number there.
     pub number: usize,
+}
+
+impl Response {
+    /// The approximate size of a service's response; 0 for others.
+    pub(crate) fn service_bytes(&self) -> usize {
+        match self {
+            Self::Service(response) => response.bytes() as usize,
+            Self::Encoded(body) => body.len(),
+            _ => 0,
+        }
+    }
 }
 
 impl From<ChangeOutcome> for Response {
@@ -461,6 +476,8 @@ pub struct Queues {
     pub watch_stalls: u64,
     /// Bytes of changes that watches have yet to receive, at most [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
     pub watch_backlog_bytes: u64,
+    /// Costly reads that wait for a job or run in one.
+    pub costly_reads: usize,
     /// The reads of large values.
     pub values: ValueCounts,
 }

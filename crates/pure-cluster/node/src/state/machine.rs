@@ -232,9 +232,9 @@ impl GroupMachine {
     }
 
     /// Reads the current state. A query for another kind of machine gets [`RequestError::Bad(BadRequest::NoSuchKeyspace)`].
-    pub(super) fn query(&self, query: &StateQuery) -> Metered<Response> {
+    pub(super) fn query(&self, query: &StateQuery, work_max: Option<u64>) -> Metered<Response> {
         if let Self::Service(state) = self {
-            return read(state, query);
+            return read(state, query, work_max);
         }
         let unknown = Response::Error(BadRequest::NoSuchKeyspace.into());
         let Self::Metadata(metadata) = self else { return Metered { value: unknown, work: 0 } };

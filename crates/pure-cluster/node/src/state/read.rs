@@ -1,40 +1,68 @@
 //! Reads the state of a service.
 
 use crate::request::StateQuery;
-use crate::request::deferred::DeferredRead;
+use crate::request::deferred::{DeferredRead, Requester};
 use crate::request::response::Response;
 use alloc::boxed::Box;
 use any_model::State;
 use model::value::ValueNeeds;
-use model::{BadRequest, Metered, Unavailable};
+use model::{BadRequest, Metered, Unavailable, Unfinished};
 
-/// Reads the state of a shard. The error names large values that must be read first.
-pub(crate) fn try_read(
+/// Reads the state of a shard. An export is never interrupted: its pages are bounded, and writes wait for them.
+fn try_read(
     state: &State,
     query: &StateQuery,
-) -> Result<Metered<Response>, Metered<ValueNeeds>> {
-    let refuse = |why| Ok(Metered { value: Response::Error(why), work: 0 });
+    work_max: Option<u64>,
+) -> Metered<Result<Response, Unfinished>> {
+    let refuse = |why| Metered { value: Ok(Response::Error(why)), work: 0 };
     match query {
         StateQuery::Export(query) => match query.run(state) {
             Ok(Metered { value, work }) => {
-                Ok(Metered { value: Response::Exported(Box::new(value)), work })
+                Metered { value: Ok(Response::Exported(Box::new(value))), work }
             }
-            Err(needs) => Err(Metered { value: needs, work: 0 }),
+            Err(needs) => Metered { value: Err(Unfinished::Values(needs)), work: 0 },
         },
         _ if !state.rebuild_state().phase.serves_reads() => refuse(Unavailable::Rebuilding.into()),
-        StateQuery::Service(query) => match state.query(query) {
-            Some(result) => result
-                .map(|Metered { value, work }| Metered { value: Response::Service(value), work }),
+        StateQuery::Service(query) => match state.query(query, work_max) {
+            Some(Metered { value, work }) => Metered { value: value.map(Response::Service), work },
             None => refuse(BadRequest::NoSuchKeyspace.into()),
         },
         _ => refuse(BadRequest::NoSuchKeyspace.into()),
     }
 }
 
-/// The same, with a response that waits for those values.
-pub(crate) fn read(state: &State, query: &StateQuery) -> Metered<Response> {
-    try_read(state, query).unwrap_or_else(|Metered { value: needs, work }| {
-        let read = DeferredRead { state: state.clone(), query: query.clone(), needs };
-        Metered { value: Response::Deferred(Box::new(read)), work }
-    })
+/// The first attempt of a read. Its response is deferred if it needs large values, or more than `work_max`.
+pub(crate) fn read(state: &State, query: &StateQuery, work_max: Option<u64>) -> Metered<Response> {
+    let Metered { value, work } = try_read(state, query, work_max);
+    let value = value.unwrap_or_else(|why| {
+        let mut read = DeferredRead {
+            query: query.clone(),
+            requester: Requester::default(),
+            state: matches!(why, Unfinished::Values(_)).then(|| state.clone_for_reads()),
+            needs: ValueNeeds::NONE,
+            is_costly: false,
+        };
+        defer(&mut read, why);
+        Response::Deferred(Box::new(read))
+    });
+    Metered { value, work }
+}
+
+/// Runs a deferred read on its snapshot, and replaces it with its response if it finishes. Returns the work.
+pub(crate) fn read_again(response: &mut Response, work_max: Option<u64>) -> u64 {
+    let Response::Deferred(read) = response else { return 0 };
+    let Some(state) = &read.state else { return 0 };
+    let Metered { value, work } = try_read(state, &read.query, work_max);
+    match value {
+        Ok(finished) => *response = finished,
+        Err(why) => defer(read, why),
+    }
+    work
+}
+
+fn defer(read: &mut DeferredRead, why: Unfinished) {
+    match why {
+        Unfinished::Values(needs) => read.needs = needs,
+        Unfinished::Interrupted => read.is_costly = true,
+    }
 }

@@ -252,6 +252,42 @@ fn a_read_is_no_older_than_an_event_before_it() {
     assert!(matches!(outcome, Outcome::Stat { .. }), "{outcome:?}");
 }
 
+/// With one replica the reader's node does not hold the shard, and learns only from the response that it was overtaken.
+#[test]
+fn a_costly_list_keeps_its_place_among_its_events_and_delays_no_other_connection() {
+    for (replicas, attempts) in [(3, 1), (1, 2)] {
+        let mut scene = Scene::new(replicas);
+        let at = scene.node(false);
+        let writer = scene.connect(at, 0);
+        let reader = scene.connect(at, 0);
+        let child = create("/q/", Mode::Persistent, true);
+        let mut ops = ["/a", "/q"].map(|it| create(it, Mode::Persistent, false)).to_vec();
+        ops.extend(vec![child.clone(); 500]);
+        scene.write_all(writer, ops);
+        scene.reply(writer);
+        scene.read(reader, Read::Exists { path: "/a".into(), watch: true });
+        scene.reply(reader);
+        scene.cluster.queries = Some([].into());
+        scene.read(reader, Read::Children { path: "/q".into(), watch: true });
+        for attempt in 1..=attempts {
+            scene.cluster.await_queries(1);
+            let last = (attempt == attempts).then(|| set("/a"));
+            for op in [child.clone(), child.clone()].into_iter().chain(last) {
+                scene.write(writer, op);
+                scene.reply(writer);
+            }
+            assert!(scene.cluster.outputs[&reader.id].is_empty());
+            scene.cluster.finish_query();
+        }
+        let Outcome::Children { names, .. } = scene.outcome(reader) else { panic!() };
+        assert_eq!(names.len(), 500 + 2 * (attempts - 1));
+        assert_eq!(scene.cluster.outputs[&reader.id].len(), 2, "each watch fires once");
+        assert_eq!(scene.event(reader), "/q");
+        assert_eq!(scene.event(reader), "/a");
+        assert_eq!(scene.cluster.status(at).queues.watches, 0);
+    }
+}
+
 #[test]
 fn a_partitioned_lock_holder_is_disconnected_before_its_lock_is_released() {
     for is_leader in [false, true] {

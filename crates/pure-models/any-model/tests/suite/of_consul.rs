@@ -21,6 +21,21 @@ fn every_request_to_a_large_state_is_charged_for_what_it_takes() {
     for_seeds(1..2, 2000, check);
 }
 
+/// The index of a list depends on its tombstones too.
+#[test]
+fn a_list_of_many_tombstones_is_interrupted() {
+    for_seeds(0..1, 1000, |_, rows| {
+        let mut subject = Subject::<Data>::new();
+        for number in 0..rows {
+            for verb in [Verb::Set, Verb::Delete] {
+                let op = Op::new(verb, pair(&format!("k{number}"), String::new(), 0));
+                subject.apply(&txn(vec![op]).into());
+            }
+        }
+        subject.check_queries(&[Read::Keys("k".into()).into()]);
+    });
+}
+
 /// A tag of one letter took 23 times the memory that was counted, again in each check of its service.
 #[test]
 #[ignore = "long"]

@@ -119,12 +119,33 @@ impl<M: DataModel<Command: PartialEq, Query: PartialEq>> Subject<M> {
             let usage = Usage::of(|| response = Some(self.machine.evaluate(query, &mut meter)));
             let response = response.unwrap();
             self.check(query, &usage, meter.work(), &response);
+            self.check_interruption(query, &response);
             assert!(
                 response.bytes() <= meter.work() + FREE_BYTES + 16 * encode(query).len() as u64,
                 "{}",
                 short(query)
             );
         }
+    }
+
+    /// A read stops soon after its allowance, and is never cut short unnoticed. A snapshot is cheap, and answers alike.
+    fn check_interruption(&self, query: &M::Query, expected: &M::Response) {
+        for work_max in [0, 3 * Meter::VISIT, 40 * Meter::VISIT] {
+            let mut meter = self.machine.meter();
+            meter.interrupt_after = Some(work_max);
+            let mut response = None;
+            let visits = count_visits(|| response = Some(self.machine.evaluate(query, &mut meter)));
+            let visits_max = work_max / Meter::STEP + encode(query).len() as u64 + FREE_VISITS;
+            assert!(visits <= visits_max, "{visits} visits: {}", short(query));
+            let is_whole = || response.unwrap().bytes() == expected.bytes();
+            assert!(meter.is_interrupted() || is_whole(), "{}", short(query));
+        }
+        let mut snapshot = None;
+        let usage = Usage::of(|| snapshot = Some(self.machine.clone_for_reads()));
+        assert!(usage.allocated < 4 << 10, "a snapshot took {} bytes", usage.allocated);
+        let snapshot = snapshot.unwrap();
+        let response = snapshot.evaluate(query, &mut snapshot.meter());
+        assert!(encode(&response) == encode(expected), "{}", short(query));
     }
 
     /// Applies each command to a copy of the state, after all timers have run out. `first` goes before it, so that the

@@ -106,6 +106,7 @@ fn fill(
     let permit = permit?;
     let rights = permit.rights();
     match read {
+        _ if meter.is_interrupted() => {}
         Read::Txn(ops) => {
             let mut copy = table.clone();
             copy.meter_mut().clone_from(meter);
@@ -158,7 +159,9 @@ fn select(table: &Table, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec
             pairs::readable(table, rights, prefix).take(rows_max + 1).cloned().collect()
         }
         Read::Session(id) | Read::SessionToRenew(id) => table.cloned(&key::of(key::SESSIONS, id)),
-        Read::Sessions(Some(node)) => table.linked(key::sessions_of(node, "")),
+        Read::Sessions(Some(node)) => {
+            table.follow(key::sessions_of(node, "")).take(rows_max + 1).cloned().collect()
+        }
         Read::Sessions(None) => every(key::SESSIONS),
         Read::Nodes => every(key::NODES),
         Read::Services => [every(key::NODES), every(key::SERVICES)].concat(),
@@ -222,7 +225,7 @@ fn instances(
         }
         rows.extend(node.into_iter().chain([row]).chain(&node_checks).cloned());
         rows.append(&mut checks(table, &service.node, &service.id, of_service, meter));
-        if rows.len() > meter.visits_left() {
+        if rows.len() > meter.visits_left() || meter.is_interrupted() {
             break;
         }
     }
@@ -237,7 +240,8 @@ fn checks(
     wanted: ListedChecks,
     meter: &mut Meter,
 ) -> Vec<Arc<Row>> {
-    let all = || table.follow(key::checks_of(node, service_id));
+    let visits_max = meter.visits_to_interrupt();
+    let all = || table.follow(key::checks_of(node, service_id)).take(visits_max);
     match wanted {
         ListedChecks::None => Vec::new(),
         ListedChecks::All => all().cloned().collect(),

@@ -93,22 +93,29 @@ impl DataModel for Data {
         delete_key(self, Pair::named(name).key());
     }
 
+    /// The hash of an old revision needs the history, which a frozen state lacks.
+    fn clone_for_reads(&self) -> Self {
+        self.clone()
+    }
+
     fn evaluate(&self, query: &Query, meter: &mut Meter) -> Response {
+        meter.charge(match query {
+            Query::LeaseKeys(id, _) => self.leases.work_of_keys(*id),
+            Query::Leases => self.leases.work_of_scan(),
+            Query::HashKv(_) => self.store.bytes_held(),
+            _ => 0,
+        });
         let response = self.respond(match query {
+            _ if meter.is_interrupted() => Err(KvError::TxnTooCostly),
             Query::Range(query) => self.range(query, meter),
             Query::Txn(txn) => {
                 base::invariant!(I60, txn.is_read());
                 check_txn(txn).and_then(|()| self.read_txn(txn, meter))
             }
             Query::LeaseKeys(id, status) => {
-                let keys = self.leases.keys(*id);
-                meter.charge(Meter::VISIT * keys.len() as u64);
-                Ok(OpResult::Lease { status: *status, keys })
+                Ok(OpResult::Lease { status: *status, keys: self.leases.keys(*id) })
             }
-            Query::Leases => {
-                meter.charge(self.leases.work_of_scan());
-                Ok(OpResult::Leases(self.leases.owned().map(|it| it.id).collect()))
-            }
+            Query::Leases => Ok(OpResult::Leases(self.leases.owned().map(|it| it.id).collect())),
             Query::EndedLeases(ids) => Ok(OpResult::Leases(
                 ids.iter()
                     .copied()
@@ -119,7 +126,6 @@ impl DataModel for Data {
             Query::HashKv(at) => {
                 let store = &self.store;
                 let at = at.unwrap_or(self.revision());
-                meter.charge(store.bytes_held());
                 let hash = |()| OpResult::HashKv {
                     hash: store.hash_of_pairs(at),
                     at,
@@ -131,7 +137,7 @@ impl DataModel for Data {
             Query::Lease(_) => Err(KvError::LeaseNotFound),
         });
         // It shares its keys and values with the state, and is never refused.
-        meter.charge(response.bytes());
+        let _ = meter.respond(response.bytes());
         response
     }
 

@@ -56,8 +56,11 @@ pub(crate) fn evaluate(
         let kvs = kv.map_or_else(Vec::new, |kv| vec![kv]);
         return RangeResult { more: false, count: kvs.len() as u64, kvs };
     }
-    let page = store.range(&query.range, at, fetched(query));
+    let page = store.range_within(&query.range, at, fetched(query), meter.visits_to_interrupt());
     meter.charge(Meter::VISIT * page.visited);
+    if meter.is_interrupted() {
+        return RangeResult::default();
+    }
     response(page, query, &mut meter.needs)
 }
 

@@ -6,6 +6,7 @@ use crate::acl::permission::{ADMIN, READ, WRITE};
 use crate::path::Path;
 use crate::response::{Child, Code, Outcome, SessionSummary};
 use alloc::vec::Vec;
+use model::Meter;
 
 const CHILDREN_MAX: usize = 100;
 
@@ -29,6 +30,7 @@ impl Data {
         path: &Path,
         from: &[u8],
         caller: &[Identity],
+        meter: &mut Meter,
     ) -> Result<Outcome, Code> {
         self.find(path, caller, READ)?;
         let (start, _) = path.descendants();
@@ -42,6 +44,8 @@ impl Data {
             if children.len() == CHILDREN_MAX || bytes >= PAGE_BYTES_MAX {
                 return Ok(Outcome::ChildPage { children, next: Some(name) });
             }
+            meter.visit(0);
+            meter.check()?;
             bytes += name.len();
             let stat = self.find(child, caller, READ).ok().map(|it| it.stat);
             children.push(Child { name, stat });

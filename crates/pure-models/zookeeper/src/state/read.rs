@@ -26,11 +26,14 @@ impl Data {
             // Only the leader's timers can answer it.
             Query::Renew { .. } => Vec::from([Code::Unimplemented.into()]),
             Query::Sessions { from, sessions_max, paths_max, credentials } => {
+                let sessions = self.sessions.weight().min(*sessions_max);
+                let paths = self.znodes.ephemeral_count().min(*paths_max);
+                meter.charge(Meter::VISIT * (sessions + paths));
+                if meter.is_interrupted() {
+                    return Response::of(self.zxid, Vec::new());
+                }
                 let page = self.session_page(*from, *sessions_max, *paths_max, credentials);
-                meter.charge(
-                    page.bytes() as u64
-                        + Meter::VISIT * self.znodes.ephemeral_count().min(*paths_max),
-                );
+                meter.charge(page.bytes() as u64);
                 Vec::from([page])
             }
             Query::Statistics => Vec::from([Outcome::Statistics {
@@ -50,9 +53,10 @@ impl Data {
         reads: &[Read],
         meter: &mut Meter,
     ) -> Vec<Outcome> {
-        let has_owner =
-            |it: &Attachment| self.sessions.get(&it.id).is_none_or(|it| it.owner != NO_OWNER);
-        if let Some(Err(code)) = session.filter(has_owner).map(|it| self.check_session(it)) {
+        if let Some(session) = session
+            && let Err(code) = self.check_session(session)
+            && self.sessions.get(&session.id).is_none_or(|it| it.owner != NO_OWNER)
+        {
             return Vec::from([code.into()]);
         }
         let session = session.map_or(0, |it| it.id);
@@ -87,7 +91,7 @@ impl Data {
                 let names = self.znodes.children(path).map(|it| it.path.name());
                 Outcome::Children { names: list(names, b"", meter)?, stat }
             }
-            Read::ChildPage { path, from } => self.child_page(path, from, caller)?,
+            Read::ChildPage { path, from } => self.child_page(path, from, caller, meter)?,
             Read::Acl { .. } => {
                 let Znode { acls, stat, .. } = znode(READ | ADMIN)?;
                 let is_admin = acl::allows(acls, caller, ADMIN);
@@ -136,7 +140,7 @@ fn list(
     meter: &mut Meter,
 ) -> Result<Vec<Bytes>, Exceeded> {
     let mut listed = Vec::new();
-    for name in names {
+    for name in names.take(meter.visits_to_interrupt()) {
         meter.visit(0);
         if name.starts_with(prefix) {
             meter.respond(4 + name.len() as u64)?;

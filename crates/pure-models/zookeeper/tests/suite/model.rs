@@ -250,7 +250,7 @@ fn each_watch_kind_gets_its_events_except_for_unreadable_znodes() {
         ]);
         for change in tree.machine.changes_since(from).unwrap() {
             let text = format!("{:?} {}", change.event, change.path.bytes().escape_ascii());
-            watches.on_change(&change, &mut |_, _| events.push(text.clone()));
+            watches.on_change(&change, None, &mut |_, _| events.push(text.clone()));
         }
         assert_eq!(events.join(","), expected);
         watches.remove(ConnectionId(1));

@@ -101,6 +101,7 @@ impl Options {
         if self.scenario.is_none() && !params.is_scripted() {
             params.draw_pipelining(self.seed);
             params.choose_turn_budget(self.seed);
+            params.choose_read_allowance(self.seed);
             params.choose_encryption(self.seed);
             params.choose_values_on_disk(self.seed);
             params.choose_backlog(self.seed);

@@ -168,6 +168,11 @@ impl World {
             WorldEvent::Turn { node, process } => self.on_turn(node, process),
             WorldEvent::Deadline { node, process } => self.on_deadline(node, process),
             WorldEvent::Disk(event) => self.disks().on_done(event),
+            WorldEvent::Query { node, process, job } => {
+                if self.hosts.at(node).process == process {
+                    self.deliver(node, Event::JobDone(job.finish()));
+                }
+            }
             WorldEvent::Sync { node, op_id } => drop(self.hosts.at_mut(node).disk.finish(op_id)),
             WorldEvent::Frame { route, frame, frame_events } => match self.connections() {
                 Some(mut all) => all.on_frame(TcpFrame { route, frame, frame_events }),

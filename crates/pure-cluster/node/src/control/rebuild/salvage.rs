@@ -67,8 +67,8 @@ impl Salvages {
             }
             machine.apply(entry, &|| false).map_err(|_| Unavailable::Elsewhere)?;
         }
-        let Metered { value, work } =
-            read(machine.service().ok_or(Unavailable::Elsewhere)?, &StateQuery::Export(query));
+        let state = machine.service().ok_or(Unavailable::Elsewhere)?;
+        let Metered { value, work } = read(state, &StateQuery::Export(query), None);
         host.budget.charge(group, WorkKind::Reads, work);
         Ok(Some(value))
     }

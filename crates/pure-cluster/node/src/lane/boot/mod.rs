@@ -144,6 +144,8 @@ pub struct BootOptions {
     pub sweep_per_turn: usize,
     /// See [`base::limits::WORK_PER_TURN`]. At least 1.
     pub work_per_turn: u64,
+    /// See [`base::limits::READ_WORK_INLINE`].
+    pub read_work_inline: u64,
     /// The record bytes that may wait for the disk before a leader transfers leadership and stops proposing.
     pub pending_bytes: usize,
     /// The keys that encrypt the data directory. With them a plain one is encrypted.
@@ -418,6 +420,7 @@ fn assemble(
             checkpoint_bytes: options.checkpoint_bytes,
             sweep_per_turn: options.sweep_per_turn,
             work_per_turn: options.work_per_turn.max(1),
+            read_work_inline: options.read_work_inline,
             pending_bytes: options.pending_bytes,
         },
     };

@@ -38,11 +38,11 @@ pub(super) struct Feed {
     /// The sum of their sizes.
     change_bytes: u64,
     delay: Option<Delay>,
-    passed: Revision,
+    pub(super) passed: Revision,
     known: Revision,
-    index: Index,
-    /// Responses that wait for the changes that they show. `None` holds the feed back for a read that is repeated.
-    waiting: BTreeMap<(Revision, ConnectionId), Option<ServiceResponse>>,
+    pub(super) index: Index,
+    /// Responses that wait for the changes that they show.
+    waiting: BTreeMap<(Revision, ConnectionId), ServiceResponse>,
     is_polling: bool,
     /// The last poll failed. The next one waits for a tick.
     pub(super) has_failed: bool,
@@ -89,14 +89,8 @@ impl Feed {
         self.passed = self.known;
     }
 
-    /// Holds the feed back for a read that must be repeated. Returns its place, and the index that it must wait for.
-    pub(super) fn hold(&mut self, id: ConnectionId) -> (Revision, Index) {
-        self.waiting.insert((self.known, id), None);
-        (self.known, self.index)
-    }
-
     pub(super) fn add(&mut self, place: (Revision, ConnectionId), response: ServiceResponse) {
-        self.waiting.insert(place, Some(response));
+        self.waiting.insert(place, response);
     }
 
     pub(super) fn cancel(&mut self, place: (Revision, ConnectionId)) {
@@ -122,10 +116,9 @@ impl Feed {
             };
         }
         self.passed = self.passed.max(limit);
-        let entry =
-            self.waiting.first_entry().filter(|it| it.key().0 <= limit && it.get().is_some())?;
+        let entry = self.waiting.first_entry().filter(|it| it.key().0 <= limit)?;
         let ((_, id), response) = entry.remove_entry();
-        Some(Next::Response(id, response?))
+        Some(Next::Response(id, response))
     }
 
     fn take_change(&mut self) -> Option<Change> {

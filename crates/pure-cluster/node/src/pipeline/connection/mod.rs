@@ -5,6 +5,9 @@
 //! responses are merged with the events by revision. If events are lost, or the outcome of a write cannot be found out,
 //! the connection is closed.
 //!
+//! Changes go on while a read runs on a snapshot or at another node. Only that read's connection pauses its events, and
+//! catches up around the response. So the read is not overtaken, and no other connection waits for it.
+//!
 //! ```text
 //!   request --> queue --> the request pipeline --> feed --> session --> output
 //!                                  changes ---------^
@@ -20,6 +23,7 @@ use crate::event::{Action, ClientInput, ClientOutput, CloseReason, Response, Ser
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
 use crate::pipeline::authorizer::Authorizer;
+use crate::pipeline::costly_reads::discard;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::request::{Body, Request};
@@ -93,11 +97,21 @@ struct Client {
     place: Option<Revision>,
     /// The revision of its last event. No later read shows an older state.
     notified: Revision,
+    pause: Option<EventPause>,
     /// Outputs that wait until the session is confirmed.
     held: Vec<ClientOutput>,
-    /// The bytes of the outputs for which no credit has come.
+    /// The bytes of the outputs for which no credit has come, and of the changes in `pause`.
     unsent: u64,
     alarm: Option<Time>,
+}
+
+/// The events of a connection wait for the response to its read.
+#[derive(Debug)]
+struct EventPause {
+    /// The revision that the feed had passed.
+    since: Revision,
+    /// The later changes that concern its watches, or those that the read may set.
+    changes: Vec<Change>,
 }
 
 impl Clients {
@@ -151,8 +165,8 @@ impl Clients {
             cx.subrequests.submit(request, Continuation::Renewal(id));
             self.needs_turn = true;
         }
-        // A read that holds the feed back must not wait for its client.
-        let may_start = client.unsent <= WINDOW_BYTES || client.place.is_some();
+        // No credit comes for the changes that wait for a read.
+        let may_start = client.unsent <= WINDOW_BYTES || client.pause.is_some();
         if may_start && let Some(request) = client.queue.start(cx.now, &mut cx.host.prng) {
             self.needs_turn |= !request.consistency.is_weak();
             cx.subrequests.submit(request, Continuation::Client(id));
@@ -174,7 +188,7 @@ impl Clients {
         served: Option<Served>,
         response: Response,
     ) {
-        let Some(client) = self.all.get_mut(&id) else { return };
+        let Some(client) = self.all.get_mut(&id) else { return discard(response, cx.out) };
         let keyspace = client.keyspace;
         match (served, response) {
             (Some(served), Response::Service(response)) => {
@@ -208,16 +222,20 @@ impl Clients {
             Feed::new(self.last_feed, served, revision)
         });
         feed.users += usize::from(!core::mem::replace(&mut client.uses_feed, true));
-        client.place.into_iter().for_each(|place| feed.cancel((place, id)));
         // A read that another node has served may have been overtaken by changes.
         let is_too_old = |it: &any_model::Query| it.sets_watches() || revision < client.notified;
-        let is_overtaken = mutant!(OvertakenReadNotRepeated, feed.has_passed(revision), false);
+        let passed = client.pause.as_ref().map_or(feed.passed, |it| it.since);
+        let is_overtaken = mutant!(OvertakenReadNotRepeated, revision < passed, false);
         if is_overtaken && client.queue.query().is_some_and(is_too_old) {
             sometimes!(OvertakenReadRepeated);
-            let (place, index) = feed.hold(id);
-            client.place = Some(place);
-            client.queue.observe(served.group, index);
+            discard(Response::Service(response), cx.out);
+            client.queue.observe(served.group, feed.index);
             client.queue.repeat();
+            self.pause_events(id);
+            if self.all.get(&id).is_some_and(|it| it.pause.is_none()) {
+                // Its watches do not fit, and every further attempt could be overtaken.
+                self.close(cx.out, id, CloseReason::EventsLost);
+            }
         } else {
             client.place = Some(revision);
             client.queue.observe(served.group, served.index);
@@ -225,12 +243,41 @@ impl Clients {
         }
     }
 
-    fn on_error(&mut self, cx: &mut Context<'_>, id: ConnectionId, why: RequestError) {
-        let Some(client) = self.all.get_mut(&id) else { return };
-        let mut feed = self.feeds.get_mut(&client.keyspace);
-        if let (Some(feed), Some(place)) = (&mut feed, client.place.take()) {
-            feed.cancel((place, id));
+    /// Postpones the events of a connection until its read has a response, which will show all changes so far.
+    pub(crate) fn pause_events(&mut self, id: ConnectionId) {
+        if let Some(client) = self.all.get_mut(&id).filter(|it| it.uses_feed && it.pause.is_none())
+            && let Some(feed) = self.feeds.get_mut(&client.keyspace)
+            && client.queue.query().is_some_and(|query| feed.subscriptions.pause(id, query))
+        {
+            client.pause = Some(EventPause { since: feed.passed, changes: Vec::new() });
         }
+    }
+
+    /// Ends the pause of a connection, and returns the changes for [`Clients::catch_up`].
+    fn resume_events(&mut self, id: ConnectionId) -> Vec<Change> {
+        let Some(client) = self.all.get_mut(&id) else { return Vec::new() };
+        let Some(EventPause { changes, .. }) = client.pause.take() else { return Vec::new() };
+        let bytes = changes.iter().map(Change::bytes).sum::<u64>().min(client.unsent);
+        client.unsent -= bytes;
+        self.unsent -= bytes;
+        if let Some(feed) = self.feeds.get_mut(&client.keyspace) {
+            feed.subscriptions.resume(id);
+        }
+        changes
+    }
+
+    fn catch_up(&mut self, cx: &mut Context<'_>, id: ConnectionId, changes: &[Change]) {
+        for change in changes {
+            let Some(client) = self.all.get(&id) else { return };
+            self.notify(cx, client.keyspace, change, Some(id));
+        }
+    }
+
+    fn on_error(&mut self, cx: &mut Context<'_>, id: ConnectionId, why: RequestError) {
+        let postponed = self.resume_events(id);
+        self.catch_up(cx, id, &postponed);
+        let Some(client) = self.all.get_mut(&id) else { return };
+        let feed = self.feeds.get(&client.keyspace);
         let is_local = feed.is_some_and(|feed| cx.host.can_serve(feed.group));
         let oldest = client.queue.oldest_mut();
         if oldest.is_some_and(|it| rights::deny_reads(&cx.host.groups, cx.authorizer, it, why)) {
@@ -295,7 +342,7 @@ impl Clients {
         while let Some(feed) = self.feeds.get_mut(&keyspace) {
             let may_notify = is_shedding || cx.host.budget.allows(feed.group, WorkKind::Events);
             match feed.next(ends_turn, may_notify) {
-                Some(Next::Change(change)) => self.notify(cx, keyspace, &change),
+                Some(Next::Change(change)) => self.notify(cx, keyspace, &change, None),
                 Some(Next::Response(id, response)) => self.respond(cx, id, response),
                 Some(Next::Later) => {
                     is_shedding = ends_turn && feed.on_delayed(cx.now, cx.host.election_timeout());
@@ -311,22 +358,39 @@ impl Clients {
         }
     }
 
-    fn notify(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId, change: &Change) {
+    fn notify(
+        &mut self,
+        cx: &mut Context<'_>,
+        keyspace: KeyspaceId,
+        change: &Change,
+        only: Option<ConnectionId>,
+    ) {
         let Some(feed) = self.feeds.get_mut(&keyspace) else { return };
         let mut notices = Vec::new();
-        let work =
-            feed.subscriptions.on_change(change, &mut |id, notice| notices.push((id, notice)));
+        let work = feed
+            .subscriptions
+            .on_change(change, only, &mut |id, notice| notices.push((id, notice)));
         cx.host.budget.charge(feed.group, WorkKind::Events, work);
         let mut key = None;
         for (id, notice) in notices {
-            let Some(Client { caller, unsent, .. }) = self.all.get(&id) else { continue };
+            let Some(Client { caller, unsent, pause, .. }) = self.all.get_mut(&id) else {
+                continue;
+            };
             let key =
                 key.get_or_insert_with(|| KeyRange::One(Bytes::copy_from_slice(change.key())));
             let most =
                 if self.unsent > ALL_UNSENT_BYTES_MAX { WINDOW_BYTES } else { UNSENT_BYTES_MAX };
             let is_sent = match notice {
                 Notice::Detached => Err(CloseReason::Detached),
-                Notice::Event if *unsent > most => Err(CloseReason::EventsLost),
+                _ if *unsent > most => Err(CloseReason::EventsLost),
+                Notice::Postponed => {
+                    sometimes!(EventAwaitedRead);
+                    invariant!(I182, pause.is_some(), "only the watches of {id:?} are paused");
+                    pause.iter_mut().for_each(|it| it.changes.push(change.clone()));
+                    *unsent += change.bytes();
+                    self.unsent += change.bytes();
+                    Ok(false)
+                }
                 Notice::Event => {
                     rights::may_see(cx.host, cx.authorizer, cx.now, caller, keyspace, key)
                 }
@@ -340,6 +404,10 @@ impl Clients {
     }
 
     fn respond(&mut self, cx: &mut Context<'_>, id: ConnectionId, mut response: ServiceResponse) {
+        let postponed = self.resume_events(id);
+        let (shown, later) = postponed
+            .split_at(postponed.partition_point(|it| it.revision() <= response.revision()));
+        self.catch_up(cx, id, shown);
         let Some(client) = self.all.get_mut(&id) else { return };
         if let Some(feed) = self.feeds.get_mut(&client.keyspace) {
             feed.subscriptions.on_response(id, client.queue.query(), &mut response);
@@ -358,6 +426,7 @@ impl Clients {
                 self.send(cx, id, ClientOutput::Response(Ok(response)));
             }
         }
+        self.catch_up(cx, id, later);
         self.advance(cx, id);
     }
 
@@ -514,6 +583,7 @@ impl Client {
             uses_feed: false,
             place: None,
             notified: Revision::ZERO,
+            pause: None,
             held: Vec::new(),
             unsent: 0,
             alarm: None,

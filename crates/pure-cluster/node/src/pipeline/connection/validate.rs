@@ -12,6 +12,8 @@ impl Clients {
         invariant!(I182, self.alarms == alarms.collect());
         let mut listed = self.leaderless.iter().chain(self.connecting.keys());
         invariant!(I182, listed.all(|id| self.all.contains_key(id)));
+        let mut paused = self.all.values().filter(|it| it.pause.is_some());
+        invariant!(I182, paused.all(|it| it.uses_feed && it.queue.query().is_some()));
         let has_feed = |it: &Client| self.feeds.contains_key(&it.keyspace);
         invariant!(I182, self.all.values().filter(|it| it.uses_feed).all(has_feed));
         for (keyspace, feed) in &self.feeds {

@@ -26,6 +26,7 @@ use crate::pipeline::execute;
 use crate::pipeline::subrequests::{Continuation, ReferringWrite, Subrequests};
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
+use crate::request::deferred::Requester;
 use crate::request::forwarding::is_about_replica;
 use crate::request::{Body, Request, StateQuery};
 use crate::state::budget::WorkKind;
@@ -269,7 +270,7 @@ impl Router {
         }
     }
 
-    /// Adds a part that was read without a subrequest. It gets one after all if it must wait for large values.
+    /// Adds a part that was read without a subrequest. It gets one after all if it is deferred.
     fn gather_local(
         &mut self,
         host: &mut ReplicaHost,
@@ -295,19 +296,19 @@ impl Router {
     ) {
         let Some(replica) = host.groups.get(read.group) else { return };
         let budget = &mut host.budget;
-        let mut serve = |auth_revision, query| {
-            execute::read_state(budget, replica, auth_revision, query, Freshness::LINEARIZABLE)
+        let mut serve = |requester, query| {
+            execute::read_state(budget, replica, requester, query, Freshness::LINEARIZABLE)
         };
         match &read.waiter {
             ReadWaiter::Request(id, query) => {
-                let (served, response) = serve(host.requests.auth_revision(*id), query);
+                let (served, response) = serve(host.requests.requester(*id), query);
                 host.requests.complete(*id, served, response);
             }
             ReadWaiter::Merge(number) => {
                 if let Some(PendingMerge { part, .. }) = self.merges.get_mut(number)
                     && let Body::Read(query) = &part.body
                 {
-                    let (served, response) = serve(part.auth_revision.unwrap_or_default(), query);
+                    let (served, response) = serve(Requester::of(part), query);
                     part.keyspace = KeyspaceId(read.group.0);
                     host.meter.count(&host.groups, now, part, Load::ONE_READ);
                     self.gather_local(host, subrequests, *number, served, response);

@@ -91,16 +91,16 @@ impl Parts {
         self.receiving.values().map(|it| it.bytes.len()).sum()
     }
 
-    /// Whether a response of about so many bytes is worth encoding.
-    pub(super) fn has_room(&self, bytes: usize, is_write: bool) -> bool {
-        if bytes <= PART_BYTES_MAX {
-            return true;
-        }
+    /// The size up to which a response is worth encoding.
+    pub(super) fn room(&self, is_write: bool) -> usize {
         // A read can be repeated, but a write would lose its outcome.
         let responses = self.sending.values().filter(|it| it.snapshot.is_none());
         let others: usize = responses.map(|it| it.bytes).sum();
-        let is_crowded = !is_write && others > 0 && others + bytes > PARTED_READ_BYTES_MAX;
-        !is_crowded && self.sending_bytes() + bytes <= PARTED_BYTES_MAX
+        let mut room = PARTED_BYTES_MAX.saturating_sub(self.sending_bytes());
+        if !is_write && others > 0 {
+            room = room.min(PARTED_READ_BYTES_MAX.saturating_sub(others));
+        }
+        room.max(PART_BYTES_MAX)
     }
 
     /// Begins to send a response under a new random id. Returns its first part, or `None` if there is no room.

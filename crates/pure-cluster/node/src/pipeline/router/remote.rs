@@ -29,7 +29,6 @@ use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use model::Consistency;
-use model::contract::Response as _;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
 /// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
@@ -174,6 +173,11 @@ impl RemoteCalls {
     /// The accounted bytes of the responses that are on their way in parts.
     pub(crate) fn part_bytes(&self) -> usize {
         self.parts.bytes()
+    }
+
+    /// The size of the largest response to a read that can be sent now.
+    pub(crate) fn room_for_read(&self) -> usize {
+        self.parts.room(false)
     }
 
     /// Admits a request and forwards it to a node that holds `group`.
@@ -474,8 +478,8 @@ impl RemoteCalls {
         response: Response,
     ) {
         let is_write = self.executing.remove(&call) == Some(true);
-        let bytes = if let Response::Service(it) = &response { it.bytes() as usize } else { 0 };
-        if !self.parts.has_room(bytes, is_write) {
+        let bytes = response.service_bytes();
+        if bytes > PART_BYTES_MAX && bytes > self.parts.room(is_write) {
             let message = error_message(call.id, no_room(is_write, bytes > PARTED_BYTES_MAX));
             return host.net.send_about(group, call.peer, message);
         }

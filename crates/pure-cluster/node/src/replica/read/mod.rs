@@ -503,7 +503,8 @@ impl ReadPath {
 
 impl ReadyRead {
     fn run(self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, state: &AppliedState) {
-        let response = turn.budget.read(log.sender.group, &state.machine, &self.query);
+        let requester = || turn.requests.requester(self.id);
+        let response = turn.budget.read(log.sender.group, &state.machine, &self.query, requester);
         let served = log.served(state.place.index, self.freshness);
         turn.requests.complete(self.id, Some(served), response);
     }

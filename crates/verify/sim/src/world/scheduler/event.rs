@@ -9,6 +9,7 @@ use base::Time;
 use bytes::Bytes;
 use journal::memory::OpId;
 use node::event::Joining;
+use node::job::Job;
 
 /// A scheduled event.
 #[derive(Debug)]
@@ -16,6 +17,7 @@ pub(crate) enum WorldEvent {
     Turn { node: usize, process: u64 },
     Deadline { node: usize, process: u64 },
     Disk(DiskEvent),
+    Query { node: usize, process: u64, job: Box<Job> },
     Sync { node: usize, op_id: OpId },
     Frame { route: FrameRoute, frame: Bytes, frame_events: FrameEvents },
     Link { node: usize, peer: usize, up: bool },

@@ -80,3 +80,25 @@ fn every_api_keeps_its_guarantees_and_its_quota_when_it_is_full() {
     }
     assert!(Mark::BatchSplit.count() > 0);
 }
+
+/// With these seeds, small reads run on snapshots too.
+#[test]
+#[ignore = "long"]
+fn reads_on_snapshots_keep_the_guarantees_of_every_api() {
+    for theme in [Theme::ZooKeeper, Theme::Consul, Theme::Shards, Theme::Mixed] {
+        let protocols = ProtocolKind::ALL.iter().copied().cycle();
+        for (number, protocol) in crate::size::selected_or(0..3).zip(protocols) {
+            let seed = 105 + 4 * number;
+            let report = run(Options { seed, theme: Some(theme), protocol, ..Options::default() });
+            assert!(report.passed(), "{report}");
+        }
+    }
+    for mark in [
+        Mark::ReadOnSnapshot,
+        Mark::CostlyReadWaited,
+        Mark::RoutedReadOnSnapshot,
+        Mark::EventAwaitedRead,
+    ] {
+        assert!(mark.count() > 0, "no seed has reached {mark:?}");
+    }
+}

@@ -1,7 +1,7 @@
 //! A low-priority runtime for connections with watches, limited to half of the cores. Ten thousand watchers can
 //! saturate a machine, and must not delay a put.
 
-use rustix::process::{getpriority_process, setpriority_process};
+use rustix::process::{getpid, getpriority_process, setpriority_process};
 use std::cell::Cell;
 use std::io;
 use std::num::NonZeroUsize;
@@ -33,8 +33,9 @@ pub(crate) fn low_priority_threads() -> usize {
 /// Gives the calling thread the low priority.
 pub(crate) fn lower_priority() {
     HERE.set(true);
+    // The main thread is the base, because this one may have inherited the low priority. A second increment would starve it.
+    let nice = getpriority_process(Some(getpid()));
     // On Linux this affects only the calling thread. A failure costs only fairness.
-    let nice = getpriority_process(None);
     let _ = nice.and_then(|nice| setpriority_process(None, nice + NICER));
 }
 
@@ -44,5 +45,24 @@ pub(crate) fn lower_priority() {
 pub(crate) fn yield_if_low_priority() {
     if HERE.get() {
         thread::yield_now();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A list on a connection with watches started a converter with the lowest priority of all.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_thread_that_a_worker_starts_has_the_same_priority() {
+        let nice = || getpriority_process(None).unwrap();
+        let expected = (nice() + NICER).min(19);
+        let runtime = watch_runtime().unwrap();
+        let task = runtime.spawn(async move {
+            let started = tokio::task::spawn_blocking(nice).await.unwrap();
+            [nice(), started]
+        });
+        assert_eq!(runtime.block_on(task).unwrap(), [expected; 2]);
     }
 }

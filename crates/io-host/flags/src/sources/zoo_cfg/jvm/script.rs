@@ -119,10 +119,10 @@ impl Shell {
                 self.incomplete.insert(path.into());
             }
             ["." | "source", name, ..] => self.source(Path::new(name))?,
-            // Such as `export $(cat FILE)`, but not `case $(uname)` or `if $cygwin`.
+            // Such as `export $(cat FILE)`, but not `if $cygwin`.
             ["eval", code, ..] | [code]
                 if code.starts_with(UNKNOWN)
-                    && words.iter().any(|it| it == "eval" || it == "export") =>
+                    && !matches!(words, [.., it, _] if ["if", "while", "until"].contains(&it.as_str())) =>
             {
                 self.incomplete.insert(path.into());
                 self.skip(&rest.join(" "), path);

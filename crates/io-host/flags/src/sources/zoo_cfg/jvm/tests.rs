@@ -148,7 +148,13 @@ fn only_a_line_for_java_is_changed() {
 
 #[test]
 fn included_code_that_is_not_read_gets_a_warning() {
-    for script in ["for f in /a/*; do . $f; done", "export $(cat f)", "eval \"$(cat f)\""] {
+    for script in [
+        "for f in /a/*; do . $f; done",
+        "export $(cat f)",
+        "$(print-exports)",
+        "if export $(cat f); then :; fi",
+        "eval \"$(cat f)\"",
+    ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert_eq!(cfg.notices.warnings.len(), 1, "{script}");
     }

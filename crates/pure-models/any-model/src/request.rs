@@ -173,6 +173,10 @@ impl contract::Query for Query {
         each!(Query(it) = self => it.since())
     }
 
+    fn lists_session_keys(&self) -> bool {
+        each!(Query(it) = self => it.lists_session_keys())
+    }
+
     fn is_about_replica(&self) -> bool {
         each!(Query(it) = self => it.is_about_replica())
     }

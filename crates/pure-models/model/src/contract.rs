@@ -118,6 +118,11 @@ pub trait Query: Operation {
         false
     }
 
+    /// Whether it lists the keys of one session, as the check of the rights to renew that session does.
+    fn lists_session_keys(&self) -> bool {
+        false
+    }
+
     /// What the leader must answer first, from its timers.
     fn session(&self) -> Option<SessionQuery> {
         None

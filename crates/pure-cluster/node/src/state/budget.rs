@@ -22,6 +22,7 @@ use core::ops::Bound::{Excluded, Unbounded};
 use core::time::Duration;
 use metadata::state::Metadata;
 use model::Metered;
+use model::contract::Query as _;
 
 /// Each kind of work has its own budget, so that neither starves the other.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -182,9 +183,13 @@ impl TurnBudget {
         group: GroupId,
         machine: &GroupMachine,
         query: &StateQuery,
-        requester: impl FnOnce() -> Requester,
+        requester: impl Fn() -> Requester,
     ) -> Response {
-        let Metered { mut value, work } = machine.query(query, Some(self.read_work_inline));
+        // A renewal may wait for a node's lookup of these keys. Behind costly reads, its session could expire.
+        let is_urgent = matches!(query, StateQuery::Service(it) if it.lists_session_keys())
+            && requester().from.is_none();
+        let work_max = (!is_urgent).then_some(self.read_work_inline);
+        let Metered { mut value, work } = machine.query(query, work_max);
         if let Response::Deferred(read) = &mut value {
             read.requester = requester();
         }

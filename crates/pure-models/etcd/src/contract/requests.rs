@@ -220,6 +220,10 @@ impl Operation for Query {
 impl contract::Query for Query {
     type Response = Response;
 
+    fn lists_session_keys(&self) -> bool {
+        matches!(self, Self::LeaseKeys(id, _) if *id != ALL_SESSIONS)
+    }
+
     fn is_about_replica(&self) -> bool {
         matches!(self, Self::HashKv(_))
     }

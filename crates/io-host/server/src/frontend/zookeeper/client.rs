@@ -73,11 +73,46 @@ struct Client<'a> {
     /// The cost of each request without a response, and their sum.
     requests: VecDeque<usize>,
     request_bytes: usize,
-    pings: usize,
+    pings: Pings,
     shares: Shares,
     share: Arc<Share>,
     charges: [Charge; 2],
     meter: ClientMeter<'a>,
+}
+
+/// The pings that the lane has yet to answer.
+///
+/// Any bytes make a client trust its session for longer, so the lane gives outputs only while the session is confirmed
+/// (decision 0061). A conversion can take any time. What it has delayed therefore waits for the pong of a new ping.
+#[derive(Default, Debug)]
+struct Pings {
+    unanswered: usize,
+    /// How many of them the client did not send.
+    own: usize,
+    /// How many of them must be answered before anything is written.
+    awaited: usize,
+}
+
+impl Pings {
+    /// Counts a ping for which the output waits.
+    const fn hold_output(&mut self) {
+        self.unanswered += 1;
+        self.own += 1;
+        self.awaited = self.unanswered;
+    }
+
+    const fn holds_output(&self) -> bool {
+        self.awaited > 0
+    }
+
+    /// Returns whether the client gets this pong.
+    const fn on_pong(&mut self) -> bool {
+        let is_for_client = self.own == 0;
+        self.unanswered = self.unanswered.saturating_sub(1);
+        self.own = self.own.saturating_sub(1);
+        self.awaited = self.awaited.saturating_sub(1);
+        is_for_client
+    }
 }
 
 /// A reply from the converters.
@@ -173,7 +208,7 @@ impl<'a> Client<'a> {
             encoding: None,
             requests: VecDeque::new(),
             request_bytes: 0,
-            pings: 0,
+            pings: Pings::default(),
             meter: service.dispatcher.metrics().zookeeper.open(from),
             charges: charges_of(&share),
             share,
@@ -207,7 +242,8 @@ impl<'a> Client<'a> {
                 }));
             }
             let is_reading = self.charge()?;
-            let unsent = self.output.get(self.written..).unwrap_or_default();
+            let end = if self.pings.holds_output() { self.written } else { self.output.len() };
+            let unsent = self.output.get(self.written..end).unwrap_or_default();
             let write = async {
                 if unsent.is_empty() {
                     writer.flush().await.map(|()| 0)
@@ -264,7 +300,7 @@ impl<'a> Client<'a> {
     }
 
     fn has_room(&self) -> bool {
-        self.requests.len() + self.pings < REQUESTS_MAX
+        self.requests.len() + self.pings.unanswered < REQUESTS_MAX
             && self.request_bytes < REQUEST_BYTES_MAX
             && self.output.len() < REQUEST_BYTES_MAX
     }
@@ -325,7 +361,7 @@ impl<'a> Client<'a> {
             Step::Read(query) => self.call.read(query).with(self.reads),
             Step::Sync(query) => self.call.read(query),
             Step::Ping => {
-                self.pings += 1;
+                self.pings.unanswered += 1;
                 self.lane.ping();
                 return 0;
             }
@@ -415,8 +451,9 @@ impl<'a> Client<'a> {
             }
             ClientOutput::Event(_) => {}
             ClientOutput::Pong => {
-                self.pings = self.pings.saturating_sub(1);
-                self.protocol.on_pong(&mut self.output);
+                if self.pings.on_pong() {
+                    self.protocol.on_pong(&mut self.output);
+                }
             }
             ClientOutput::Closed(reason) => return Err(Disconnect(describe(reason))),
         }
@@ -452,6 +489,8 @@ impl<'a> Client<'a> {
         } else {
             self.output.extend(encoded.reply);
         }
+        self.pings.hold_output();
+        self.lane.ping();
         encoded.outcome
     }
 
@@ -492,6 +531,20 @@ const fn describe(reason: CloseReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_pong_from_before_a_conversion_releases_its_reply() {
+        let mut pings = Pings { unanswered: 2, ..Pings::default() };
+        pings.hold_output();
+        pings.hold_output();
+        let mut for_client = 0;
+        for _ in 0..4 {
+            assert!(pings.holds_output());
+            for_client += usize::from(pings.on_pong());
+        }
+        assert!(!pings.holds_output());
+        assert_eq!(for_client, 2);
+    }
 
     #[test]
     fn only_a_pipelining_client_gets_a_large_buffer_and_it_uses_that_up() {

@@ -104,6 +104,12 @@ impl<'a> TxnBudget<'a> {
         let fetched = range::fetched(query);
         let reads_values = range::reads_values(query);
         let bytes = |kv: &Pair| if reads_values { kv.bytes() as usize } else { kv.key().len() };
+        if revision.is_some() && self.meter.interrupt_after.is_some() {
+            // The passes below skip some keys without a charge. A read may count them: it is only interrupted, not refused.
+            let page = store.range_within(range, at, 0, self.meter.visits_to_interrupt());
+            self.meter.charge(Meter::VISIT * page.visited);
+            refuse_if(self.meter.is_interrupted())?;
+        }
         if range::sorts_by_value(query) && store.large_values().bytes > 0 {
             // All of them, because a deletion may bring any one within the limit.
             store

@@ -175,6 +175,43 @@ fn members_has_consuls_columns_and_exit_codes_and_needs_no_server() {
     assert_eq!(members("").code, Some(1));
 }
 
+/// It failed, and the other servers of a compose file waited for that health check.
+#[tokio::test]
+async fn members_lists_a_server_that_seeks_its_cluster_and_nothing_calls_it_healthy() {
+    let dir = directory("consul-members-seeking");
+    // The first has no lane while it collects the founders. The second knows them, and waits in its lane.
+    for [ip, other, more] in [
+        ["127.57.20.1", "127.57.20.2", ""],
+        ["127.57.21.1", "127.57.21.2", "-retry-join 127.57.21.1 -retry-join 127.57.21.2"],
+    ] {
+        let mut host = Host::start(&dir, ip, &format!("-server -bootstrap-expect 2 {more}"));
+        if !more.is_empty() {
+            host.process.until("Ctrl-C");
+        }
+        host.wait_for_count("/v1/agent/members", 1);
+        let table = consul(&dir, &format!("members -http-addr={ip}:8500")).ok();
+        let row = words(table.lines().nth(1).unwrap());
+        assert_eq!(row[..4], [ip, &format!("{ip}:8300"), "alive", "server"]);
+        assert!(host.call("GET /health", "").unwrap().status >= 500);
+
+        for (header, status) in [("referer", 200), ("origin", 403)] {
+            let socket = tokio::net::TcpStream::connect((ip, 8500)).await.unwrap();
+            let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
+            tokio::spawn(connection);
+            let request = http::Request::get(format!("http://{ip}/v1/agent/members"));
+            let request = request.header(header, "http://evil.example").body(()).unwrap();
+            assert_eq!(
+                sender.send_request(request, true).unwrap().0.await.unwrap().status(),
+                status
+            );
+        }
+
+        let _other =
+            Host::start(&dir, other, &format!("-server -bootstrap-expect 2 -retry-join {ip}"));
+        host.wait_for_count("/v1/agent/members", 2);
+    }
+}
+
 #[test]
 fn members_reads_consuls_variables_for_tls() {
     let dir = directory("consul-members-tls");

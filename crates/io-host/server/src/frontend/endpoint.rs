@@ -1,5 +1,6 @@
 //! Says what one listener for clients serves.
 
+use super::consul::LoneServer;
 use super::dashboard::Dashboard;
 use base::KeyspaceId;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ pub(crate) struct Endpoint {
     pub(crate) has_gateway: bool,
     /// Whether it is only for Consul's clients, and so gives requests without a token the agent's default one.
     pub(crate) is_of_agent: bool,
+    /// Only the listeners of that agent have it. Other agents must get the members from a server that knows them.
+    pub(crate) lone_server: Option<Arc<LoneServer>>,
     /// Whether it is the administration socket.
     pub(crate) is_administrative: bool,
     /// It makes its calls through the gateway.
@@ -32,6 +35,7 @@ impl Endpoint {
         serves_consul: false,
         has_gateway: false,
         is_of_agent: false,
+        lone_server: None,
         is_administrative: false,
         dashboard: None,
     };

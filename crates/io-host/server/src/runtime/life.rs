@@ -4,6 +4,7 @@ use super::server::{Server, Start};
 use super::server_file::ReadServers;
 use super::start_driver::{Next, Seeds, StartDriver, error_of};
 use crate::error::ServerError;
+use crate::frontend::LoneServer;
 use crate::frontend::zookeeper::answer_without_lane;
 use crate::lane::starter::Starter;
 use crate::os::clock;
@@ -20,7 +21,7 @@ use ingress::task;
 use startup::{ASK_TIMEOUT, BootPlan, End, StartAction};
 use std::future::pending;
 use std::sync::Arc;
-use tls::Security;
+use tls::{Security, Stream};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -78,7 +79,8 @@ fn boxed_search<'a>(
 /// Asks and answers on the peer port, until the node knows how to boot.
 async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerError> {
     let actions = start.starter.machine().poll(clock::now());
-    let TlsContexts { peer: tls, client: client_tls, .. } = TlsContexts::load(config)?;
+    let TlsContexts { peer: tls, client: client_tls, consul: https, .. } =
+        TlsContexts::load(config)?;
     let driver =
         StartDriver::new(Arc::clone(&start.starter), tls.clone(), start.seeds.clone(), None);
     if let Some(StartAction::Boot(_) | StartAction::End(_)) = actions.last() {
@@ -91,11 +93,17 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
         );
     }
     // The other ports are only tried: a client would wait there in vain.
-    let Listeners { peer: sockets, mut zookeeper, .. } = Listeners::bind(config)?;
+    let Listeners { peer: sockets, mut zookeeper, consul, .. } = Listeners::bind(config)?;
+    // An orchestrator restarts a removed server that fails `ruok`, and may add it only after it has passed.
     if config.former_member().is_none() {
         zookeeper.clear();
     }
-    let mut listeners = answer_probes(zookeeper, client_tls.as_ref(), config)?;
+    let settings = Arc::new(config.zookeeper.settings.clone());
+    let words = move |stream| async move { answer_without_lane(stream, &settings).await };
+    let mut listeners = answer_probes(zookeeper, client_tls.as_ref(), words)?;
+    let lone = Arc::new(LoneServer::new(config));
+    let members = move |stream| async move { lone.serve(stream).await };
+    listeners.extend(answer_probes(consul, https.or(client_tls).as_ref(), members)?);
     let answerer = &Arc::new(Answerer { starter: Arc::clone(&start.starter), tls, probe: None });
     let connections = &Arc::new(EvictOldest::new(EARLY_CONNECTIONS_MAX));
     for bound in sockets {
@@ -113,22 +121,22 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
     }
 }
 
-/// Answers `ruok` until the futures are dropped. An orchestrator restarts a removed server that fails this probe, and may
-/// add it only after it has passed.
-fn answer_probes(
+/// Passes each connection to `serve`, until the futures are dropped.
+fn answer_probes<F: Future<Output = Option<()>> + Send + 'static>(
     sockets: Vec<Bound>,
     security: Option<&Arc<Security>>,
-    config: &ServerConfig,
+    serve: impl FnOnce(Stream) -> F + Clone + Send + 'static,
 ) -> Result<Vec<BoxFuture<'static, ()>>, ServerError> {
     let connections = Arc::new(EvictOldest::new(EARLY_CONNECTIONS_MAX));
     let mut listeners = Vec::new();
     for bound in sockets {
         let (listener, listen) = bound.register().map_err(ServerError::Threads)?;
         let security = security.filter(|_| listen.secure).cloned();
-        let settings = Arc::new(config.zookeeper.settings.clone());
+        let serve = serve.clone();
         let connections = Arc::clone(&connections);
         listeners.push(listen::accept(listener, move |socket, from| async move {
-            let answer = answer_without_lane(socket, security.as_deref(), &settings);
+            let answer =
+                async { serve(tls::accept(security.as_deref(), socket).await.ok()?).await };
             connections.run(from.ip(), timeout(ASK_TIMEOUT, answer)).await
         }));
     }

@@ -35,7 +35,7 @@ pub use call::{
     Blocking, Call, Cluster, ClusterMember, ClusterRender, Context, NamedServer, Render, Settings,
     node_at,
 };
-pub use cluster::{AgentState, Departure};
+pub use cluster::{AgentState, Departure, lone_server};
 use consul::Health;
 use core::cell::{Cell, OnceCell};
 use input::{Params, Request};

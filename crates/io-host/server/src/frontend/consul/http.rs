@@ -310,15 +310,19 @@ async fn discard(mut body: RequestBody) {
     let _ = timeout(BODY_TIMEOUT, read).await;
 }
 
-fn respond(
+fn respond(reply: Reply, charge: Option<Charge>) -> Response<ResponseBody> {
+    head_and_body(reply, charge).map(whole)
+}
+
+pub(super) fn head_and_body(
     Reply { status, content_type, headers, body, .. }: Reply,
     charge: Option<Charge>,
-) -> Response<ResponseBody> {
+) -> Response<Bytes> {
     let body = match charge {
         Some(charge) => guarded(body.into(), charge),
         None => body.into(),
     };
-    let mut response = Response::new(whole(body));
+    let mut response = Response::new(body);
     *response.status_mut() =
         StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let all = response.headers_mut();

@@ -70,14 +70,14 @@ impl HttpRoutes {
             _ => Target::Page,
         };
         let is_secure = self.endpoint.security.is_some();
-        let (mut headers, refused) = match self.guard.check(&parts, target, is_secure) {
+        let (mut headers, early) = match self.guard.check(&parts, target, is_secure) {
             // Consul's router consults the table itself, with the decoded path.
-            Ok(headers) if consul.is_some() => (headers, None),
+            Ok(headers) if consul.is_some() => (headers, self.lone_answer(&parts)),
             Ok(headers) => (headers, self.closed_refusal(&client.origin, &parts)),
             Err(refused) => (http::HeaderMap::new(), Some(*refused)),
         };
-        let (share, response) = match (refused, consul) {
-            (Some(refused), _) => (None, ready(refused).boxed()),
+        let (share, response) = match (early, consul) {
+            (Some(early), _) => (None, ready(early).boxed()),
             (None, Some(consul)) => {
                 let parts = if self.endpoint.is_of_agent {
                     consul.with_default_token(parts)
@@ -102,6 +102,11 @@ impl HttpRoutes {
             response
         });
         (share, completed.boxed())
+    }
+
+    fn lone_answer(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+        let lone = self.endpoint.lone_server.as_ref()?;
+        Some(lone.answer_as_founder(parts, self.dispatcher.node_view())?.map(whole))
     }
 
     /// The response to a request that the cluster is closed to. A route without a class counts as administration.

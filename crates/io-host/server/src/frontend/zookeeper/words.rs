@@ -6,9 +6,8 @@ use crate::transport::identity::Origin;
 use api::zookeeper::{Report, Settings, answer_word, is_restricted_word, word_in};
 use ingress::task;
 use std::path::Path;
-use tls::{Security, Stream};
+use tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 /// An answer lists at most so many connections, sessions and ephemeral znodes.
 const LISTED_MAX: usize = 10_000;
@@ -41,12 +40,7 @@ pub(super) async fn answer(
 }
 
 /// Answers a word at a node that runs no lane, and closes any other connection. The caller enforces a timeout.
-pub(crate) async fn answer_without_lane(
-    socket: TcpStream,
-    security: Option<&Security>,
-    settings: &Settings,
-) -> Option<()> {
-    let mut stream = tls::accept(security, socket).await.ok()?;
+pub(crate) async fn answer_without_lane(mut stream: Stream, settings: &Settings) -> Option<()> {
     let mut prefix = [0; 4];
     stream.read_exact(&mut prefix).await.ok()?;
     finish(stream, &answer_word(word_in(&prefix)?, settings, &Report::default())).await

@@ -212,6 +212,14 @@ impl GossipMember<'_> {
     }
 }
 
+/// The members that a server knows before it has a cluster: itself. `/v1/agent/self` later shows as much without a right.
+#[must_use]
+pub fn lone_server(name: &str, host: &str, port: u16, datacenter: &str) -> Reply {
+    let member =
+        GossipMember { name, host, port, liveness: Liveness::Alive, role: "consul", agent: None };
+    Reply::json(&json!([member.json(datacenter)]))
+}
+
 /// The servers, and then the other agents.
 pub(super) fn members(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();

@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-const RUOK: &str = "-Dzookeeper.4lw.commands.whitelist=ruok";
+const ISRO: &str = "-Dzookeeper.4lw.commands.whitelist=isro";
 
 /// The directories of an unpacked ZooKeeper.
 struct Installation {
@@ -61,19 +61,19 @@ fn each_start_command_passes_its_properties_on() {
     let site = Installation::new("links-properties");
     let file = text(&site.file);
     let mut apache = site.link("zkServer.sh");
-    apache.arg("start-foreground").env("SERVER_JVMFLAGS", RUOK);
+    apache.arg("start-foreground").env("SERVER_JVMFLAGS", ISRO);
     let mut kafka = site.link("zookeeper-server-start");
-    kafka.arg(file).env("KAFKA_OPTS", RUOK);
+    kafka.arg(file).env("KAFKA_OPTS", ISRO);
     let mut own = site.link("trimaran");
-    own.args(["server", "-Xmx1g", RUOK, "-Da=b", "--zookeeper-config", file]);
+    own.args(["server", "-Xmx1g", ISRO, "-Da=b", "--zookeeper-config", file]);
     let mut java = site.link("java");
-    java.args(["-cp", "a.jar", RUOK, "-ea", "--add-opens", "a/b=ALL-UNNAMED"]);
+    java.args(["-cp", "a.jar", ISRO, "-ea", "--add-opens", "a/b=ALL-UNNAMED"]);
     java.args(["org.apache.zookeeper.server.quorum.QuorumPeerMain", file]);
     for start in [apache, kafka, own, java] {
         let _node = Running::start(start);
-        wait_until("it answers", || word(site.port, "ruok").is_ok_and(|it| it == "imok"));
+        wait_until("it answers", || word(site.port, "isro").is_ok_and(|it| it == "rw"));
     }
-    assert!(run(&["server", RUOK]).err.contains("need --zookeeper-config"));
+    assert!(run(&["server", ISRO]).err.contains("need --zookeeper-config"));
 }
 
 #[test]
@@ -150,18 +150,26 @@ fn an_exposed_port_is_refused_with_remedies_that_need_no_flags() {
     assert!(site.zk_server("start-foreground").err.contains("clientPortAddress=127.0.0.1"));
 }
 
-/// The probes of Kubernetes' tutorial failed, and nothing said why.
+/// The probes of Kubernetes' tutorial failed.
 #[test]
-fn an_installation_of_3_4_is_told_to_list_its_words() {
+fn the_probes_of_3_4_are_answered_unless_a_list_closes_them() {
     let site = Installation::new("links-words");
-    let link = site.home.join("bin/zkServer.sh");
-    let is_warned =
-        || run(&["doctor", "--", text(&link), "start-foreground"]).out.contains("4lw.commands");
-    assert!(!is_warned());
+    let answered = |options: &str| {
+        let mut link = site.link("zkServer.sh");
+        link.arg("start-foreground").env("JVMFLAGS", options);
+        let _node = Running::start(link);
+        wait_until("it answers", || word(site.port, "srvr").is_ok());
+        let mut words = vec!["ruok", "isro", "mntr", "conf", "cons", "dump", "envi"];
+        words.retain(|it| !word(site.port, it).expect("an answer").contains("whitelist"));
+        words.join(" ")
+    };
+    assert_eq!(answered(""), "ruok");
     fs::write(site.home.join("zookeeper-3.4.10.jar"), "").expect("a file");
-    assert!(is_warned());
-    site.configure("clientPort", "4lw.commands.whitelist=ruok");
-    assert!(!is_warned());
+    assert_eq!(answered(""), "ruok isro mntr");
+    assert_eq!(answered("@unread"), "ruok");
+    assert_eq!(answered(ISRO), "isro");
+    site.configure("clientPort", "4lw.commands.whitelist=");
+    assert_eq!(answered(""), "");
 }
 
 #[test]

@@ -33,6 +33,12 @@ const LOGIN_SWITCHES: [&str; 2] = ["sessionRequireClientSASLAuth", "enforce.auth
 
 const WORDS: &str = "4lw.commands.whitelist";
 
+/// The probes of ZooKeeper 3.4 need no list, and an image may lack its jar. This word tells less than `srvr`, which is always answered.
+const WORDS_WITHOUT_LIST: &str = "ruok";
+
+/// Those that 3.4 answers without a list, and that show only the mode and counters.
+const WORDS_OF_3_4: &str = "isro,mntr,ruok,stat,wchs";
+
 const REMEDY: &str =
     "write it in the configuration file, without -D and `zookeeper.`, or remove it";
 
@@ -123,17 +129,14 @@ impl Launch<'_> {
                 report_unfollowed(&key, &value, "a script", &mut notices);
             }
         }
-        let bin_dir = self.args.zookeeper_bin_dir.as_deref();
-        if !keys.contains_key(WORDS) && bin_dir.is_some_and(is_of_version_3_4) {
-            let why = "without it ZooKeeper 3.4 answers probes such as `ruok`, and this server only `srvr`";
-            let remedy = format!(
-                "list the words in use, as in SERVER_JVMFLAGS=-Dzookeeper.{WORDS}=ruok,mntr,stat"
-            );
-            notices.warn(WORDS, why, &remedy);
-        }
         report_unread(&shell, &names, &mut notices, |key, value| {
             explicit.contains_key(key) || keys.get(key).is_some_and(|it| it == value)
         });
+        // Code or options that were not read may have a list.
+        let is_complete = shell.incomplete.is_empty() && !keys.contains_key(table::COMPUTED);
+        let is_old = self.args.zookeeper_bin_dir.as_deref().is_some_and(is_of_version_3_4);
+        let words = if is_old && is_complete { WORDS_OF_3_4 } else { WORDS_WITHOUT_LIST };
+        keys.entry(WORDS.into()).or_insert_with(|| words.into());
         Ok(notices)
     }
 }

@@ -15,7 +15,7 @@ use config::{ListedServer, ServerFile, ZOOKEEPER_WORDS, client_address, parse_se
 use jvm::Launch;
 use properties::{Keys, take_switch, take_with_prefix};
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs;
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 #[cfg(test)]
 pub(crate) use table::rows;
@@ -172,10 +172,28 @@ fn servers(keys: &mut Keys, scheme: &str) -> Result<Vec<ListedServer>, String> {
 }
 
 /// The address to listen on. ZooKeeper accepts a host name there, and a listen URL does not.
-fn socket(address: &str) -> Result<String, String> {
+fn socket(address: &str) -> Result<SocketAddr, String> {
     let found = address.to_socket_addrs().map_err(|why| format!("{address}: {why}"))?;
-    let first = found.min_by_key(std::net::SocketAddr::is_ipv6);
-    first.map(|it| it.to_string()).ok_or_else(|| format!("{address} has no IP address"))
+    let first = found.min_by_key(SocketAddr::is_ipv6);
+    first.ok_or_else(|| format!("{address} has no IP address"))
+}
+
+/// Where a server listens for etcd's clients if one with a lower number shares its host, and so has port 2379: on loopback, at
+/// its election port. The file has reserved that port, and it does not depend on the order of the starts.
+fn etcd_address_on_shared_host(own: &ListedServer, others: &[ListedServer]) -> Option<SocketAddr> {
+    let resolve = |server: &ListedServer| socket(server.peer_url.split_once("://")?.1).ok();
+    let peer = resolve(own)?;
+    let is_loopback = peer.ip().is_loopback();
+    let shares_host = |other: &ListedServer| {
+        // One address cannot have a port twice, so the usual ensemble needs no lookup here.
+        (is_loopback || !other.peer_url.ends_with(&format!(":{}", peer.port())))
+            && resolve(other)
+                .is_some_and(|it| it.ip() == peer.ip() || is_loopback && it.ip().is_loopback())
+    };
+    let host = if is_loopback { peer.ip() } else { Ipv4Addr::LOCALHOST.into() };
+    let election_port = own.details.split(';').next()?.parse().ok()?;
+    let is_later = others.iter().any(|it| it.number < own.number && shares_host(it));
+    is_later.then(|| SocketAddr::new(host, election_port))
 }
 
 /// Joins a host and a port. An IPv6 address gets brackets.
@@ -237,8 +255,12 @@ impl ZooCfg {
             own.ok_or_else(|| format!("myid is {number}, but server.{number} is missing"))?;
         if let (false, Some((scheme, rest))) = (given.is_offline, own.peer_url.split_once("://")) {
             let port = rest.rsplit(':').next().unwrap_or_default();
-            let listen = if is_on_all { address("0.0.0.0", port) } else { socket(rest)? };
+            let listen =
+                if is_on_all { address("0.0.0.0", port) } else { socket(rest)?.to_string() };
             self.values.insert("listen-peer-urls", format!("{scheme}://{listen}"));
+            if let Some(address) = etcd_address_on_shared_host(&own, &others) {
+                self.values.insert("listen-client-urls", format!("http://{address}"));
+            }
         }
         let written_url = own.peer_url.clone();
         own.peer_url = given.peer_url.clone().unwrap_or(own.peer_url);

@@ -39,7 +39,7 @@ pub(super) const NO_EFFECT: Treatment = Warned {
 const RULES: &[Rule] = &[
     rule("dataDir", Obeyed("the data directory is `DATADIR/trimaran`, and N in `myid` gives the name `zkN`")),
     rule("server.* dynamicConfigFile quorumListenOnAllIPs reconfigEnabled standaloneEnabled",
-        Obeyed("a server has one address, and does not use its election port")),
+        Obeyed("a server has one address, and holds no elections at its election port")),
     rule("clientPort clientPortAddress secureClientPort secureClientPortAddress datadir.autocreate 4lw.commands.whitelist \
           readonlymode.enabled skipACL", Obeyed("")),
     rule("tickTime minSessionTimeout maxSessionTimeout", Obeyed("they bound the timeouts of sessions")),

@@ -158,3 +158,21 @@ fn escapes_are_decoded_as_by_java() {
     let keys = properties::parse(r"a=\u00e9\uD83D\uDE00\\u0041\t\u000ab=c");
     assert_eq!(keys["a"], "\u{e9}\u{1f600}\\u0041\t\nb=c");
 }
+
+/// All servers of ZooKeeper's tutorial for one machine asked for port 2379.
+#[test]
+fn only_the_first_server_of_a_host_has_the_usual_port_for_etcd() {
+    for [first, second, expected] in [
+        ["localhost:2888", "localhost:2889", "http://127.0.0.1:3889"],
+        ["127.0.0.1:2888", "127.0.0.2:2888", "http://127.0.0.2:3889"],
+        ["10.0.0.1:2888", "10.0.0.1:2889", "http://127.0.0.1:3889"],
+        ["10.0.0.1:2888", "10.0.0.2:2889", ""],
+        ["10.0.0.1:2888", "0.0.0.0:2888", ""],
+        ["10.0.0.1:2888", "127.0.1.1:2888", ""],
+    ] {
+        let lines = format!("server.1={first}:3888;2181\nserver.2={second}:3889;2182");
+        let url = |id| parsed(&lines, Some(id)).unwrap().values.remove("listen-client-urls");
+        assert_eq!(url("1"), None, "{lines}");
+        assert_eq!(url("2").unwrap_or_default(), expected, "{lines}");
+    }
+}

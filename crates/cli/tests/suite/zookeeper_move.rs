@@ -497,4 +497,7 @@ fn the_empty_snapshot_needs_no_import() {
     machine.refuses_start("has not been imported");
     machine.write("data/version-2/snapshot.0", golden("snapshot.0"));
     drop(machine.start());
+    // Once it had been moved aside, it counted as data.
+    fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
+    drop(machine.start());
 }

@@ -2,7 +2,7 @@
 //! (docs/decisions/0076-data-directory.md). Each operation can be repeated after a crash.
 
 use crate::error::{DirectoryError, fault};
-use crate::zookeeper::{Directories, files_of, sync};
+use crate::zookeeper::{Directories, files_of, is_blank, sync};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -70,14 +70,14 @@ impl Directories {
         Ok(made)
     }
 
-    /// The directories in which nodes have set files aside, and which still have some.
+    /// The directories in which nodes have set files aside, and which still have data.
     pub fn kept(&self) -> Vec<PathBuf> {
         let mut kept = Vec::new();
         for place in self.each().flat_map(|it| it.ancestors().take(2)) {
             let Ok(entries) = fs::read_dir(place) else { continue };
             for entry in entries.flatten() {
                 if entry.file_name().to_string_lossy().starts_with(BEFORE_TRIMARAN)
-                    && files_of(&entry.path()).is_ok_and(|it| !it.is_empty())
+                    && is_blank(&entry.path()).is_ok_and(|it| !it)
                 {
                     kept.push(entry.path());
                 }

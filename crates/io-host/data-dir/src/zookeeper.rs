@@ -94,11 +94,7 @@ impl Directories {
 
     /// Whether they have no file of ZooKeeper but the empty `snapshot.0`.
     pub fn is_blank(&self) -> Result<bool, DirectoryError> {
-        let is_empty = |file: &PathBuf| {
-            file.ends_with("snapshot.0")
-                && file.metadata().is_ok_and(|it| it.len() <= EMPTY_SNAPSHOT_BYTES_MAX)
-        };
-        Ok(files_of(&self.snapshots)?.iter().chain(&files_of(&self.logs)?).all(is_empty))
+        Ok(is_blank(&self.snapshots)? && is_blank(&self.logs)?)
     }
 
     /// The first of the directories that has any file of ZooKeeper.
@@ -158,6 +154,14 @@ pub(crate) fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError>
         files.extend(list(directory, prefix)?.into_iter().map(|(_, path)| path));
     }
     Ok(files)
+}
+
+/// Whether a directory has no file of ZooKeeper but the empty `snapshot.0`.
+pub(crate) fn is_blank(directory: &Path) -> Result<bool, DirectoryError> {
+    Ok(files_of(directory)?.iter().all(|file| {
+        file.ends_with("snapshot.0")
+            && file.metadata().is_ok_and(|it| it.len() <= EMPTY_SNAPSHOT_BYTES_MAX)
+    }))
 }
 
 fn absolute(path: &Path) -> PathBuf {

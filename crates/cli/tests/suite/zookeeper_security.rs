@@ -1,10 +1,11 @@
 //! The logins and the key stores of a `zoo.cfg`, with real processes.
 
-use crate::harness::zookeeper::{CONNECTION_LOSS, Client, NO_AUTH, string, word};
+use crate::harness::zookeeper::{
+    CONNECTION_LOSS, Client, LOGIN_REQUIRED, NO_AUTH, challenge, log_in, respond, string, word,
+};
 use crate::harness::{Running, directory, ports, run, text, wait_until};
 use crate::tls::logged;
 use crate::zoo_cfg::start;
-use md5::{Digest, Md5};
 use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
@@ -12,8 +13,6 @@ use std::path::{Path, PathBuf};
 use tls::{Files, KeyPair, Options, Password, Security};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const LOGIN_REQUIRED: i32 = -124;
-const SASL: i32 = 102;
 const NULL: [u8; 4] = [0xff; 4];
 
 /// A single server whose users `ann` and `boss` have the password `pw`.
@@ -41,28 +40,6 @@ impl Server {
     fn connect(&self) -> Client {
         Client::connect(self.port, 0, None)
     }
-}
-
-fn challenge(client: &mut Client) -> String {
-    let token = client.call(SASL, &[&string("")]).unwrap().split_off(4);
-    let token = String::from_utf8(token).unwrap();
-    token.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap().into()
-}
-
-fn respond(client: &mut Client, nonce: &str, user: &str, password: &str) -> Result<Vec<u8>, i32> {
-    let secret = Md5::digest(format!("{user}::{password}"));
-    let first = Md5::new().chain_update(secret).chain_update(format!(":{nonce}:c")).finalize();
-    let second = Md5::digest("AUTHENTICATE:u");
-    let proof = Md5::digest(format!("{first:x}:{nonce}:00000001:c:auth:{second:x}"));
-    let token = format!(
-        "username={user},nonce=\"{nonce}\",nc=00000001,cnonce=c,digest-uri=u,response={proof:x}"
-    );
-    client.call(SASL, &[&string(token)])
-}
-
-fn log_in(mut client: Client, user: &str, password: &str) -> Result<Client, i32> {
-    let nonce = challenge(&mut client);
-    respond(&mut client, &nonce, user, password).map(|_| client)
 }
 
 #[test]

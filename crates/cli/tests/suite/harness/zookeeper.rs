@@ -1,6 +1,7 @@
 //! A small client of ZooKeeper's protocol, with one request at a time.
 
 use super::{PATIENCE, wait_until};
+use md5::{Digest, Md5};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -8,9 +9,12 @@ use std::time::Duration;
 pub(crate) const CONNECTION_LOSS: i32 = -4;
 pub(crate) const NO_NODE: i32 = -101;
 pub(crate) const NO_AUTH: i32 = -102;
+pub(crate) const LOGIN_REQUIRED: i32 = -124;
 pub(crate) const PERSISTENT: i32 = 0;
 pub(crate) const EPHEMERAL: i32 = 1;
 pub(crate) const SEQUENTIAL: i32 = 2;
+
+const SASL: i32 = 102;
 
 /// The bytes with their length.
 pub(crate) fn string(bytes: impl AsRef<[u8]>) -> Vec<u8> {
@@ -159,4 +163,32 @@ pub(crate) fn word(port: u16, word: &str) -> io::Result<String> {
     socket.set_read_timeout(Some(PATIENCE))?;
     socket.write_all(word.as_bytes())?;
     io::read_to_string(socket)
+}
+
+/// Begins a login with DIGEST-MD5, and returns the nonce.
+pub(crate) fn challenge(client: &mut Client) -> String {
+    let token = client.call(SASL, &[&string("")]).unwrap().split_off(4);
+    let token = String::from_utf8(token).unwrap();
+    token.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap().into()
+}
+
+pub(crate) fn respond(
+    client: &mut Client,
+    nonce: &str,
+    user: &str,
+    password: &str,
+) -> Result<Vec<u8>, i32> {
+    let secret = Md5::digest(format!("{user}::{password}"));
+    let first = Md5::new().chain_update(secret).chain_update(format!(":{nonce}:c")).finalize();
+    let second = Md5::digest("AUTHENTICATE:u");
+    let proof = Md5::digest(format!("{first:x}:{nonce}:00000001:c:auth:{second:x}"));
+    let token = format!(
+        "username={user},nonce=\"{nonce}\",nc=00000001,cnonce=c,digest-uri=u,response={proof:x}"
+    );
+    client.call(SASL, &[&string(token)])
+}
+
+pub(crate) fn log_in(mut client: Client, user: &str, password: &str) -> Result<Client, i32> {
+    let nonce = challenge(&mut client);
+    respond(&mut client, &nonce, user, password).map(|_| client)
 }

@@ -1,6 +1,7 @@
 //! The cluster keeps its copies, and each API tells the truth about its health.
 
 use super::driver::{KEY, Keyspace, served};
+use super::settings::alive_members;
 use super::site::{History, Site, WayIn};
 use crate::harness::{PATIENCE, consul, lives, send, wait_until, zookeeper};
 use rustix::process::Signal;
@@ -117,6 +118,10 @@ pub(super) fn without_a_quorum_consul_knows_no_leader_and_no_member_is_ready(sit
             let known = read.header("x-consul-knownleader");
             known.map_or(way == WayIn::WithoutReplica, |it| it == "false")
         });
+        assert!(
+            alive_members(site.port(name, "consul")).contains(&format!("{name} server")),
+            "{way:?}"
+        );
         if site.history == History::Grown {
             return println!("readiness does not apply: `default` has its quorum");
         }

@@ -3,13 +3,20 @@
 use super::driver::{KEY, Keyspace};
 use crate::harness::agent::Agent;
 use crate::harness::proxy::proxy;
-use crate::harness::{Cluster, Running, run, text, wait_until};
+use crate::harness::{Cluster, Running, directory, run, text, wait_until};
 use serde_json::Value;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
+
+const ONLY_PASSING: &str = "dns_config { only_passing = true }";
 
 /// How a cluster came to be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum History {
+    /// It was founded with one member.
+    Alone,
+    /// It was founded with two.
+    Pair,
     /// It was founded with four members.
     Founded,
     /// It got its keyspaces as one member, and grew to nine.
@@ -45,6 +52,8 @@ pub(super) struct Placement {
 /// A cluster that has all keyspaces, a proxy, and the agent of a host.
 pub(super) struct Site {
     pub(super) history: History,
+    /// The flags of `dev` with which the members run.
+    flags: Vec<String>,
     _proxy: Running,
     proxy_port: u16,
     pub(super) agent: Agent,
@@ -55,15 +64,21 @@ impl Site {
     pub(super) fn new(name: &str, history: History) -> Self {
         let founders = match history {
             History::Founded | History::Restored => 4,
-            History::Grown => 1,
+            History::Alone | History::Grown => 1,
+            History::Pair => 2,
             History::Shrunk => 6,
         };
-        let cluster = Cluster::up(name, founders);
+        let files = directory(&format!("{name}-files"));
+        std::fs::create_dir_all(&files).unwrap();
+        std::fs::write(files.join("dns.hcl"), ONLY_PASSING).unwrap();
+        let flags = vec![format!("--with=consul-config-dir={}", text(&files))];
+        let cluster = Cluster::up_with(name, founders, &[&flags[0]]);
         let first = cluster.node("n1").endpoint;
         let (_proxy, url) = proxy(&[format!("--endpoints={first}")]);
         let proxy_port = url.rsplit(':').next().unwrap().parse().unwrap();
         let agent = Agent::new(name, &first);
-        let mut site = Self { history, _proxy, proxy_port, agent, cluster };
+        agent.write("conf/dns.hcl", ONLY_PASSING);
+        let mut site = Self { history, flags, _proxy, proxy_port, agent, cluster };
         site.cli(&["keyspace", "create", "one"]);
         site.cli(&["keyspace", "create", "many", "--shards=3", "--partition=/"]);
         for keyspace in Keyspace::ALL {
@@ -81,7 +96,7 @@ impl Site {
         site.agent.put("agent/service/register", r#"{"Name":"new"}"#);
         let dev = |words: &[&str]| drop(site.cluster.dev(words).ok());
         match history {
-            History::Founded => {}
+            History::Alone | History::Pair | History::Founded => {}
             History::Grown => (1..9).for_each(|_| dev(&["join"])),
             History::Shrunk => ["n6", "n5"].into_iter().for_each(|it| dev(&["leave", it])),
             History::Restored => site.restore(&backup),
@@ -89,7 +104,7 @@ impl Site {
         site
     }
 
-    fn restore(&self, backup: &Path) {
+    fn restore(&mut self, backup: &Path) {
         let peer = |name: &str| format!("http://127.0.0.1:{}", self.port(name, "peer"));
         let names = self.names();
         let members: Vec<_> = names.iter().map(|it| format!("{it}={}", peer(it))).collect();
@@ -112,11 +127,27 @@ impl Site {
             let restore = ["snapshot", "restore", text(backup), "--initial-cluster-token=dev"];
             run(&[&restore[..], &flags.each_ref().map(String::as_str)].concat()).ok();
         }
-        self.cluster.dev(&["-d", "--direct", "--with", &key]).ok();
+        self.flags.push(format!("--with={key}"));
+        self.start_with(&[]);
+    }
+
+    /// Starts the stopped cluster with further flags of `dev`.
+    pub(super) fn start_with(&self, more: &[&str]) {
+        let flags = Vec::from_iter(self.flags.iter().map(String::as_str));
+        self.cluster.dev(&[&["-d", "--direct"], &flags[..], more].concat()).ok();
+    }
+
+    /// Runs `check` while the quota of a keyspace is used up.
+    pub(super) fn while_full(&self, keyspace: Keyspace, check: impl FnOnce()) {
+        self.cli(&["keyspace", "set", keyspace.name(), "--quota=3", "--yes"]);
+        let checked = catch_unwind(AssertUnwindSafe(check));
+        self.cli(&["keyspace", "set", keyspace.name(), "--quota=0"]);
+        self.cli(&["--keyspace", keyspace.name(), "alarm", "disarm"]);
+        checked.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
     /// Runs a command at the first member.
-    fn cli(&self, words: &[&str]) -> String {
+    pub(super) fn cli(&self, words: &[&str]) -> String {
         let at = format!("127.0.0.1:{}", self.port("n1", "client"));
         run(&[&["--endpoints", &at, "--command-timeout=60s"], words].concat()).ok()
     }

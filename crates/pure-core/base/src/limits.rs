@@ -52,6 +52,8 @@ pub const YIELD_TIME_MAX: Duration = Duration::from_millis(100);
 pub const READ_WORK_INLINE: u64 = 128 << 10;
 /// The jobs of such reads that a node has at one time.
 pub const READ_SNAPSHOTS_MAX: usize = 4;
+/// What a turn counts for each read beside its metered work: the search for its first row misses the processor's caches.
+pub const READ_SEARCH_WORK: u64 = 1536;
 /// Bytes of committed entries that wait for their turn in one replica. Beyond that they are applied at once.
 /// A leader stops proposing at half of it, so only a slower follower gets there.
 pub const UNAPPLIED_BYTES_MAX: usize = 2 * UNCOMMITTED_BYTES_MAX;
@@ -169,7 +171,7 @@ pub const CHUNK_BYTES_AIM: usize = 1 << 20;
 /// The default number of log bytes after a group's newest checkpoint that trigger the next one.
 pub const CHECKPOINT_BYTES: u64 = 64 << 20;
 
-/// Changes that one turn of a lane takes out of a compacted keyspace.
+/// The work of one slice of a shard's sweep, in searches of its key index. A walk in key order takes eight steps for each.
 pub const SWEEP_PER_TURN: usize = 256;
 
 /// The pause between two such slices, unless a client waits for the sweep. Without it, all replicas of a group use a

@@ -360,6 +360,7 @@ fn read_locally(
     query: &StateQuery,
 ) -> Result<Response, RequestError> {
     check_fence(request, replica)?;
+    budget.charge_search(replica.log.sender.group, query);
     Ok(budget.read(replica.log.sender.group, replica.machine(), query, || Requester::of(request)))
 }
 

@@ -14,7 +14,8 @@ use crate::request::response::Response;
 use alloc::collections::{BTreeMap, BTreeSet};
 use any_model::State;
 use base::limits::{
-    PROMPT_ENTRY_BYTES_MAX, SHORT_TURN_ENTRY_BYTES_MAX, WORK_PER_SHORT_TURN, YIELD_TIME_MAX,
+    PROMPT_ENTRY_BYTES_MAX, READ_SEARCH_WORK, SHORT_TURN_ENTRY_BYTES_MAX, WORK_PER_SHORT_TURN,
+    YIELD_TIME_MAX,
 };
 use base::{GroupId, Index, Time};
 use consensus::entry::{Entry, EntryKind};
@@ -195,6 +196,13 @@ impl TurnBudget {
         }
         self.charge(group, WorkKind::Reads, work);
         value
+    }
+
+    /// Charges what the meter omits of a read. Quiescent shards are read without this: a used budget would wake them.
+    pub(crate) fn charge_search(&mut self, group: GroupId, query: &StateQuery) {
+        if matches!(query, StateQuery::Service(_)) {
+            self.charge(group, WorkKind::Reads, READ_SEARCH_WORK);
+        }
     }
 
     /// Notes that a group has work left. [`TurnBudget::next_waiting`] names it in a later turn.

@@ -505,6 +505,7 @@ impl ReadyRead {
     fn run(self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, state: &AppliedState) {
         let requester = || turn.requests.requester(self.id);
         let response = turn.budget.read(log.sender.group, &state.machine, &self.query, requester);
+        turn.budget.charge_search(log.sender.group, &self.query);
         let served = log.served(state.place.index, self.freshness);
         turn.requests.complete(self.id, Some(served), response);
     }

@@ -6,7 +6,7 @@ use super::{Client, Keyspace, Site, WayIn, rows};
 use crate::harness::options;
 use crate::scaling::lane;
 use base::RequestId;
-use base::limits::READ_SNAPSHOTS_MAX;
+use base::limits::{READ_SEARCH_WORK, READ_SNAPSHOTS_MAX};
 use model::Unavailable;
 use model::contract::Response as _;
 use node::event::{
@@ -15,6 +15,7 @@ use node::event::{
 use std::time::Duration;
 
 rows!(
+    a_turn_counts_the_search_of_each_small_read,
     a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in,
     few_costly_reads_have_a_snapshot_and_their_callers_take_turns,
     a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response,
@@ -152,6 +153,18 @@ fn costly_reads_of_one_keyspace_delay_another_by_one_turn(site: &mut Site) {
                 assert_all_succeed(site, &ids);
             }
         }
+    }
+}
+
+fn a_turn_counts_the_search_of_each_small_read(site: &mut Site) {
+    let per_turn = WORK_PER_TURN.div_ceil(READ_SEARCH_WORK) as usize;
+    for keyspace in Keyspace::ALL {
+        let client = site.client(keyspace, WayIn::Leader).unwrap();
+        client.write(site, KEY, "v").unwrap();
+        let ids = flood(site, client.at, vec![read(client, 1).with(Consistency::EVENTUAL); MANY]);
+        // One turn of postponed work has followed.
+        assert!((1..=2 * per_turn).contains(&answered(site, &ids)), "{keyspace:?}");
+        assert_all_succeed(site, &ids);
     }
 }
 

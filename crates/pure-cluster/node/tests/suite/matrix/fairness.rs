@@ -1,22 +1,25 @@
 //! A keyspace at full load leaves the others their turn, and a costly request is refused by every way in.
 
 use super::driver::KEY;
-use super::site::WORK_PER_TURN;
+use super::site::{WORK_PER_TURN, site_options};
 use super::{Client, Keyspace, Site, WayIn, rows};
 use crate::harness::options;
 use crate::scaling::lane;
-use base::RequestId;
-use base::limits::{READ_SEARCH_WORK, READ_SNAPSHOTS_MAX};
+use base::limits::{READ_SEARCH_WORK, READ_SNAPSHOTS_MAX, REQUESTS_MAX};
+use base::{KeyspaceId, RequestId};
 use model::Unavailable;
 use model::contract::Response as _;
 use node::event::{
-    Body, Consistency, Event, KeyRange, Note, Request, RequestError, Response, ServiceResponse,
+    Body, Caller, Consistency, Event, KeyRange, Note, Request, RequestError, Response,
+    ServiceResponse,
 };
+use node::lane::boot::BootOptions;
 use std::time::Duration;
 
 rows!(
     a_turn_counts_the_search_of_each_small_read,
     a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in,
+    a_revocation_stops_the_costly_reads_that_wait_by_every_way_in,
     few_costly_reads_have_a_snapshot_and_their_callers_take_turns,
     a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response,
     the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read,
@@ -181,6 +184,78 @@ fn a_costly_read_shows_its_snapshot_while_writes_go_on_by_every_way_in(site: &mu
         site.cluster.run(|it| it.responses.contains_key(&id));
         let response = format!("{:?}", site.cluster.responses.remove(&id));
         assert_eq!(response.matches("earlier").count(), MANY, "{client:?}");
+    }
+}
+
+fn a_revocation_stops_the_costly_reads_that_wait_by_every_way_in(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        // No history keeps so small a value on disk.
+        site.client(keyspace, WayIn::Leader).unwrap().write(site, KEY, "v").unwrap();
+    }
+    site.cluster.queries = Some([].into());
+    for (revision, client) in (100..).zip(site.clients()) {
+        let request = Request { auth_revision: Some(revision), ..read(client, MANY) };
+        let running = flood(site, client.at, vec![request.clone(); READ_SNAPSHOTS_MAX]);
+        site.cluster.await_queries(READ_SNAPSHOTS_MAX);
+        let waiting = site.cluster.ask(client.at, request);
+        site.wait(Duration::from_millis(100));
+        let shard = KeyspaceId(site.group(client.keyspace).0);
+        let fence = Request::new(Caller::Node, shard, Body::Fence(revision + 1));
+        assert_eq!(site.cluster.answer(client.at, fence), Response::Done);
+        assert_eq!(answered(site, &[waiting]), 0, "{client:?}");
+        for _ in &running {
+            site.cluster.finish_query();
+        }
+        // Their snapshots are from before the revocation.
+        assert_all_succeed(site, &running);
+        site.cluster.run(|it| it.responses.contains_key(&waiting));
+        let refused = Response::Error(Unavailable::RightsChanged.into());
+        assert_eq!(site.cluster.responses[&waiting], refused, "{client:?}");
+    }
+}
+
+/// Every read of a row is costly, and none waits for a turn.
+fn without_allowance(name: &str, seed: u64) -> BootOptions {
+    BootOptions { read_work_inline: 0, work_per_turn: u64::MAX, ..site_options(name, seed) }
+}
+
+#[test]
+fn the_costly_reads_of_one_caller_leave_half_of_the_places_to_others() {
+    let site = &mut Site::founded_with(1, without_allowance);
+    site.cluster.queries = Some([].into());
+    let request =
+        read(Client { keyspace: Keyspace::Default, at: 0 }, 1).with(Consistency::EVENTUAL);
+    let from = |host: u8| Request { from: Some([10, 0, 0, host].into()), ..request.clone() };
+    let places = READ_SNAPSHOTS_MAX + REQUESTS_MAX / 2;
+    let greedy = flood(site, 0, vec![from(1); places]);
+    assert_eq!(answered(site, &greedy), 0);
+    let refused = Response::Error(Unavailable::TooManyRequests.into());
+    assert_eq!(site.cluster.answer(0, from(1)), refused);
+    flood(site, 0, vec![from(2)]);
+    assert_eq!(site.cluster.status(0).queues.costly_reads, places + 1);
+}
+
+#[test]
+fn a_costly_list_of_several_shards_has_a_job_for_each_at_every_member() {
+    const KEYS: usize = 30;
+    const SHARDS: usize = 3;
+    let site = &mut Site::founded_with(4, without_allowance);
+    let client = Client { keyspace: Keyspace::ManyShards, at: 0 };
+    for number in 0..KEYS {
+        client.write(site, &format!("k{number}"), "listed").unwrap();
+    }
+    site.settle();
+    site.cluster.queries = Some([].into());
+    for at in site.running() {
+        let list = etcd::Query::Range(etcd::RangeQuery::of(KeyRange::From("k".into())));
+        let id = site.cluster.ask(at, client.request(Body::Read(list.into())));
+        site.cluster.await_queries(SHARDS);
+        for _ in 0..SHARDS {
+            site.cluster.finish_query();
+        }
+        site.cluster.run(|it| it.responses.contains_key(&id));
+        let response = format!("{:?}", site.cluster.responses[&id]);
+        assert_eq!(response.matches("listed").count(), KEYS, "{at}");
     }
 }
 

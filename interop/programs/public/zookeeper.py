@@ -173,7 +173,7 @@ def confluent(network: Network) -> None:
             "ZOOKEEPER_CLIENT_PORT": "2181",
             "KAFKA_JMX_OPTS": f"{jmx}=true {jmx}.authenticate=false {jmx}.ssl=false",
             "KAFKA_OPTS": f"-Djava.security.auth.login.config={users} -Dzookeeper.sessionRequireClientSASLAuth=true"
-            " -Dzookeeper.4lw.commands.whitelist=ruok,srvr",
+            " -Dzookeeper.4lw.commands.whitelist=ruok,srvr,isro",
         }
         host.line = f"zookeeper-server-start {file}"
         host.probes = ["echo ruok | nc localhost 2181 | grep imok", "echo srvr | nc localhost 2181 | grep Mode"]
@@ -189,6 +189,7 @@ def confluent(network: Network) -> None:
     with step("the login and the words of KAFKA_OPTS hold"):
         for host in hosts:
             check(anonymous_error(host) == SESSION_CLOSED_REQUIRE_SASL, f"{host.name} serves a client without a login")
+            check("whitelist" not in word(host, "isro"), "isro is not allowed")
             check("whitelist" in word(host, "dump"), "dump is allowed")
 
 
@@ -234,7 +235,8 @@ def bitnami(network: Network) -> None:
         for host in hosts:
             host.await_probes()
     roll(hosts, **login("admin", "second"))
-    with step("a client without a login cannot write"):
+    with step("a client without a login cannot write, and the words of zoo.cfg hold"):
         for host in hosts:
+            check("whitelist" not in word(host, "mntr"), "mntr is not allowed")
             with connected(host) as client, raises("NoAuthError"):
                 client.create("/anonymous")

@@ -455,7 +455,13 @@ impl<'a> Client<'a> {
                     self.protocol.on_pong(&mut self.output);
                 }
             }
-            ClientOutput::Closed(reason) => return Err(Disconnect(describe(reason))),
+            ClientOutput::Closed(reason) => {
+                // The session was not confirmed again, so the last write must not send what has waited for that.
+                if self.pings.holds_output() {
+                    self.output.truncate(self.written);
+                }
+                return Err(Disconnect(describe(reason)));
+            }
         }
         Ok(())
     }

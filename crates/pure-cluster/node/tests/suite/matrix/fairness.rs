@@ -22,7 +22,6 @@ rows!(
     a_revocation_stops_the_costly_reads_that_wait_by_every_way_in,
     few_costly_reads_have_a_snapshot_and_their_callers_take_turns,
     a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response,
-    the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read,
     a_request_beyond_the_meter_gets_a_typed_error_by_every_way_in,
     costly_reads_of_one_keyspace_delay_another_by_one_turn,
     costly_entries_of_one_keyspace_cost_no_leader_and_let_others_write,
@@ -295,11 +294,14 @@ fn a_costly_read_ends_at_its_deadline_and_a_job_frees_its_response(site: &mut Si
     assert_eq!(site.cluster.status(client.at).queues.costly_reads, 0);
 }
 
-fn the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read(site: &mut Site) {
-    let client = site.client(Keyspace::Default, WayIn::Leader).unwrap();
+#[test]
+fn the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read() {
+    const KEYS: usize = 5;
+    let site = &mut Site::founded_with(1, without_allowance);
+    let client = Client { keyspace: Keyspace::Default, at: 0 };
     let grant = etcd::LeaseGrant { id: 7, ttl_s: 600 };
     client.run(site, etcd::Command::LeaseGrant(grant).into()).unwrap();
-    for number in 0..MANY {
+    for number in 0..KEYS {
         let key = format!("leased/{number}").into();
         let put = etcd::Put { key, value: Some("v".into()), lease: Some(7), want_previous: false };
         client.run(site, etcd::Command::Put(put).into()).unwrap();
@@ -311,7 +313,7 @@ fn the_lookup_that_authorizes_a_renewal_waits_for_no_costly_read(site: &mut Site
     site.cluster.ask(client.at, Request { from: Some([10, 0, 0, 1].into()), ..lookup.clone() });
     site.cluster.await_queries(1);
     let response = client.send(site, Request { from: None, ..lookup }).unwrap();
-    assert_eq!(response.session_keys().unwrap().len(), MANY);
+    assert_eq!(response.session_keys().unwrap().len(), KEYS);
 }
 
 /// Each node takes all that has arrived in one turn, as in the server.

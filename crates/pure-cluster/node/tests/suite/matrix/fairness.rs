@@ -200,7 +200,9 @@ fn a_revocation_stops_the_costly_reads_that_wait_by_every_way_in(site: &mut Site
         site.wait(Duration::from_millis(100));
         let shard = KeyspaceId(site.group(client.keyspace).0);
         let fence = Request::new(Caller::Node, shard, Body::Fence(revision + 1));
-        assert_eq!(site.cluster.answer(client.at, fence), Response::Done);
+        let leader = site.client(client.keyspace, WayIn::Leader).unwrap().at;
+        assert_eq!(site.cluster.answer(leader, fence), Response::Done);
+        site.wait(Duration::from_millis(100));
         assert_eq!(answered(site, &[waiting]), 0, "{client:?}");
         for _ in &running {
             site.cluster.finish_query();

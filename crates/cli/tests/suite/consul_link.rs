@@ -170,7 +170,10 @@ fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving(
     assert_eq!(first.process.wait(), Some(0));
     assert!(dir.join("127.56.9.1/trimaran.removed").exists());
     second.wait_for_count("/v1/status/peers", 3);
-    let again = consul(&dir, "agent -server -bootstrap -data-dir 127.56.9.1 -bind 127.56.9.5");
+    let again = consul(
+        &dir,
+        "agent -server -bootstrap -data-dir 127.56.9.1 -bind 127.56.9.5 -client 127.56.9.5",
+    );
     assert!(again.err.contains("do not take this server back"), "{again:?}");
 
     leave(&second).ok();
@@ -377,7 +380,7 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
     fs::create_dir_all(dir.join("old/raft")).unwrap();
     write(&dir, "down.hcl", r#"acl { enabled = true down_policy = "deny" }"#);
     write(&dir, "tls.hcl", "verify_incoming = true");
-    let server = "agent -server -data-dir d -bind 127.56.7.1";
+    let server = "agent -server -data-dir d -bind 127.56.7.1 -client 127.56.7.1";
     for (line, part) in [
         (
             format!("{server} -bootstrap-expect 1 -join 127.56.7.1 -join 127.56.7.2"),

@@ -20,7 +20,7 @@ fn a_server_starts_with_what_consul_tolerates() {
     logged(&host.log, "ports.https");
     let second = consul(
         &dir,
-        "agent -server -bootstrap -config-dir . -node 127.78.41.1 -data-dir 127.78.41.1 -bind 127.78.41.1",
+        "agent -server -bootstrap -config-dir . -node 127.78.41.1 -data-dir 127.78.41.1 -bind 127.78.41.1 -client 127.78.41.2",
     );
     assert_eq!(second.code, Some(1));
     assert_eq!(

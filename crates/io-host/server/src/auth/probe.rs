@@ -19,6 +19,10 @@ use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
 use startup::{StartProblem, admission_remedy};
 
+/// Why a health check fails at a member that serves clients already.
+pub(crate) const LACKS_VOTE: &str =
+    "this member does not vote yet: it is still joining, catching up or being repaired";
+
 /// The probes of one listener.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {

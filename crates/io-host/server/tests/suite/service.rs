@@ -1,5 +1,6 @@
 //! The client port under bytes that no well-kept client sends.
 
+use crate::world::consul::eventually;
 use crate::world::http2::{call, connect, frame, outcome, raw_frame, request, send};
 use crate::world::{World, put, range};
 use bytes::Bytes;
@@ -326,6 +327,22 @@ fn a_node_without_its_majority_is_alive_and_not_ready() {
     world.nodes[0].start();
     assert_eq!(world.get_page("/livez").0, "HTTP/1.1 200 OK");
     assert_eq!(world.get_page("/health?serializable=true").0, "HTTP/1.1 200 OK");
+}
+
+/// `etcdctl endpoint health` succeeded at a member without its vote, and a script then stopped the next one.
+#[test]
+fn the_health_check_of_etcdctl_fails_until_a_member_knows_of_its_vote() {
+    let mut world = World::new("unconfirmed-vote", 3);
+    world.ready();
+    for node in &mut world.nodes {
+        node.kill();
+    }
+    world.nodes[0].start();
+    let mut kv = world.kv(0);
+    let refusal = world.run(kv.range(range("health"))).unwrap_err();
+    assert!(refusal.message().contains("does not vote yet"), "{refusal:?}");
+    world.nodes[1].start();
+    eventually("it is healthy", || world.run(kv.range(range("health"))).is_ok());
 }
 
 /// What etcdctl 3.4 sends where it has an endpoint from the members: `Status`,

@@ -1,6 +1,6 @@
 //! Health checks for load balancers and kubelets.
 
-use crate::auth::probe::Probe;
+use crate::auth::probe::{LACKS_VOTE, Probe};
 use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
@@ -200,13 +200,7 @@ async fn in_time<T>(
 
 /// Whoever waits for this member's health will stop another member next, and count on this one's vote.
 fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
-    match status.lacks_vote {
-        true => {
-            Err("this member does not vote yet: it is still joining, catching up or being repaired"
-                .into())
-        }
-        false => Ok(()),
-    }
+    if status.lacks_vote { Err(LACKS_VOTE.into()) } else { Ok(()) }
 }
 
 async fn check_corruption(probe: &Probe) -> Result<(), String> {

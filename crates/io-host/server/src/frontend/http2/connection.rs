@@ -1,7 +1,7 @@
 //! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
 //! responses.
 
-use super::closed::health_error;
+use super::health::{health_error, is_health_check, require_vote};
 use super::relay::{HttpRequest, Relay, unknown};
 use super::response::{Delivery, UnaryResponse, has_many_pairs, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
@@ -452,15 +452,17 @@ impl Connection {
         }
     }
 
-    /// Lets a call wait if it requires a leader, or a slot for a response that may be as large as a keyspace.
+    /// Lets a call wait if it requires a leader, this member's status, or a slot for a response that may be as large as a keyspace.
     fn admit(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
         let lacks_leader =
             unary.wants_leader && !self.shared.dispatcher.leaders.has_leader(unary.call.keyspace);
         let is_large = request.has_large_response();
-        if is_large && !lacks_leader {
+        let needs_vote = is_health_check(&request);
+        let must_wait = lacks_leader || needs_vote;
+        if is_large && !must_wait {
             unary.large = unary.share.large.try_take(1);
         }
-        if !lacks_leader && is_large == unary.large.is_some() {
+        if !must_wait && is_large == unary.large.is_some() {
             return self.enqueue(unary, request, bytes);
         }
         let dispatcher = Arc::clone(&self.shared.dispatcher);
@@ -468,6 +470,9 @@ impl Connection {
             let wait = async {
                 if lacks_leader {
                     leader::wait(&dispatcher, unary.call.keyspace, unary.call.deadline).await?;
+                }
+                if needs_vote {
+                    require_vote(&dispatcher).await?;
                 }
                 if is_large {
                     unary.large =

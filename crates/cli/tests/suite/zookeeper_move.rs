@@ -280,6 +280,19 @@ fn imported_files_move_aside_and_a_copy_that_is_put_back_is_refused_until_it_is_
     machine.refuses(IMPORT, "before-trimaran-N back");
 }
 
+/// Only a node with imported files warned, although a new one may run beside the same backup jobs.
+#[test]
+#[ignore = "long"]
+fn a_node_that_begins_empty_warns_of_jobs_that_copy_its_directory() {
+    let machine = Machine::new("zookeeper-jobs");
+    machine.empty();
+    let line = machine.flags("doctor -- trimaran server --zookeeper-config zoo.cfg");
+    let warns = || trimaran(&machine.dir, &line).out.contains("jobs that copy");
+    assert!(warns());
+    drop(machine.start());
+    assert!(!warns());
+}
+
 /// A ZooKeeper that was started there served an empty tree.
 #[test]
 #[ignore = "long"]

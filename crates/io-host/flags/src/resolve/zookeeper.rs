@@ -3,6 +3,7 @@
 use crate::sources::jaas;
 use crate::sources::settings::{Listening, Settings};
 use config::{Listen, REQUEST_BYTES_MAX, ServerConfig, ZOOKEEPER_WORDS, ZooKeeperSettings};
+use data_dir::has_node;
 use data_dir::zookeeper::Directories;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 const SESSION_TIMEOUT_MAX: Duration = Duration::from_millis(0x7fff_ffff);
 
 /// A node cannot see the jobs that copy ZooKeeper's files, so it warns until its operator has removed those files.
+/// A node that begins without any warns during its first run.
 fn warn_of_backup_jobs(config: &mut ServerConfig) {
     let Some(own) = config.zookeeper.directories.as_ref().map(Directories::below) else { return };
     if own.has_data().unwrap_or(false) || !own.kept().is_empty() {
@@ -25,6 +27,13 @@ fn warn_of_backup_jobs(config: &mut ServerConfig) {
             "the tree is no longer in version-2, so jobs that copy that directory succeed and back up nothing",
             "change them to `trimaran snapshot save`; then delete ZooKeeper's old files, before-trimaran-* in \
              dataDir and dataLogDir, which ends this warning at the next start",
+        );
+    } else if !has_node(&config.data_dir) {
+        config.notices.warn(
+            "dataDir",
+            "this new node keeps no data in version-2, so jobs that copy that directory back up nothing, and their \
+             copies restore nothing",
+            "use `trimaran snapshot save` and `trimaran snapshot restore`; this warning ends at the next start",
         );
     }
 }

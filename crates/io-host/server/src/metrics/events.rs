@@ -279,7 +279,7 @@ pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
 pub(crate) fn describe_reason(why: Reason) -> String {
     match why {
         Reason::Dead { node } => format!("{node} is dead"),
-        Reason::Full { node } => format!("{node} has no room"),
+        Reason::Full { node } => format!("{node} has no room, or its disk has stalled"),
         Reason::Zones => "one zone had too many".into(),
         Reason::Drained { node } => format!("{node} is drained"),
         Reason::Missing => "it was on too few nodes".into(),

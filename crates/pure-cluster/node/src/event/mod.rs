@@ -653,7 +653,7 @@ pub enum Reason {
         /// The node.
         node: NodeId,
     },
-    /// The disk of a node that held it, or was to, has no room for it.
+    /// The disk of a node that held it, or was to, has no room for it or has stalled.
     Full {
         /// The node.
         node: NodeId,

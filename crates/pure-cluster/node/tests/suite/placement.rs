@@ -171,6 +171,24 @@ fn move_ends_if_its_new_holder_dies_and_there_is_no_spare() {
     assert_eq!(voters(&cluster, group), Some(ids(&cluster, &holders)));
 }
 
+/// The shard stayed one replica short for as long as that disk hung, beside a healthy spare.
+#[test]
+fn repair_goes_to_another_member_if_the_disk_of_the_new_holder_stalls() {
+    let mut cluster = started(6, quick_repair);
+    let (group, holders, others) = one_shard(&mut cluster, 3);
+    let shard = |it: &Cluster| metadata(it).keyspaces().shard(group).unwrap().clone();
+    let dead = id(&cluster, holders[0]);
+    cluster.kill(holders[0]);
+    cluster.run(|it| shard(it).moving);
+    let assigned = shard(&cluster).nodes;
+    let slow = others.into_iter().find(|at| assigned.contains(&id(&cluster, *at))).unwrap();
+    cluster.stalled.insert(slow);
+    cluster.run(|it| !shard(it).moving);
+    let nodes = shard(&cluster).nodes;
+    assert_eq!(nodes.len(), 3);
+    assert!(!nodes.contains(&dead) && !nodes.contains(&id(&cluster, slow)), "{nodes:?}");
+}
+
 /// The moves to a member whose disk has stalled took the whole budget.
 #[test]
 #[ignore = "long"]

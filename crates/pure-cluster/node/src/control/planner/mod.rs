@@ -26,6 +26,7 @@ use base::limits::REPLICAS_USUAL;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::keyspace::Shard;
+use metadata::member::Presence;
 use metadata::state::change::Change;
 use metadata::state::{Keyspaces, Membership, Metadata};
 use model::Version;
@@ -174,14 +175,23 @@ impl PlannerView<'_> {
         self.can_take_replica(node) && !self.host.disk.has_refused_copy(node, shard.group)
     }
 
-    /// Whether a shard is moving to a member that has no room for it.
+    /// Whether a shard is moving to a member that cannot store it. A stall may pass, so only a repair gives up its copy for one.
     fn is_move_blocked_by(&self, shard: &Shard, node: NodeId) -> bool {
+        let disk = &self.host.disk;
         shard.moving
             && !shard.is_complete_on(node)
-            && (self.host.disk.is_full(node) || self.host.disk.has_refused_copy(node, shard.group))
+            && (disk.is_full(node)
+                || disk.has_refused_copy(node, shard.group)
+                || disk.stall.has(self.host.own.me, node) && self.lacks_replica(shard))
     }
 
-    fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {
+    /// Whether fewer living members have all data of a shard than it is assigned to.
+    fn lacks_replica(&self, shard: &Shard) -> bool {
+        let living = self.members.all().filter(|it| it.presence != Presence::Dead);
+        living.filter(|it| shard.is_complete_on(it.id)).count() < shard.nodes.len()
+    }
+
+    fn has_presence(&self, node: NodeId, presence: Presence) -> bool {
         self.members.get(node).is_some_and(|it| it.presence == presence)
     }
 

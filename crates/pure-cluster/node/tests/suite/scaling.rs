@@ -403,3 +403,49 @@ fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
     assert_eq!(default_of(&[0, standby]), (true, true));
     assert_eq!(default_of(&[0, 1]), (true, false));
 }
+
+/// Its replica of `default` never settled, so it did not know which votes were moving, and accepted no removal.
+#[test]
+fn a_metadata_leader_that_default_has_dropped_removes_its_dead_successor() {
+    const SUCCESSOR: usize = 3;
+    const PAUSE: Duration = Duration::from_secs(3);
+    let mut cluster = Cluster::started(|name, seed| {
+        let repair = RepairPolicy { voters: Some(3), ..RepairPolicy::default() };
+        BootOptions { repair, ..options(name, seed) }
+    });
+    cluster.run(Cluster::led);
+    wait(&mut cluster, PAUSE);
+    grow(&mut cluster, 4, false);
+    let leader = cluster.leader();
+    let leaving = (leader + 1) % 3;
+    let old = id(&cluster, leaving);
+    let new = id(&cluster, SUCCESSOR);
+    // `default` keeps its leader, because the target does not acknowledge its last entry.
+    cluster.severed.insert((leaving, leader));
+    cluster.put(leader, "k", "v");
+    cluster.ask(leader, plain(Body::MoveLeader(old)));
+    wait(&mut cluster, PAUSE);
+    cluster.heal();
+    wait(&mut cluster, PAUSE);
+    assert!(lane(&cluster, leaving).leads(GroupId::METADATA));
+    assert!(lane(&cluster, leader).leads(GroupId::DEFAULT));
+
+    // The successor falls behind in the metadata group, so only `default` gives it the vote.
+    cluster
+        .ask(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node: old, on: true })));
+    cluster.run(|it| lane(it, SUCCESSOR).metadata().unwrap().members().has_role(new, Role::Voter));
+    cluster.sever(leaving, SUCCESSOR);
+    cluster.sever(leader, SUCCESSOR);
+    cluster.answer(leader, add(4, true));
+    wait(&mut cluster, PAUSE);
+    cluster.heal();
+    cluster.sever(leaving, SUCCESSOR);
+    cluster.run(|it| voters(it, GroupId::DEFAULT).is_some_and(|all| !all.contains(&old)));
+    cluster.kill(SUCCESSOR);
+    wait(&mut cluster, PAUSE);
+
+    // A further change of roles outdates what the leader saw before it was dropped.
+    cluster.answer(leader, add(5, true));
+    cluster.answer(leader, plain(Body::ChangeMembers(MemberChange::Remove(new))));
+    assert!(!metadata(&cluster).members().has(new));
+}

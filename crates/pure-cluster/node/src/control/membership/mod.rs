@@ -111,7 +111,7 @@ impl MembershipReconciler {
         if all_match {
             self.reconciled = applied;
         }
-        if let Some(progress) = vote_progress(host) {
+        if let Some(progress) = vote_progress(host, now) {
             host.votes = progress;
         }
         update_dormancy(host, now, is_standby);
@@ -359,7 +359,7 @@ impl MembershipReconciler {
 
 /// Compares the voters of the metadata group and of `default` with the metadata, if both have committed theirs and a
 /// comparison can find something new.
-fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
+fn vote_progress(host: &ReplicaHost, now: Time) -> Option<VoteProgress> {
     let metadata = host.metadata()?;
     if host.votes.compared == metadata.applied() && host.votes.moving.is_empty() {
         return None;
@@ -371,6 +371,10 @@ fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
         host.groups.get(GroupId::METADATA)?.log.leads() && !wanted.contains(&host.own.me);
     let mut moving = Vec::new();
     for group in [GroupId::METADATA, GroupId::DEFAULT] {
+        // A replica that `default` has dropped may never learn that this is committed.
+        if group == GroupId::DEFAULT && is_leaving_leader && is_excluded_from_default(host, now) {
+            continue;
+        }
         let is_current = host.groups.holds(group) || is_leaving_leader;
         let log = &host.groups.get(group).filter(|it| is_current && is_settled(&it.log))?.log;
         moving.extend(wanted.symmetric_difference(&log.members().voters().into_iter().collect()));
@@ -378,10 +382,15 @@ fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
     Some(VoteProgress { compared: metadata.applied(), moving })
 }
 
+/// Whether the leader of `default` says that this node is not in that group.
+fn is_excluded_from_default(host: &ReplicaHost, now: Time) -> bool {
+    host.net.links.default_lead(now).is_some_and(|(_, lead)| !lead.includes)
+}
+
 /// Marks the replica of `default` as dormant while the group does not keep it current. Once the leader confirms that,
 /// its timers stop: it may have missed the loss of its vote, and would campaign for ever.
 fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
-    let is_excluded = host.net.links.default_lead(now).is_some_and(|(_, lead)| !lead.includes);
+    let is_excluded = is_excluded_from_default(host, now);
     let Some(replica) = host.groups.get_mut(GroupId::DEFAULT) else { return };
     let members = replica.log.members();
     let me = replica.log.me;

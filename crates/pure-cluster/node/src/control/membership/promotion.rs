@@ -29,7 +29,7 @@ fn must_wait(host: &ReplicaHost, now: Time, group: GroupId, node: NodeId) -> boo
     let members = |group| host.groups.get(group).map(|it| it.log.members());
     if group == GroupId::METADATA {
         // A voter that `default` has replaced may not have got the entry that says so.
-        let is_excluded = host.net.links.default_lead(now).is_some_and(|(_, it)| !it.includes);
+        let is_excluded = super::is_excluded_from_default(host, now);
         return !is_excluded && members(GroupId::DEFAULT).is_some_and(|it| !it.votes(node));
     }
     // A group of two voters needs both. So a lone voter gives the first vote away as late as possible.

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use etcd::{Command, Machine, Put};
 use model::Envelope;
-use model::machine::entry::encode;
+use model::machine::entry::{encode, encode_rebuild};
+use model::machine::rebuild::{RebuildAction, RebuildStep, ShardPhase};
 use node::request::snapshot::{Snapshot, Source};
 
 const KEYSPACE: KeyspaceId = KeyspaceId(1);
@@ -151,4 +152,34 @@ fn an_oversized_chunk_length_is_rejected() {
     let mut file = written(snapshot(1))[..116].to_vec();
     file[112..].copy_from_slice(&u32::MAX.to_le_bytes());
     assert_eq!(read(&file), Err(BackupError::Damaged { what: "chunk length" }));
+}
+
+/// The new shard took a zxid for the detached sessions when it opened, which its replicas of release 0.1 did not.
+#[test]
+fn a_shard_that_is_filled_from_a_sealed_one_opens_as_in_release_0_1() {
+    let envelope = Envelope { keyspace: KEYSPACE, ..Envelope::default() };
+    let apply = |machine: &mut zookeeper::Machine, entry: Bytes| {
+        let index = machine.applied().next();
+        machine.apply(index, 0, &entry, &|| true).unwrap().unwrap();
+    };
+    let step = |action| encode_rebuild(&envelope, &RebuildStep { rebuild: Index(1), action });
+    let secret = Bytes::from_static(b"secret");
+    let connect =
+        zookeeper::Command::Connect { id: 0, secret, timeout_ms: 10_000, seen: 0, source: 0 };
+    let mut old = zookeeper::Machine::new(KEYSPACE);
+    apply(&mut old, encode::<zookeeper::Data>(&envelope, &connect));
+    apply(&mut old, step(RebuildAction::SealAndDetach));
+
+    let upload = ShardUpload::new(old.into());
+    let fingerprint = upload.fingerprint();
+    let mut new = zookeeper::Machine::new(KEYSPACE);
+    for page in upload {
+        apply(&mut new, step(RebuildAction::Fill(page)));
+    }
+    let filled = new.report();
+    assert_eq!(filled.fingerprint, fingerprint);
+    assert!(filled.lock_lifetime_ms > 0, "the session is kept");
+    apply(&mut new, step(RebuildAction::Enter(ShardPhase::Open)));
+    assert_eq!(new.report().revision, filled.revision);
+    new.validate();
 }

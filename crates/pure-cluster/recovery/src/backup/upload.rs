@@ -22,7 +22,11 @@ pub struct ShardUpload {
 impl ShardUpload {
     /// All keys and sessions of a state, whose large values must be in memory.
     #[must_use]
-    pub const fn new(state: State) -> Self {
+    pub fn new(mut state: State) -> Self {
+        // The backup may be of a sealed shard, and the cluster that gets it may have members of release 0.1.
+        if let State::ZooKeeper(machine) = &mut state {
+            machine.data_mut().attach_sessions();
+        }
         Self { state, next: Some(TransferCursor::DATA) }
     }
 

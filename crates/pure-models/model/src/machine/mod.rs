@@ -378,6 +378,11 @@ impl<M: DataModel> Machine<M> {
         self.data.discard_value(name);
     }
 
+    /// The data of a state that was read from a backup. That of a replica must change only through its log.
+    pub const fn data_mut(&mut self) -> &mut M {
+        &mut self.data
+    }
+
     /// Calls [`DataModel::sweep`].
     pub fn sweep(&mut self, budget: usize) -> bool {
         self.data.sweep(budget)

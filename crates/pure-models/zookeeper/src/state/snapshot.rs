@@ -192,6 +192,15 @@ impl Partial {
 }
 
 impl Data {
+    /// Gives every session an owner, as cluster version 1 requires. When a shard opens, release 0.1 records
+    /// no event for a session without one, so its replicas would differ from the others.
+    pub fn attach_sessions(&mut self) {
+        let owner = self.zxid;
+        for session in self.sessions.clone().iter().filter(|it| it.owner == NO_OWNER) {
+            self.set_session(session.id, Some(Session { owner, ..session.clone() }));
+        }
+    }
+
     fn add_session(&mut self, session: Session, time: SessionTime) -> Result<(), SnapshotError> {
         let is_valid = session.id == time.id && time.ttl_ms > 0 && session.id < self.next_zxid();
         refuse_if(!is_valid || !self.timers.restore(time), "a session is invalid or repeated")?;

@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "At least half of the members of {{ $labels.job }} do not answer."
           action: Start the members that are down. Recover from a survivor or a backup only if their disks are lost.
-          guide: docs/guides/lost-majority.md
+          guide: docs/guides/troubleshooting.md
       - alert: TrimaranNoLeader
         expr: etcd_server_has_leader == 0
         for: 30s
@@ -27,7 +27,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} knows no leader, so it cannot serve writes."
           action: Run `trimaran status`. Start the members that are down, and check that all reach each other's peer port.
-          guide: docs/guides/three-machines.md
+          guide: docs/guides/troubleshooting.md
       - alert: TrimaranFrequentElections
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 4
         for: 5m
@@ -157,7 +157,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail."
           action: Run `trimaran status`. `trimaran_requests_refused_total` and `trimaran_client_budget_refused_total` give the reasons.
-          guide: docs/guides/metrics.md
+          guide: docs/guides/troubleshooting.md
       - alert: TrimaranRequestsSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(grpc_server_handling_seconds_bucket{
@@ -167,7 +167,7 @@ groups:
         annotations:
           summary: "One in 100 reads and writes at {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}."
           action: Search its log for "a request was slow". Each such line says where the time went.
-          guide: docs/guides/alerts.md
+          guide: docs/guides/far-and-slow.md
       - alert: TrimaranConnectionsAlmostExhausted
         expr: trimaran_client_connections / trimaran_client_connections_max > 0.8
         for: 5m
@@ -182,7 +182,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the memory that it may use."
-          action: Give it more memory, or delete keys and compact. All data is held in memory.
+          action: Give it more memory, or delete keys and compact.
           guide: docs/reference/bounds.md
 
   - name: trimaran-security

@@ -51,6 +51,10 @@ impl Check<'_> {
     async fn follow(&self, attempt: &Attempt<'_>, method: &str, url: Url) -> Fallible<Report> {
         let body = Bytes::from(self.body.to_owned());
         let mut hop = Hop { url, method: method.parse()?, headers: self.header_map()?, body };
+        if attempt.probe.is_remote {
+            // The target may be an agent of this host, which would take the check's author for a local caller.
+            hop.headers.try_insert(ingress::forwarded::VIA, HeaderValue::from_static("check"))?;
+        }
         for _ in 0..=REDIRECTS_MAX {
             match hop.send(attempt, self.follows_redirects).await? {
                 ControlFlow::Continue(next) => hop = next,
@@ -105,7 +109,7 @@ fn shown(url: &Url) -> String {
 struct Hop {
     url: Url,
     method: Method,
-    /// Only those of the check's definition.
+    /// Without the defaults, which depend on the URL.
     headers: HeaderMap,
     body: Bytes,
 }

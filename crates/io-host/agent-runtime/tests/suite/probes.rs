@@ -323,13 +323,29 @@ async fn a_remote_check_reaches_no_special_address_in_any_notation() {
     expect(Probe { is_remote: true, ..program(&["true"]) }, Critical, "may not run").await;
 }
 
-#[tokio::test]
-#[ignore = "needs a default route"]
-async fn a_remote_check_is_not_redirected_to_loopback() {
+async fn web_server_beyond_loopback() -> SocketAddr {
     // This sends nothing, and finds an address of this host.
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect("192.0.2.1:9").unwrap();
-    let outer = listen(&socket.local_addr().unwrap().ip().to_string(), None, web).await;
+    listen(&socket.local_addr().unwrap().ip().to_string(), None, web).await
+}
+
+/// It could call its own agent, and register a second check that reached loopback.
+#[tokio::test]
+#[ignore = "needs a default route"]
+async fn the_requests_of_a_remote_check_are_marked_as_forwarded() {
+    let outer = web_server_beyond_loopback().await;
+    for path in ["/", "/307?/"] {
+        let local = request("PUT", &format!("http://{outer}{path}"), &[], "{}");
+        expect(Probe { is_remote: true, ..local.clone() }, Passing, "Trimaran-Via: check").await;
+        assert!(!expect(local, Passing, "").await.contains("Trimaran-Via"));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a default route"]
+async fn a_remote_check_is_not_redirected_to_loopback() {
+    let outer = web_server_beyond_loopback().await;
     let inner = web_server().await;
     let redirect = get(&format!("http://{outer}/302?http://{inner}/"));
     expect(Probe { is_remote: true, ..get(&format!("http://{outer}/hops/1")) }, Passing, "").await;

@@ -259,7 +259,11 @@ impl RunningMember {
         let listed = cx.config.policy.listed.iter().flat_map(|it| &it.peer_urls);
         let known = cx.record.members.values().flat_map(|it| it.urls());
         let reported = self.moving.iter().flat_map(|it| &it.reported_urls);
-        known.chain(reported).chain(listed).chain(cx.seed_urls()).any(|url| credential(url))
+        // Anybody can answer at a plain URL, and `--initial-cluster` may still have those from before TLS.
+        let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs://");
+        let needs_tls = known.clone().chain(self.waits_at().unwrap_or_default()).all(is_secure);
+        let mut urls = known.chain(reported).chain(listed).chain(cx.seed_urls());
+        urls.any(|url| (is_secure(url) || !needs_tls) && credential(url))
     }
 
     /// Completes the answer. Returns a change of the members that the question asks for.

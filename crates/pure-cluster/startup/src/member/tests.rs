@@ -121,3 +121,25 @@ fn a_node_that_may_have_lost_its_peers_is_not_standalone() {
     assert!(!is_standalone(|cx, _| _ = cx.record.members.entry(NodeId(2)).or_default()));
     assert!(!is_standalone(|cx, _| cx.config.peer_urls = vec!["http://a:1".into()]));
 }
+
+/// The member `a` of a cluster with `b`. Its configuration still lists this URL.
+fn member_with_tls(cx: &mut StartContext, outdated_url: &str) -> RunningMember {
+    let member = empty_member(cx);
+    cx.record.members.entry(NodeId(1)).or_default().recorded = vec!["https://a:1".into()];
+    cx.record.members.entry(NodeId(2)).or_default().recorded = vec!["https://b:1".into()];
+    let peer_urls = vec![outdated_url.into()];
+    cx.config.policy.listed =
+        vec![metadata::bootstrap::MemberSpec { name: "old".into(), peer_urls }];
+    member
+}
+
+/// A process without a certificate, at a peer port from before TLS, could take the place of a member.
+#[test]
+fn a_configured_plain_url_is_not_trusted_once_all_members_have_tls() {
+    let mut cx = context();
+    let member = member_with_tls(&mut cx, "http://b:2");
+    let no_certificate = |url: &str| url.starts_with("http://");
+    assert!(!member.is_trusted(&cx, &no_certificate));
+    cx.record.members.entry(NodeId(2)).or_default().recorded = vec!["http://b:1".into()];
+    assert!(member.is_trusted(&cx, &no_certificate));
+}

@@ -430,9 +430,14 @@ impl RunningMember {
             }
             return;
         }
+        // The configuration may still name a member that was removed, and that has kept its certificate.
+        let is_member =
+            cx.record.members.values().flat_map(|it| it.urls()).any(|it| credential(it));
         // A node on an empty disk may have the id of one that it is to replace.
-        self.is_removed |=
-            answer.is_removed && self.view.may_vote && self.leaderless_for(cx) >= NOTICE_TIME;
+        self.is_removed |= is_member
+            && answer.is_removed
+            && self.view.may_vote
+            && self.leaderless_for(cx) >= NOTICE_TIME;
         cx.meet(core::slice::from_ref(url));
         let mut check = CopyCheck::Unknown;
         if let Some((announcement, report)) = announcement.zip(unpack::<PeerReport>(&answer.report))
@@ -442,7 +447,7 @@ impl RunningMember {
                 self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
             check = report.check;
-            self.on_report(cx, url, report, answer);
+            self.on_report(cx, url, report, answer, is_member);
         } else if answer.introduction.is_none() {
             // Release 0.1 says only that `member update` has given this member the new address.
             check = if answer.id == self.origin.node.0 {
@@ -459,10 +464,17 @@ impl RunningMember {
         }
     }
 
-    fn on_report(&mut self, cx: &mut StartContext, url: &str, report: PeerReport, answer: &Answer) {
+    fn on_report(
+        &mut self,
+        cx: &mut StartContext,
+        url: &str,
+        report: PeerReport,
+        answer: &Answer,
+        is_member: bool,
+    ) {
         for (id, address) in report.addresses.iter().filter(|(id, _)| **id != self.origin.node) {
             match cx.record.members.get(id) {
-                Some(known) if known.since < address.since => {
+                Some(known) if is_member && known.since < address.since => {
                     peers::follow(cx, *id, address, false)
                 }
                 _ if self.moving.is_some() => cx.learn(&address.urls),
@@ -475,7 +487,7 @@ impl RunningMember {
                 moving.reported_urls =
                     report.addresses.into_values().flat_map(|it| it.urls).collect();
             }
-        } else if self.led.is_none() && report.check == CopyCheck::Superseded {
+        } else if is_member && self.led.is_none() && report.check == CopyCheck::Superseded {
             cx.enter(StartState::Refused(format!(
                 "{url} knows that the member has moved on with another directory"
             )));

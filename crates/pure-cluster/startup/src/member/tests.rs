@@ -143,3 +143,38 @@ fn a_configured_plain_url_is_not_trusted_once_all_members_have_tls() {
     cx.record.members.entry(NodeId(2)).or_default().recorded = vec!["http://b:1".into()];
     assert!(member.is_trusted(&cx, &no_certificate));
 }
+
+/// A removed member that was still in `--initial-cluster` could have the links to any member sent to itself.
+#[test]
+fn only_a_members_certificate_moves_a_peer_or_ends_this_node() {
+    for url in ["https://b:1", "https://removed:1"] {
+        let mut cx = context();
+        let mut member = member_with_tls(&mut cx, "https://removed:1");
+        member.view.may_vote = true;
+        cx.now = Time::ZERO + NOTICE_TIME;
+        let address = MemberAddress { urls: vec!["https://c:1".into()], since: 9 };
+        let addresses = BTreeMap::from([(NodeId(2), address)]);
+        let report = PeerReport { check: CopyCheck::Superseded, voters: Vec::new(), addresses };
+        let answer = Answer {
+            introduction: Some(Introduction { process: 2, ..member.introduction(&cx) }),
+            report: encode(&report),
+            is_removed: true,
+            ..Answer::default()
+        };
+        let hello = Hello {
+            cluster: ClusterId(1),
+            node: NodeId(3),
+            incarnation: Incarnation(3),
+            to: NodeId(0),
+            class: node::event::Class::Urgent,
+            registered: None,
+            introduces: true,
+        };
+        let outcome = AskOutcome::Answered { hello, answer: answer.into() };
+        member.on_outcome(&mut cx, &String::from(url), Time::ZERO, &outcome, &|it| it == url);
+        let is_member = url == "https://b:1";
+        assert_eq!(cx.record.members[&NodeId(2)].since == 9, is_member);
+        assert_eq!(member.is_removed, is_member);
+        assert_eq!(matches!(cx.record.state, StartState::Refused(_)), is_member);
+    }
+}

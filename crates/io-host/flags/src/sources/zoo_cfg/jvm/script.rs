@@ -235,11 +235,20 @@ impl Shell {
             name.push(letter);
         }
         let operation = if has_braces { self.enclosed(text, "}", depth) } else { String::new() };
+        let value = self.get(&name).unwrap_or_default();
+        if let Some(alternative) = operation.trim_start_matches(':').strip_prefix('+') {
+            return match value {
+                "" => String::new(),
+                _ if value.starts_with(UNKNOWN) => computed(alternative),
+                _ => alternative.into(),
+            };
+        }
         match operation.trim_start_matches(':').strip_prefix(['-', '=']) {
             Some(default) => self.get(&name).unwrap_or(default).into(),
-            None if !operation.is_empty() => computed(&operation),
+            // An edit such as `${NAME/A/B}` may keep the properties of the value.
+            None if !operation.is_empty() => computed(&format!("{value} {operation}")),
             None if name.is_empty() => "$".into(),
-            None => self.get(&name).unwrap_or_default().into(),
+            None => value.into(),
         }
     }
 }

@@ -61,6 +61,8 @@ fn assignments_are_followed_as_a_shell_would() {
         "f() { return; }; true || exit 1; JVMFLAGS=-Djute.maxbuffer=7",
         "JVMFLAGS=-Djute.maxbuffer=7; true && JVMFLAGS=\"$JVMFLAGS -Xmx1g\"",
         ". $ZOOCFGDIR/more 2>/dev/null",
+        "JVMFLAGS=-Djute.maxbuffer=7; JVMFLAGS=\"${JVMFLAGS:+$JVMFLAGS }-Xmx1g\"",
+        "JVMFLAGS=\"-Djute.maxbuffer=7 ${UNSET:+-Djute.maxbuffer=1}\"",
     ] {
         let more = "source $ZOOCFGDIR/more\nSERVER_JVMFLAGS='-Djute.maxbuffer=7'";
         let cfg = started(Program::ZkServer, &[], &[("environment", script), ("more", more)]);
@@ -84,6 +86,8 @@ fn a_property_that_only_a_shell_could_compute_is_refused() {
         "JVMFLAGS=-Djute.maxbuffer=7; true && JVMFLAGS=-Xmx1g",
         "JVMFLAGS=-Djute.maxbuffer=7; true && unset JVMFLAGS",
         "declare -x JVMFLAGS=-Djute.maxbuffer=7",
+        "JVMFLAGS='-Xmx1g -Djute.maxbuffer=7'; JVMFLAGS=${JVMFLAGS/1g/2g}",
+        "A=$(cat f); JVMFLAGS=${A:+-Djute.maxbuffer=7}",
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_err_and(|it| it.contains("jute.maxbuffer in")), "{script}");

@@ -66,6 +66,7 @@ impl Shell {
         let outer_blocks = self.blocks;
         let mut words = Vec::new();
         let mut is_after_operator = false;
+        let mut delimiters: Vec<String> = Vec::new();
         while let Some(&next) = text.peek() {
             match next {
                 '#' => while text.next_if(|it| *it != '\n').is_some() {},
@@ -76,9 +77,20 @@ impl Shell {
                         self.command(&std::mem::take(&mut words), path, is_after_operator)?;
                         is_after_operator = matches!(next, '&' | '|');
                     }
+                    if next == '\n' {
+                        for delimiter in std::mem::take(&mut delimiters) {
+                            self.skip(&here_document(&mut text, &delimiter), path);
+                        }
+                    }
+                }
+                '<' => {
+                    if std::iter::from_fn(|| text.next_if_eq(&'<')).count() == 2 {
+                        while text.next_if(|it| "- \t".contains(*it)).is_some() {}
+                        delimiters.push(self.word(&mut text, " \t\n;&|<>", 0));
+                    }
                 }
                 _ => {
-                    let word = self.word(&mut text, " \t\n;&|", 0);
+                    let word = self.word(&mut text, " \t\n;&|<", 0);
                     if !word.is_empty() {
                         words.push(word);
                     }
@@ -251,6 +263,19 @@ impl Shell {
             None => value.into(),
         }
     }
+}
+
+/// Reads the words of a here-document. They are no commands, but a command may turn them into options.
+fn here_document(text: &mut Text<'_>, delimiter: &str) -> String {
+    let mut words = String::new();
+    while text.peek().is_some() {
+        let line: String = text.by_ref().take_while(|it| *it != '\n').collect();
+        if line.trim_start_matches('\t') == delimiter {
+            break;
+        }
+        words.extend([line.as_str(), " "]);
+    }
+    words.replace(['"', '\''], "").replace("=-D", " -D")
 }
 
 /// What `code` expands to. The properties in it stay with an unknown value, so that they are noticed, but not used.

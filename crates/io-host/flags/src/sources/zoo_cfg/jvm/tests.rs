@@ -61,6 +61,8 @@ fn assignments_are_followed_as_a_shell_would() {
         "f() { return; }; true || exit 1; JVMFLAGS=-Djute.maxbuffer=7",
         "JVMFLAGS=-Djute.maxbuffer=7; true && JVMFLAGS=\"$JVMFLAGS -Xmx1g\"",
         ". $ZOOCFGDIR/more 2>/dev/null",
+        "JVMFLAGS=-Djute.maxbuffer=7\n: <<'OFF'\nJVMFLAGS=-Xmx1g\nOFF",
+        "cat<<- END >f\n\tit's text\n\tEND\ncat <<<a <f\nJVMFLAGS=-Djute.maxbuffer=7",
         "JVMFLAGS=-Djute.maxbuffer=7; JVMFLAGS=\"${JVMFLAGS:+$JVMFLAGS }-Xmx1g\"",
         "JVMFLAGS=\"-Djute.maxbuffer=7 ${UNSET:+-Djute.maxbuffer=1}\"",
     ] {
@@ -86,6 +88,7 @@ fn a_property_that_only_a_shell_could_compute_is_refused() {
         "JVMFLAGS=-Djute.maxbuffer=7; true && JVMFLAGS=-Xmx1g",
         "JVMFLAGS=-Djute.maxbuffer=7; true && unset JVMFLAGS",
         "declare -x JVMFLAGS=-Djute.maxbuffer=7",
+        ": <<OFF\nJVMFLAGS=\"-Djute.maxbuffer=7\"\nOFF",
         "JVMFLAGS='-Xmx1g -Djute.maxbuffer=7'; JVMFLAGS=${JVMFLAGS/1g/2g}",
         "A=$(cat f); JVMFLAGS=${A:+-Djute.maxbuffer=7}",
     ] {

@@ -277,6 +277,16 @@ impl ZooCfg {
 
     fn add_listeners(&mut self, keys: &mut Keys, given: &GivenFlags) -> Result<(), String> {
         let own = self.servers.as_ref().and_then(|it| client_address(&it.own));
+        // ZooKeeper refuses this too.
+        if own.is_some_and(|it| it.starts_with("0.0.0.0:") || it.starts_with("[::]:"))
+            && let Some(host) = keys.get("clientPortAddress")
+            && !socket(&address(host, "0")).is_ok_and(|it| it.ip().is_unspecified())
+        {
+            return Err(format!(
+                "clientPortAddress is {host}, but this node's server.N line serves clients on all addresses; \
+                 end that line with ;ADDRESS:PORT, or remove clientPortAddress"
+            ));
+        }
         let mut addresses = Vec::new();
         for (scheme, key, own) in [("tcp", "clientPort", own), ("tls", "secureClientPort", None)] {
             let host = keys.remove(&format!("{key}Address")).unwrap_or_else(|| "0.0.0.0".into());

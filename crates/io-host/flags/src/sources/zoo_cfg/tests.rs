@@ -176,3 +176,16 @@ fn only_the_first_server_of_a_host_has_the_usual_port_for_etcd() {
         assert_eq!(url("2").unwrap_or_default(), expected, "{lines}");
     }
 }
+
+/// The node listened on all addresses, without a warning.
+#[test]
+fn a_server_line_cannot_widen_the_client_port_address() {
+    let with = |host: &str, client: &str| {
+        parsed(&format!("clientPortAddress={host}\nserver.1=127.0.0.1:2:3;{client}"), None)
+    };
+    for client in ["1", "0.0.0.0:1", "[::]:1"] {
+        assert!(with("127.0.0.1", client).is_err_and(|it| it.contains("on all addresses")));
+        with("0.0.0.0", client).unwrap();
+    }
+    with("127.0.0.1", "127.0.0.1:1").unwrap();
+}

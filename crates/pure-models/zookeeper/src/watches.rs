@@ -193,14 +193,15 @@ impl Watches {
         if self.by_path.is_empty() {
             return Meter::VISIT;
         }
-        let mut fired = BTreeSet::new();
         let on_own_path: Vec<_> = self.on_path(&change.path, only).collect();
+        let mut fired = Vec::with_capacity(on_own_path.len());
         let mut visits = 1 + on_own_path.len();
         for (connection, held) in on_own_path.into_iter().filter(|(_, held)| held & kinds != 0) {
-            if !self.paused.contains_key(&connection) {
-                self.set(connection, change.path.bytes(), held & !(kinds & (DATA | CHILDREN)));
+            let remaining = held & !(kinds & (DATA | CHILDREN));
+            if remaining != held && !self.paused.contains_key(&connection) {
+                self.set(connection, change.path.bytes(), remaining);
             }
-            fired.insert(connection);
+            fired.push(connection);
         }
         if self.recursive > 0 && kinds & RECURSIVE != 0 {
             for path in change.path.ancestors().skip(1) {
@@ -210,6 +211,9 @@ impl Watches {
                     fired.extend((held & RECURSIVE != 0).then_some(connection));
                 }
             }
+            // The connections of each path are in order, and the stable sort merges such runs.
+            fired.sort();
+            fired.dedup();
         }
         visits += fired.len() * change.acls.len();
         // An event reveals a path (CVE-2024-23944).

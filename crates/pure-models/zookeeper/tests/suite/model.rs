@@ -258,6 +258,30 @@ fn each_watch_kind_gets_its_events_except_for_unreadable_znodes() {
     }
 }
 
+#[test]
+fn connections_with_several_watches_get_one_event_each_in_order() {
+    let mut tree = Tree::new();
+    let mut watches = Watches::default();
+    tree.write(vec![create("/a")]);
+    for (id, path, kind) in [
+        (1, "/", WatchKind::Recursive),
+        (2, "/", WatchKind::Recursive),
+        (2, "/a", WatchKind::Persistent),
+        (3, "/a", WatchKind::Data),
+    ] {
+        let query = tree.query(Read::Watch { path: path.into(), kind, since: i64::MAX });
+        watches.on_read(ConnectionId(id), &query, &mut tree.machine.query(&query));
+    }
+    let from = tree.machine.revision().next();
+    tree.write(vec![set("/a", "1"), set("/a", "2")]);
+    let mut notified = Vec::new();
+    for change in tree.machine.changes_since(from).unwrap() {
+        watches.on_change(&change, None, &mut |id, _| notified.push(id.0));
+    }
+    assert_eq!(notified, [1, 2, 3, 1, 2]);
+    watches.validate();
+}
+
 /// Anybody could open sessions without end, also without a user.
 #[test]
 fn source_at_its_session_limit_is_throttled_until_a_session_closes() {

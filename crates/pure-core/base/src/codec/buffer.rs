@@ -87,6 +87,10 @@ impl Writer for Vec<u8> {
     #[inline]
     fn put_bytes(&mut self, bytes: &[u8]) {
         self.put_varint(bytes.len() as u64);
+        if bytes.len() > self.capacity() - self.len() {
+            // A large value would fill the new buffer exactly, and the next field would double it.
+            self.reserve(bytes.len() + bytes.len() / 64);
+        }
         self.extend_from_slice(bytes);
     }
 }
@@ -233,6 +237,14 @@ mod tests {
         }
         assert_eq!(reader.bytes().as_deref(), Ok(&b"end"[..]));
         assert_eq!(reader.finish(), Ok(()));
+    }
+
+    #[test]
+    fn a_field_after_a_large_value_does_not_double_the_buffer() {
+        let mut bytes = Vec::new();
+        bytes.put_bytes(&[9; 100_000]);
+        bytes.put_u64(7);
+        assert!(bytes.capacity() < 110_000, "{}", bytes.capacity());
     }
 
     #[test]

@@ -4,7 +4,6 @@ use crate::key::{self, Topic};
 use crate::state::table::Table;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
-use alloc::vec::Vec;
 use model::Meter;
 
 /// The nodes that a command has changed in a way that all their services show. The services follow at the end of the
@@ -20,12 +19,18 @@ impl ChangedNodes {
 
     pub(in crate::state) fn touch_services(self, table: &mut Table) {
         for node in self.0 {
-            let rows: Vec<_> =
-                table.scan(key::on_node(key::SERVICES, &node, "")).cloned().collect();
-            table.meter_mut().charge(Meter::VISIT * rows.len() as u64);
-            let names: BTreeSet<&str> =
-                rows.iter().filter_map(|row| Some(row.service()?.name.as_str())).collect();
-            names.into_iter().for_each(|name| table.touch(Topic::Service(name)));
+            let mut names = BTreeSet::new();
+            let mut work = 0;
+            for row in table.scan(key::on_node(key::SERVICES, &node, "")) {
+                work += Meter::VISIT;
+                if let Some(service) = row.service()
+                    && !names.contains(&service.name)
+                {
+                    names.insert(service.name.clone());
+                }
+            }
+            table.meter_mut().charge(work);
+            names.iter().for_each(|name| table.touch(Topic::Service(name)));
         }
     }
 }

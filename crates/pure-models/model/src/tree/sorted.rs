@@ -47,6 +47,10 @@ impl<T: Item> Sorted<T> {
                 return bytes.place(&self.differences, at, nearest);
             }
         }
+        // Revisions, ids and times mostly ascend.
+        if self.items.last().is_some_and(|last| last.key() < key) {
+            return Err(self.items.len());
+        }
         self.items.binary_search_by(|item| item.key().cmp(key))
     }
 

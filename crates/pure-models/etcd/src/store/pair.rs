@@ -299,6 +299,8 @@ impl Pair {
         TrustedReader(self.as_ref().get(at..).unwrap_or_default()).u64()
     }
 
+    /// Most callers need one field. Inlining lets the compiler skip the values of the others.
+    #[inline(always)]
     fn head(&self) -> PairHeader<'_> {
         let flags = self.flags();
         let mut reader = TrustedReader(self.as_ref().get(FIXED_BYTES..).unwrap_or_default());

@@ -49,6 +49,8 @@ const BUFFER_BYTES: usize = 2 << 10;
 const PIPELINED_READ_BYTES: usize = 8 << 10;
 /// The converters encode and free a reply that takes more memory.
 const INLINE_BYTES_MAX: usize = 256 << 10;
+/// Other tasks run after a write of this size. The socket of a fast client is never full, so a large reply would hold the thread.
+const WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// The time limit for a session to begin, and that for the last replies to be sent.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -243,6 +245,7 @@ impl<'a> Client<'a> {
             }
             let is_reading = self.charge()?;
             let end = if self.pings.holds_output() { self.written } else { self.output.len() };
+            let end = end.min(self.written + WRITE_BYTES_MAX);
             let unsent = self.output.get(self.written..end).unwrap_or_default();
             let write = async {
                 if unsent.is_empty() {
@@ -258,6 +261,9 @@ impl<'a> Client<'a> {
                     // Nearly always nothing is left to flush, which saves a round of this loop.
                     is_flushed = count == 0 || matches!(writer.flush().now_or_never(), Some(Ok(())));
                     self.on_written(count);
+                    if count == WRITE_BYTES_MAX {
+                        yield_now().await;
+                    }
                 }
                 Some(encoded) = OptionFuture::from(self.encoding.as_mut()) => self.on_encoded(encoded)?,
                 output = self.lane.next(), if self.encoding.is_none() => {

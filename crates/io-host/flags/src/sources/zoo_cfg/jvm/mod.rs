@@ -100,6 +100,9 @@ impl Launch<'_> {
         if let Some(dir) = &self.args.zookeeper_bin_dir {
             shell.source(&dir.join("zkEnv.sh"))?;
         }
+        shell.add_lost_properties(|option| {
+            property(option).is_some_and(|(key, value)| table::is_binding(&key, &value))
+        });
         let mut notices = Notices::default();
         if self.args.jvm_option.iter().any(|it| it == link::STANDALONE_CLASS)
             && keys.keys().filter(|it| it.starts_with("server.")).count() > 1
@@ -202,7 +205,8 @@ fn report_unread(
 }
 
 fn report_unfollowed(key: &str, value: &str, place: &str, notices: &mut Notices) {
-    let why = "it depends on a condition or a command, and scripts are read, not run";
+    let why =
+        "it depends on a condition or a command, or is overwritten, and scripts are read, not run";
     if table::matches(table::OF_LOG, key) {
         notices.warn(format!("{key} in {place}"), why, REMEDY);
     } else if table::is_binding(key, value) {

@@ -26,6 +26,10 @@ pub(super) struct Shell {
     pub(super) unfollowed: BTreeMap<PathBuf, String>,
     /// The scripts that include code that cannot be found.
     pub(super) incomplete: BTreeSet<PathBuf>,
+    /// The properties in the text of each script, whatever the syntax around them.
+    named: BTreeMap<PathBuf, BTreeSet<String>>,
+    /// All that was assigned to the variables of clients.
+    of_clients: String,
     visited: BTreeSet<PathBuf>,
     /// The number of open conditions, loops and functions.
     blocks: usize,
@@ -62,6 +66,7 @@ impl Shell {
             return Err(format!("{}: at most {NESTING_MAX} scripts are read", path.display()));
         }
         let script = read_text(path)?;
+        self.named.insert(path.into(), named_properties(&script));
         let mut text = script.chars().peekable();
         let outer_blocks = self.blocks;
         let mut words = Vec::new();
@@ -79,7 +84,7 @@ impl Shell {
                     }
                     if next == '\n' {
                         for delimiter in std::mem::take(&mut delimiters) {
-                            self.skip(&here_document(&mut text, &delimiter), path);
+                            skip_here_document(&mut text, &delimiter);
                         }
                     }
                 }
@@ -100,6 +105,24 @@ impl Shell {
         self.command(&words, path, is_after_operator)?;
         self.blocks = outer_blocks;
         Ok(())
+    }
+
+    /// Counts a property as unfollowed if a script names it, but no variable has it in the end. This reader knows only a
+    /// part of the shell's syntax, so it cannot tell a property that the script drops from one that it has lost itself.
+    pub(super) fn add_lost_properties(&mut self, matters: impl Fn(&str) -> bool) {
+        for (path, options) in std::mem::take(&mut self.named) {
+            for option in options {
+                if matters(&option) && !self.has_option(&option) {
+                    self.skip(&option, &path);
+                }
+            }
+        }
+    }
+
+    fn has_option(&self, start: &str) -> bool {
+        let texts = self.variables.values().chain(self.unfollowed.values());
+        let mut words = texts.chain([&self.of_clients]).flat_map(|it| it.split_whitespace());
+        words.any(|it| it.trim_start_matches(['"', '\'']).starts_with(start))
     }
 
     fn command(&mut self, words: &[String], path: &Path, is_guarded: bool) -> Result<(), String> {
@@ -170,10 +193,14 @@ impl Shell {
 
     fn assign(&mut self, target: &str, value: &str, path: &Path) {
         let name = target.trim_end_matches('+');
+        let is_of_clients = name.starts_with("CLIENT_");
+        if is_of_clients {
+            self.of_clients.extend([" ", value]);
+        }
         if self.blocks == 0 {
             let kept = if name == target { "" } else { self.get(name).unwrap_or_default() };
             self.variables.insert(name.into(), format!("{kept}{value}"));
-        } else if !name.starts_with("CLIENT_") {
+        } else if !is_of_clients {
             self.skip(value, path);
             // Options are judged one by one. An inherited variable stays, because the usual condition is that it is not set.
             let is_options = |text: &str| text.split_whitespace().any(|it| it.starts_with('-'));
@@ -257,25 +284,34 @@ impl Shell {
         }
         match operation.trim_start_matches(':').strip_prefix(['-', '=']) {
             Some(default) => self.get(&name).unwrap_or(default).into(),
-            // An edit such as `${NAME/A/B}` may keep the properties of the value.
-            None if !operation.is_empty() => computed(&format!("{value} {operation}")),
+            None if !operation.is_empty() => computed(&operation),
             None if name.is_empty() => "$".into(),
             None => value.into(),
         }
     }
 }
 
-/// Reads the words of a here-document. They are no commands, but a command may turn them into options.
-fn here_document(text: &mut Text<'_>, delimiter: &str) -> String {
-    let mut words = String::new();
+/// Each `-D` outside the comments, up to the first character that a shell may interpret.
+fn named_properties(script: &str) -> BTreeSet<String> {
+    let mut options = BTreeSet::new();
+    for line in script.lines() {
+        let words = line.split_whitespace().take_while(|it| !it.starts_with('#'));
+        for piece in words.flat_map(|word| word.split(|it: char| "\"'`$\\;&|<>(){}".contains(it))) {
+            if let Some((_, rest)) = piece.split_once("-D") {
+                options.insert(format!("-D{rest}"));
+            }
+        }
+    }
+    options
+}
+
+fn skip_here_document(text: &mut Text<'_>, delimiter: &str) {
     while text.peek().is_some() {
         let line: String = text.by_ref().take_while(|it| *it != '\n').collect();
         if line.trim_start_matches('\t') == delimiter {
             break;
         }
-        words.extend([line.as_str(), " "]);
     }
-    words.replace(['"', '\''], "").replace("=-D", " -D")
 }
 
 /// What `code` expands to. The properties in it stay with an unknown value, so that they are noticed, but not used.

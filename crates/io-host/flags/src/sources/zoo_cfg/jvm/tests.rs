@@ -64,7 +64,8 @@ fn assignments_are_followed_as_a_shell_would() {
         "JVMFLAGS=-Djute.maxbuffer=7\n: <<'OFF'\nJVMFLAGS=-Xmx1g\nOFF",
         "cat<<- END >f\n\tit's text\n\tEND\ncat <<<a <f\nJVMFLAGS=-Djute.maxbuffer=7",
         "JVMFLAGS=-Djute.maxbuffer=7; JVMFLAGS=\"${JVMFLAGS:+$JVMFLAGS }-Xmx1g\"",
-        "JVMFLAGS=\"-Djute.maxbuffer=7 ${UNSET:+-Djute.maxbuffer=1}\"",
+        "JVMFLAGS=-Djute.maxbuffer=7${UNSET:+1}",
+        "true && CLIENT_JVMFLAGS=-Djute.maxbuffer=1\nJVMFLAGS=-Djute.maxbuffer=7",
     ] {
         let more = "source $ZOOCFGDIR/more\nSERVER_JVMFLAGS='-Djute.maxbuffer=7'";
         let cfg = started(Program::ZkServer, &[], &[("environment", script), ("more", more)]);
@@ -94,6 +95,21 @@ fn a_property_that_only_a_shell_could_compute_is_refused() {
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_err_and(|it| it.contains("jute.maxbuffer in")), "{script}");
+    }
+}
+
+/// Each piece of syntax that the reader did not know could drop the login.
+#[test]
+fn a_property_that_a_script_names_and_the_result_lacks_is_refused() {
+    for script in [
+        "JVMFLAGS=LOGIN\n(\nJVMFLAGS=-Xmx1g\n)",
+        "JVMFLAGS=LOGIN\n(\nJVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=false\n)",
+        "JVMFLAGS=LOGIN\nJVMFLAGS=-Xmx1g | cat",
+        "A=$(cat f); JVMFLAGS=${A:-LOGIN}",
+        "A=(LOGIN); JVMFLAGS=${A[*]}",
+    ] {
+        let cfg = started(Program::ZkServer, &[], &[("java.env", &script.replace("LOGIN", LOGIN))]);
+        assert!(cfg.notices.check().is_err_and(|it| it.contains("SASLAuth in")), "{script}");
     }
 }
 

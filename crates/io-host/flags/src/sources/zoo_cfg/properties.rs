@@ -1,5 +1,6 @@
 //! Reads ZooKeeper's configuration file, which has the format of Java's properties.
 
+use super::table;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
@@ -25,6 +26,11 @@ const NEVER_EMPTY: [&str; 8] = [
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",
 ];
+
+/// ZooKeeper ignores a key of its file that has the prefix `zookeeper.`. Release 0.1 obeyed it, so a login may depend on
+/// one. These keys can only widen access, and are ignored here too.
+const NEVER_PREFIXED: &str = "skipACL superUser* SASLAuthenticationProvider.superPassword \
+    X509AuthenticationProvider.superUser DigestAuthenticationProvider.superDigest ssl.clientAuth";
 
 /// The keys of the file, overridden by those of its `dynamicConfigFile`.
 pub(super) fn read(path: &Path) -> Result<Keys, String> {
@@ -58,7 +64,9 @@ pub(super) fn parse(text: &str) -> Keys {
         let (key, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
         let value = rest.trim_start().strip_prefix(['=', ':']).unwrap_or(rest);
         if !key.is_empty() {
-            keys.insert(key.trim_start_matches("zookeeper.").into(), value.trim().into());
+            let bare = key.trim_start_matches("zookeeper.");
+            let key = if table::matches(NEVER_PREFIXED, bare) { key } else { bare };
+            keys.insert(key.into(), value.trim().into());
         }
     }
     keys

@@ -189,3 +189,14 @@ fn a_server_line_cannot_widen_the_client_port_address() {
     }
     with("127.0.0.1", "127.0.0.1:1").unwrap();
 }
+
+/// ZooKeeper ignores these lines, so a move opened its tree.
+#[test]
+fn a_key_with_the_prefix_of_a_property_lets_nobody_pass_acls() {
+    let text = "clientPort=1\nzookeeper.skipACL=yes\nzookeeper.superUser=ann\n\
+                zookeeper.sessionRequireClientSASLAuth=true";
+    let cfg = parsed(text, None).unwrap();
+    assert_values(&cfg, &[("zookeeper-skip-acl", "false"), ("zookeeper-require-auth", "sasl")]);
+    assert!(!cfg.values.contains_key("zookeeper-super-users"));
+    assert_eq!(cfg.notices.warnings[0].setting, "zookeeper.skipACL");
+}

@@ -81,7 +81,7 @@ impl NodeHealth {
             && self.member.peer_urls.iter().any(|it| !is_loopback(it))
         {
             return Some(format!(
-                "ask /readyz on the machine of {name}: it advertises a loopback URL, and no socket leads to a member of release 0.1"
+                "ask /readyz on the machine of {name}: it advertises a loopback URL, which other machines cannot reach"
             ));
         }
         let remedy = "or add an address that leads there to --endpoints";
@@ -145,4 +145,24 @@ pub fn newest_with_leader<'a>(
     all: impl Iterator<Item = &'a StatusResponse>,
 ) -> Option<&'a StatusResponse> {
     all.filter(|status| status.leader != 0).max_by_key(|status| status.raft_term)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// It blamed release 0.1 for a member that was only starting.
+    #[test]
+    fn the_hint_for_a_loopback_url_does_not_guess_a_release() {
+        let member = Member {
+            name: "n2".into(),
+            client_urls: vec!["http://127.0.0.1:2379".into()],
+            peer_urls: vec!["http://10.0.0.2:2380".into()],
+            ..Member::default()
+        };
+        let node =
+            NodeHealth { member, status: None, misrouted_url: None, liveness: Liveness::Unknown };
+        let hint = node.access_hint().unwrap();
+        assert!(hint.contains("loopback") && !hint.contains("release"), "{hint}");
+    }
 }

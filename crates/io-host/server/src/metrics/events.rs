@@ -268,7 +268,7 @@ pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
     match obstacle {
         ReplacementObstacle::DuplicateProcess => "another process runs as this member: stop one of them".into(),
         ReplacementObstacle::Shard(group) => format!(
-            "{group} has no majority without the lost disk: start its other holders, put the disk back, or delete its keyspace"
+            "{group} has no majority without the lost disk: start its other holders, or put the disk back; if they are lost for good: trimaran shard recover KEYSPACE"
         ),
         ReplacementObstacle::FixedMembership => {
             "a cluster with --quorums or --votes cannot change its members: put the disk back, or restore a backup".into()
@@ -296,6 +296,13 @@ pub(crate) fn list(nodes: &[base::NodeId]) -> String {
 mod tests {
     use super::*;
     use base::{GroupId, NodeId};
+
+    /// The advice was to delete its keyspace.
+    #[test]
+    fn a_shard_without_a_majority_is_to_be_recovered() {
+        let advice = describe_obstacle(ReplacementObstacle::Shard(GroupId(5)));
+        assert!(advice.contains("shard recover") && !advice.contains("delete"), "{advice}");
+    }
 
     #[test]
     fn event_log_keeps_the_newest_events_with_their_reasons() {

@@ -263,6 +263,12 @@ def shards(target: Target, tab: Tab) -> None:
         tab.click("Delete 9 keys")
         tab.sees("No keys with this prefix")
         check(target.keys("", "--keyspace=carts") == [], "keys are left")
+    with step("a watch that is refused for another reason than shards is tried again"):
+        refusal = '{"result":{"created":true,"canceled":true,"cancel_reason":"too many watches"}}\n'
+        tab.go("overview")
+        tab.page.route("**/v3/watch", lambda route: route.fulfill(body=refusal), times=1)
+        tab.go("keys", keyspace="carts", prefix="o1/")
+        tab.sees("Live", ".foot")
 
 
 def thrift(target: Target, tab: Tab) -> None:

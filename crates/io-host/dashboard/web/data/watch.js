@@ -1,7 +1,6 @@
 // Carries all watches of the page on one stream, because a browser opens only six connections to a host.
 
 import { send } from "./api.js";
-import { cluster } from "./cluster.js";
 import { toPair, wireRange } from "./etcd.js";
 
 /**
@@ -64,20 +63,16 @@ async function open() {
   if (!signal.aborted) all.forEach((watcher) => end(watcher, reason));
 }
 
-function deliver(usage, { created, canceled, events = [] }, length) {
+function deliver(usage, { created, canceled, cancel_reason: why = "", events = [] }, length) {
   const { watcher } = usage;
-  // A cancelled watch has no cause, because its stream goes on. Its range has just been read, so rights are not what it lacks.
-  if (canceled) return end(watcher, created && isSharded(watcher.keyspace) ? "shards" : "broken");
+  // A cancelled watch has only a text and no cause, because its stream goes on.
+  if (canceled) return end(watcher, why.includes("keys are in several shards") ? "shards" : "broken");
   if (created) return watcher.onStart();
   if (Date.now() - usage.since > BUDGET.windowMs) Object.assign(usage, { since: Date.now(), events: 0, bytes: 0 });
   usage.events += events.length;
   usage.bytes += length;
   if (usage.events > BUDGET.events || usage.bytes > BUDGET.bytes) return end(watcher, "busy");
   watcher.onChanges(events.map((it) => ({ pair: toPair(it.kv), isDeletion: it.type === "DELETE" })));
-}
-
-function isSharded(keyspace) {
-  return cluster.value?.keyspaces.some((it) => it.name === keyspace && it.shards.length > 1);
 }
 
 /** The lines of a response. Throws a `RangeError` as soon as one exceeds the budget. */

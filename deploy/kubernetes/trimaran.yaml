@@ -15,7 +15,7 @@ data:
     trimaran-2=http://trimaran-2.trimaran-peers:2380"
   # No TLS: only the NetworkPolicy below restricts access.
   TRIMARAN_INSECURE: "true"
-  # The memory and the volume of a pod must grow with it: see docs/guides/three-machines.md.
+  # The memory and the volume of a pod must grow with it: see docs/guides/sizing.md.
   TRIMARAN_QUOTA_BACKEND_BYTES: "536870912"
 ---
 # For clients: the pods that are ready.

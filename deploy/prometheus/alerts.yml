@@ -51,7 +51,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot look up the name of the member {{ $labels.To }}."
           action: Repair the DNS record or the resolver. `trimaran member list` shows the names.
-          guide: docs/guides/doctor.md
+          guide: docs/guides/troubleshooting.md
 
   - name: trimaran-storage
     rules:
@@ -80,7 +80,7 @@ groups:
           action: >-
             Run `trimaran status`. If disks are full, free space. If the quota is reached, delete keys and compact, then run
             `trimaran alarm disarm`.
-          guide: docs/reference/disk-failures.md
+          guide: docs/guides/troubleshooting.md
       - alert: TrimaranKeyspaceFull
         expr: sum by (job, keyspace) (trimaran_keyspace_alarms{keyspace!="default"}) > 0
         for: 30s

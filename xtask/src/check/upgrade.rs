@@ -1,4 +1,4 @@
-//! Builds this tree and the previous release, and runs `tests/upgrade.sh` with them.
+//! Builds this tree and the previous release, and runs `tests/upgrade.sh` and `interop/programs/upgrade.py` with them.
 
 use std::fs;
 use std::path::{self, PathBuf};
@@ -15,7 +15,8 @@ pub(crate) fn run(old: Option<&str>) -> Result {
     };
     shell::run(&[], "cargo build --quiet -p cli")?;
     let new = shell::target()?.join("debug/trimaran");
-    shell::execute(shell::command("tests/upgrade.sh").args([old, new]))
+    shell::execute(shell::command("tests/upgrade.sh").args([&old, &new]))?;
+    shell::execute(shell::command("python3 -B interop/programs/upgrade.py").args([old, new]))
 }
 
 /// Builds the previous release from the repository's history, unless an earlier run has. Only the program is kept.

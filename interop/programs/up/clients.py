@@ -1,0 +1,237 @@
+"""Gives etcdctl, kazoo and py-consul one interface: numbered keys in a folder, a watch of them, and locks."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import importlib
+import json
+import logging
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Protocol
+
+from harness import Failure, Lab, check, run, wait_for
+from zk import kazoo_client
+
+# No session may end during the test, also while all members restart on a slow machine.
+SESSION_SECONDS = 40
+RETRY_SECONDS = 0.5
+log = logging.getLogger("clients")
+
+
+def install(lab: Lab) -> None:
+    kazoo_client.install(lab)
+    directory = lab.installed / "py-consul"
+    if not (directory / "consul").exists():
+        print("installing py-consul", flush=True)
+        run(sys.executable, "-m", "pip", "install", "--target", directory, "py-consul==1.8.0")
+    sys.path.insert(0, str(directory))
+    handler = logging.FileHandler(lab.logs / "clients.log")
+    handler.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
+    log.addHandler(handler)
+
+
+def repeat(name: str, action: Callable[[], object], pause_seconds: float = RETRY_SECONDS) -> None:
+    """Repeats an action in the background. Calls may fail while members stop, so errors are only logged."""
+
+    def loop() -> None:
+        while True:
+            try:
+                action()
+            except Exception as error:
+                log.warning("%s: %s", name, repr(error)[-300:])
+            time.sleep(pause_seconds)
+
+    threading.Thread(target=loop, daemon=True).start()
+
+
+def number_of(key: str) -> int:
+    return int(key.rpartition("/")[2])
+
+
+class Client(Protocol):
+    name: str
+
+    def put(self, folder: str, number: int, value: bytes) -> None: ...
+
+    def get(self, folder: str, number: int) -> bytes | None:
+        """A linearizable read, like `get_all`."""
+
+    def get_all(self, folder: str) -> dict[int, bytes]: ...
+
+    def watch(self, folder: str) -> Callable[[], list[int]]:
+        """Opens a watch. The result returns the keys that it has reported so far, in their order."""
+
+    def lock(self, name: str) -> contextlib.AbstractContextManager[object]: ...
+
+    def holder(self, name: str) -> str:
+        """Identifies the session that holds a lock."""
+
+
+class Listings:
+    """Turns the listings that a watch gets into events. A key that vanishes and returns becomes a duplicate."""
+
+    def __init__(self) -> None:
+        self.seen: list[int] = []
+        self._last: set[int] = set()
+
+    def add(self, keys: list[str]) -> None:
+        numbers = set(map(number_of, keys))
+        self.seen.extend(sorted(numbers - self._last))
+        self._last = numbers
+
+
+class Etcd:
+    """Each watch and lock is one process. They use a certificate, and writes use the password in `login`."""
+
+    def __init__(self, lab: Lab, name: str, flags: list[str], login: str) -> None:
+        self.lab = lab
+        self.name = name
+        self.login = login
+        self.command = ["etcdctl", "--dial-timeout=20s", "--command-timeout=20s", *flags]
+
+    def put(self, folder: str, number: int, value: bytes) -> None:
+        run(*self.command, f"--user={self.login}", "put", f"{folder}/{number}", input=value.decode())
+
+    def _range(self, *words: str) -> list[Any]:
+        return json.loads(run(*self.command, "get", "--write-out=json", *words)).get("kvs", [])
+
+    @staticmethod
+    def _number(pair: Any) -> int:
+        return number_of(base64.b64decode(pair["key"]).decode())
+
+    def get(self, folder: str, number: int) -> bytes | None:
+        pairs = self._range(f"{folder}/{number}")
+        return base64.b64decode(pairs[0]["value"]) if pairs else None
+
+    def get_all(self, folder: str) -> dict[int, bytes]:
+        return {self._number(it): base64.b64decode(it["value"]) for it in self._range("--prefix", f"{folder}/")}
+
+    def watch(self, folder: str) -> Callable[[], list[int]]:
+        process = self.lab.start(f"{self.name}-watch", [*self.command, "watch", "--rev=1", "--prefix", f"{folder}/"])
+
+        def seen() -> list[int]:
+            check(process.is_running(), f"the watch of {self.name} has ended")
+            return [number_of(line) for line in process.output().splitlines() if line.startswith(f"{folder}/")]
+
+        return seen
+
+    @contextlib.contextmanager
+    def lock(self, name: str) -> Iterator[None]:
+        process = self.lab.start(f"{self.name}-{name}", [*self.command, "lock", f"--ttl={SESSION_SECONDS}", name])
+        while f"\n{name}/" not in f"\n{process.own_output()}":
+            check(process.is_running(), process.own_output())
+            time.sleep(0.1)
+        yield
+        process.stop()
+
+    def holder(self, name: str) -> str:
+        return str(min(self._range("--prefix", f"{name}/"), key=lambda pair: pair["create_revision"]))
+
+
+class ZooKeeper:
+    """One session. `options` are those of `KazooClient`."""
+
+    def __init__(self, name: str, hosts: list[str], **options: object) -> None:
+        self.name = name
+        kazoo = importlib.import_module("kazoo.client")
+        retry = {"max_tries": -1, "max_delay": 1}
+        self.kazoo = kazoo.KazooClient(hosts, SESSION_SECONDS, connection_retry=retry, command_retry=retry, **options)
+        self.kazoo.start(120)
+
+    def put(self, folder: str, number: int, value: bytes) -> None:
+        self.kazoo.create(f"/{folder}/{number}", value)
+
+    def get(self, folder: str, number: int) -> bytes | None:
+        path = f"/{folder}/{number}"
+        self.kazoo.sync(path)
+        return self.kazoo.get(path)[0] if self.kazoo.exists(path) else None
+
+    def _children(self, folder: str) -> list[str]:
+        # Without a timeout, a call waits for a connection for ever.
+        self.kazoo.sync_async(f"/{folder}").get(timeout=SESSION_SECONDS)
+        return self.kazoo.get_children(f"/{folder}")
+
+    def get_all(self, folder: str) -> dict[int, bytes]:
+        calls = {int(child): self.kazoo.get_async(f"/{folder}/{child}") for child in self._children(folder)}
+        return {number: call.get(timeout=SESSION_SECONDS)[0] for number, call in calls.items()}
+
+    def watch(self, folder: str) -> Callable[[], list[int]]:
+        listings = Listings()
+        self.kazoo.ensure_path(f"/{folder}")
+        self.kazoo.ChildrenWatch(f"/{folder}", listings.add)
+        return listings.seen.copy
+
+    @contextlib.contextmanager
+    def lock(self, name: str) -> Iterator[None]:
+        lock = self.kazoo.Lock(f"/{name}")
+        check(lock.acquire(), "the lock was not acquired")
+        yield
+        lock.release()
+
+    def holder(self, name: str) -> str:
+        return min(self._children(name), key=lambda child: child.rpartition("__")[2])
+
+
+class Consul:
+    """One session at an agent. It has a TTL, and depends on the agent's `serfHealth`."""
+
+    def __init__(self, name: str, host: str, token: str) -> None:
+        self.name = name
+        self.api = importlib.import_module("consul").Consul(host, 8500, token=token, consistency="consistent")
+        self.api.http.session.trust_env = False
+        self.session = insist("a session", lambda: self.api.session.create(ttl=SESSION_SECONDS, lock_delay=0))
+        repeat(f"{name} renews", lambda: self.api.session.renew(self.session), pause_seconds=5)
+
+    def put(self, folder: str, number: int, value: bytes) -> None:
+        check(self.api.kv.put(f"{folder}/{number}", value), "the write was refused")
+
+    def get(self, folder: str, number: int) -> bytes | None:
+        _, entry = self.api.kv.get(f"{folder}/{number}")
+        return entry and entry["Value"]
+
+    def get_all(self, folder: str) -> dict[int, bytes]:
+        _, entries = self.api.kv.get(f"{folder}/", recurse=True)
+        return {number_of(entry["Key"]): entry["Value"] for entry in entries or []}
+
+    def watch(self, folder: str) -> Callable[[], list[int]]:
+        listings = Listings()
+        index = None
+
+        def query() -> None:
+            nonlocal index
+            # It waits longer than the test does, so a missed change is not hidden by a timeout.
+            index, keys = self.api.kv.get(f"{folder}/", keys=True, index=index, wait="10m")
+            listings.add(keys or [])
+
+        repeat(f"{self.name} watches", query, pause_seconds=0.1)
+        return listings.seen.copy
+
+    @contextlib.contextmanager
+    def lock(self, name: str) -> Iterator[None]:
+        while not insist("an attempt to lock", lambda: self.api.kv.put(name, self.name, acquire=self.session)):
+            index, entry = self.api.kv.get(name)
+            if entry and entry.get("Session"):
+                self.api.kv.get(name, index=index, wait="10s")
+        yield
+        insist("the release", lambda: self.api.kv.put(name, self.name, release=self.session))
+
+    def holder(self, name: str) -> str:
+        _, entry = self.api.kv.get(name)
+        return f"{entry.get('Session')} {entry['LockIndex']}"
+
+
+def insist(what: str, call: Callable[[], Any]) -> Any:
+    """Repeats a call only until it has a response, so a wrong response is never replaced by a later one."""
+
+    def attempt() -> list[Any]:
+        try:
+            return [call()]
+        except Exception as error:
+            log.warning("%s: %s", what, repr(error)[-300:])
+            raise Failure(repr(error)) from error
+
+    return wait_for(what, attempt)[0]

@@ -1,0 +1,202 @@
+"""What the three clusters share: processes that can run either release, and the commands of an operator."""
+
+from __future__ import annotations
+
+import abc
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from cs import machines
+from harness import Failure, Lab, Process, check, run, wait_for
+
+from .workload import Workload
+
+# So small that each release has to read the other's checkpoints and segments.
+SMALL_FILES = ["--checkpoint-bytes=65536", "--segment-bytes=1048576"]
+FOUNDERS = (1, 2, 3)
+SPARE = 4
+
+
+def address(number: int) -> str:
+    return f"10.0.0.{number}"
+
+
+def refused(reason: str, call: Callable[[], object]) -> None:
+    try:
+        result = call()
+    except Exception as error:
+        check(reason in repr(error), f"expected `{reason}`, got {error!r}")
+        return
+    raise Failure(f"expected `{reason}`, got {result}")
+
+
+class Release:
+    """A program under both of its names. `version` is the newest cluster version that it supports."""
+
+    def __init__(self, lab: Lab, name: str, program: Path, version: int) -> None:
+        self.name = name
+        self.version = version
+        self.bin = lab.bin / name
+        self.bin.mkdir()
+        self.trimaran = Path(shutil.copy(program, self.bin / "trimaran"))
+        (self.bin / "consul").symlink_to("trimaran")
+
+
+class Service:
+    """A server, an agent or a proxy. Its start line is the same in both releases."""
+
+    def __init__(self, lab: Lab, name: str, line: list[str]) -> None:
+        self.lab = lab
+        self.name = name
+        self.line = line
+        self.enter: list[str] = []
+        self.release: Release
+        self.process: Process
+
+    def start(self, release: Release) -> None:
+        self.release = release
+        command = [*self.enter, release.bin / self.line[0], *self.line[1:]]
+        self.process = self.lab.start(self.name, command, cwd=self.lab.directory)
+
+    def check_running(self) -> None:
+        check(self.process.is_running(), f"{self.name} has exited:\n{self.process.own_output()[-2000:]}")
+
+    def stop(self) -> None:
+        self.check_running()
+        check(self.process.stop() == 0, f"{self.name} has not stopped cleanly")
+
+    def kill(self) -> None:
+        self.check_running()
+        self.process.kill()
+
+
+class Node(Service):
+    """A server on a machine of its own. `url` is its port for etcd's API, as that machine reaches it."""
+
+    def __init__(self, lab: Lab, name: str, line: list[str], number: int, url: str, peer_url: str) -> None:
+        super().__init__(lab, name, line)
+        self.enter = machines.enter(number)
+        self.url = url
+        self.peer_url = peer_url
+        self.data = lab.directory / name / "trimaran"
+        self.data.parent.mkdir(exist_ok=True)
+
+    def files_with(self, text: str) -> list[str]:
+        # The exit status says nothing, because the node deletes files meanwhile.
+        return subprocess.run(["grep", "-rlF", text, self.data], capture_output=True, text=True).stdout.split()
+
+
+class Cluster(abc.ABC):
+    """Three members. The clients, agents and proxies run beside the machines, on the bridge."""
+
+    # The number of groups whose revisions the clients raise.
+    written_groups = 1
+    has_users = False
+
+    def __init__(self, lab: Lab, old: Release, new: Release) -> None:
+        self.lab = lab
+        self.old = old
+        self.new = new
+        self.certs = lab.directory / "certs"
+        # The flags of the operator's commands.
+        self.credentials: list[str] = []
+        # Agents and proxies that keep the old release, and those that change it ahead of the members.
+        self.staying: list[Service] = []
+        self.moving: list[Service] = []
+        for bridge in machines.BRIDGE:
+            run("ip", "address", "add", f"{bridge}/24", "dev", "wire")
+        self.nodes = [self.node(number) for number in FOUNDERS]
+
+    @abc.abstractmethod
+    def node(self, number: int) -> Node:
+        """Configures the server of a machine."""
+
+    @abc.abstractmethod
+    def found(self) -> list[Workload]:
+        """Starts everything with the old release."""
+
+    @abc.abstractmethod
+    def successor(self, lost: Node) -> Node:
+        """Prepares the replacement of a member that has lost its disk."""
+
+    @abc.abstractmethod
+    def verify(self) -> None:
+        """Checks what only this cluster has, at each stage."""
+
+    def check_old_commands(self) -> None:
+        """Without users, the changelog closes administration to the commands of 0.1."""
+        check(self.nodes[0].name in self.command(self.old, "member list"), "the old command lists no members")
+        self.command(self.old, "endpoint status")
+        for words in (f"snapshot save {self.lab.directory}/refused.snap", "keyspace create refused"):
+            refused("is closed", lambda words=words: self.command(self.old, words))
+
+    def restore_flags(self, node: Node) -> list[str]:
+        peers = ",".join(f"{it.name}={it.peer_url}" for it in self.nodes)
+        own = [f"--name={node.name}", f"--data-dir={node.data}", f"--initial-advertise-peer-urls={node.peer_url}"]
+        return [*own, f"--initial-cluster={peers}"]
+
+    def issue(self, *certificates: str) -> None:
+        """Creates a CA and certificates, and one for the operator."""
+        for words in ("init", "client root", *certificates):
+            run(self.old.trimaran, "certs", *words.split(), f"--dir={self.certs}")
+        self.credentials = self.tls("root")
+
+    def tls(self, name: str) -> list[str]:
+        own = self.certs / name
+        return ["--cacert", f"{self.certs}/ca.crt", "--cert", f"{own}.crt", "--key", f"{own}.key"]
+
+    def command(self, release: Release, words: str, at: Node | None = None) -> str:
+        """Runs a command on a member's machine."""
+        node = at or self.nodes[0]
+        flags = [f"--endpoints={node.url}", "--dial-timeout=10s", "--command-timeout=60s", *self.credentials]
+        return run(*node.enter, release.trimaran, *flags, *words.split(), timeout=180)
+
+    def operate(self, words: str) -> str:
+        """Runs a command with the release that is installed on the first machine."""
+        return self.command(self.nodes[0].release, words)
+
+    def curl(self, node: Node, path: str, *flags: str, by_socket: bool = False) -> str:
+        target = [*self.credentials, node.url + path]
+        if by_socket:
+            target = ["--unix-socket", f"{node.data}/member/trimaran.sock", f"http://localhost{path}"]
+        return run(*node.enter, "curl", "-sS", "--fail-with-body", "--noproxy", "*", "-m60", *flags, *target)
+
+    def start(self, release: Release) -> None:
+        for node in self.nodes:
+            node.start(release)
+        self.wait_until_healthy()
+
+    def wait_until_ready(self) -> None:
+        for node in self.nodes:
+            probe = lambda it=node: not it.process.is_running() or self.curl(it, "/readyz")
+            wait_for(f"{node.name} to be ready", probe)
+            node.check_running()
+
+    def wait_until_healthy(self) -> None:
+        """Waits as the guide tells the operator to."""
+        self.wait_until_ready()
+        self.operate("status --wait")
+
+    def member_ids(self) -> set[int]:
+        return {member["ID"] for member in json.loads(self.operate("member list -w json"))["members"]}
+
+    def holds_all_shards(self) -> bool:
+        """Whether every member has a replica of every shard, and no shard still moves."""
+        listing = self.operate("shard ls")
+        rows = listing.splitlines()[1:]
+        for row in rows:
+            holders = re.split(r"  +", row)[4]
+            check(sorted(re.split("[, ]+", holders)) == sorted(node.name for node in self.nodes), listing)
+        return bool(rows)
+
+    def has_versions(self, version: int) -> bool:
+        """Checks that the cluster itself reports the releases which the test means to run."""
+        status = self.operate("upgrade status")
+        check(status.startswith(f"cluster version {version}"), status)
+        for node in self.nodes:
+            check(re.search(rf"\n{node.name} +\d+ +{node.release.version} ", status), status)
+        return True

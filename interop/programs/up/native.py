@@ -1,0 +1,154 @@
+"""A cluster from native flags: three APIs and protocols, shards, encryption, TLS, users, agents and proxies."""
+
+from __future__ import annotations
+
+import json
+
+from harness import check, free_port, run, wait_for
+
+from .agents import Agents
+from .clients import Etcd, ZooKeeper
+from .cluster import FOUNDERS, SMALL_FILES, SPARE, Cluster, Node, Service, address, refused
+from .history import MARK
+from .workload import Workload
+
+MACHINES = (*FOUNDERS, SPARE)
+ENDPOINTS = ",".join(f"{address(number)}:2379" for number in MACHINES)
+LOGIN = "app:battery-staple"
+ENCRYPTION = "--encryption-key-file=master.key"
+SETUP = [
+    "keyspace create orders --shards 2 --partition / --protocol paxos",
+    "keyspace create zookeeper --protocol zab",
+    "keyspace create consul",
+    "role add app",
+    "role grant-permission app readwrite a x",
+    "role grant-permission app readwrite a x --keyspace orders",
+    "role grant-permission app readwrite / --prefix --keyspace zookeeper",
+    f"user add {LOGIN}",
+    "user grant-role app app",
+]
+# Each command, and what it must print.
+OLD_COMMANDS = {
+    "status --wait": "healthy",
+    "member list": "n4",
+    "node ls": "n4",
+    "endpoint health --cluster -w json": '"health":true',
+    "endpoint status --cluster": address(SPARE),
+    "endpoint hashkv --cluster": address(SPARE),
+    "upgrade status": "cluster version",
+    "encryption status": "encrypted",
+    "events": "lead",
+    "service ls": "web0",
+    "keyspace create scratch --shards 2": "scratch",
+    "put key value --keyspace scratch": "OK",
+    "keyspace set scratch --shards 1 --yes": "scratch",
+    "get key --keyspace scratch": "value",
+    "shard ls scratch": "n4",
+    "del key --keyspace scratch": "1",
+    "keyspace rm scratch": "scratch",
+    "keyspace ls": "orders",
+    "lease grant 5": "granted",
+    "lock job echo locked": "locked",
+    "user add guest:password": "created",
+    "user delete guest": "deleted",
+    "defrag": "defragment",
+}
+
+
+def serving(name: str, prefix: str = "") -> list[str]:
+    files = {"cert": f"{name}.crt", "key": f"{name}.key", "trusted-ca": "ca.crt"}
+    return [f"--{prefix}{flag}-file=certs/{file}" for flag, file in files.items()]
+
+
+class Native(Cluster):
+    written_groups = 5
+    has_users = True
+
+    def node(self, number: int) -> Node:
+        name = f"n{number}"
+        host = address(number)
+        founders = ",".join(f"n{it}=https://{address(it)}:2380" for it in FOUNDERS)
+        flags = [
+            f"--name={name}",
+            f"--data-dir={self.lab.directory / name}/trimaran",
+            f"--initial-cluster={founders}" if number in FOUNDERS else f"--join={address(1)}:2379,{address(3)}:2379",
+            f"--listen-client-urls=https://{host}:2379",
+            f"--listen-peer-urls=https://{host}:2380",
+            f"--listen-zookeeper-urls=tls://{host}:2281",
+            f"--listen-consul-urls=https://{host}:8501",
+            *serving(name),
+            *serving(name, "peer-"),
+            "--client-cert-auth",
+            "--trusted-proxy=proxy",
+            "--root-password-file=root.password",
+            "--bcrypt-cost=4",
+            ENCRYPTION,
+            *SMALL_FILES,
+        ]
+        line = ["trimaran", "server", *flags]
+        return Node(self.lab, name, line, number, f"https://{host}:2379", f"https://{host}:2380")
+
+    def found(self) -> list[Workload]:
+        nodes = [f"node n{number} {address(number)}" for number in MACHINES]
+        self.issue(*nodes, "node front 127.0.0.1", "client proxy", "client agent", "client app")
+        run(self.old.trimaran, "encryption", "keygen", self.lab.directory / "master.key")
+        password = self.lab.directory / "root.password"
+        password.touch(0o600)
+        password.write_text("correct-horse")
+        self.start(self.old)
+        for words in SETUP:
+            self.operate(words)
+        management = json.loads(self.curl(self.nodes[0], "/v1/acl/bootstrap", "-XPUT"))["SecretID"]
+        agent = ["trimaran", "agent", f"--join={ENDPOINTS}", ENCRYPTION, *self.tls("agent")]
+        self.agents = Agents(self, management, agent, {})
+        orders = [
+            self._proxy("staying-proxy", "orders", self.staying),
+            self._proxy("moving-proxy", "orders", self.moving),
+        ]
+        return [
+            Workload("default", self._etcd("direct", ENDPOINTS), self._proxy("proxy", "default", self.staying)),
+            Workload("orders", *orders),
+            Workload("zookeeper", self._zookeeper("kazoo1"), self._zookeeper("kazoo2")),
+            self.agents.workload(),
+        ]
+
+    def _etcd(self, name: str, endpoints: str) -> Etcd:
+        return Etcd(self.lab, name, [f"--endpoints={endpoints}", *self.tls("app")], LOGIN)
+
+    def _proxy(self, name: str, keyspace: str, group: list[Service]) -> Etcd:
+        """Starts a proxy, and returns a client of it."""
+        listen = f"127.0.0.1:{free_port()}"
+        flags = [f"--listen={listen}", f"--endpoints={ENDPOINTS}", f"--keyspace={keyspace}"]
+        group.append(Service(self.lab, name, ["trimaran", "proxy", *flags, *serving("front"), *self.tls("proxy")]))
+        group[-1].start(self.old)
+        client = self._etcd(name, listen)
+        wait_for(f"{name} to serve", lambda: client.get(name, 1) is None)
+        return client
+
+    def _zookeeper(self, name: str) -> ZooKeeper:
+        hosts = [f"{address(number)}:2281" for number in MACHINES]
+        own = self.certs / "app"
+        return ZooKeeper(
+            name, hosts, use_ssl=True, ca=f"{self.certs}/ca.crt", certfile=f"{own}.crt", keyfile=f"{own}.key"
+        )
+
+    def successor(self, lost: Node) -> Node:
+        self.operate(f"member remove {lost.name}")
+        return self.node(SPARE)
+
+    def verify(self) -> None:
+        self.agents.verify()
+        for node in self.nodes:
+            refused("permission denied", lambda it=node: self._etcd("app", it.url).put("zone", 1, b"forbidden"))
+            check(any(node.data.rglob("*-values-*")), f"{node.name} has no files of large values")
+            check(not node.files_with(MARK), f"{node.name} has plaintext on its disk")
+
+    def check_old_commands(self) -> None:
+        for words, expected in OLD_COMMANDS.items():
+            output = self.command(self.old, words)
+            check(expected in output, f"the old `{words}` prints no `{expected}`:\n{output}")
+        findings = json.loads(self.command(self.old, "doctor -w json"))
+        check(findings, "the old `doctor` prints nothing")
+
+    def restore_flags(self, node: Node) -> list[str]:
+        return [*super().restore_flags(node), ENCRYPTION]

@@ -1,0 +1,170 @@
+"""The stages of the upgrade, which are the same for every cluster, and the checks after each of them."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import check, run, step, wait_for
+
+from . import history, replicas
+from .cluster import Cluster, Node, Release, refused
+from .workload import Writer
+
+
+@dataclass
+class Backup:
+    """A file, and the writes that were acknowledged before it was saved."""
+
+    file: Path
+    acknowledged: dict[Writer, list[int]]
+
+
+class Scenario:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.version = cluster.old.version
+        self.workloads = cluster.found()
+        self.progress()
+        self.first_backup = self.save(cluster.old, "first")
+        # A backup has every group.
+        self.revisions = {it.group: it.revision for it in replicas.read_backup(self.first_backup.file.read_bytes())}
+
+    def progress(self) -> None:
+        """Waits until every client has written, read, got an event and held the lock once more."""
+        goals = {}
+        for workload in self.workloads:
+            goals |= workload.goals()
+            workload.running.set()
+        for what, is_reached in goals.items():
+            wait_for(what, is_reached)
+
+    @contextlib.contextmanager
+    def stage(self, claim: str) -> Iterator[None]:
+        """The clients work before, during and after the block. They then pause for the checks."""
+        with step(claim):
+            self.progress()
+            yield
+            self.cluster.wait_until_healthy()
+            self.progress()
+            for workload in self.workloads:
+                workload.running.clear()
+            wait_for("the versions of the members", lambda: self.cluster.has_versions(self.version))
+            for workload in self.workloads:
+                workload.verify()
+            self.cluster.verify()
+            self.compare_replicas()
+
+    def compare_replicas(self) -> None:
+        # A member without a replica would pass on that of another member.
+        wait_for("all members to hold all shards", self.cluster.holds_all_shards)
+        before = self.revisions
+        self.revisions = {group: replicas.agreed(self.cluster, group).revision for group in before}
+        written = [group for group in before if group != replicas.METADATA and self.revisions[group] > before[group]]
+        check(len(written) == self.cluster.written_groups, f"the revisions went from {before} to {self.revisions}")
+
+    def switch(self, node: Node, release: Release, kill: bool) -> None:
+        how = "kill -9" if kill else "SIGTERM"
+        with self.stage(f"{node.name}: {node.release.name}, {how}, {release.name}"):
+            if kill:
+                node.kill()
+            else:
+                node.stop()
+            # Now each write needs both other members, whatever their releases, and this one has to catch up.
+            self.progress()
+            node.start(release)
+
+    def move_agents_and_proxies(self, release: Release) -> None:
+        if self.cluster.moving:
+            with self.stage(f"{' and '.join(it.name for it in self.cluster.moving)}: {release.name}"):
+                for service in self.cluster.moving:
+                    service.stop()
+                    service.start(release)
+
+    def kill_all(self) -> None:
+        for node in self.cluster.nodes:
+            node.kill()
+        for node in self.cluster.nodes:
+            node.start(node.release)
+
+    def replace(self, lost: Node) -> None:
+        cluster = self.cluster
+        with self.stage(f"{lost.name} loses its disk among mixed releases, and a node of the new one replaces it"):
+            before = cluster.member_ids()
+            lost.kill()
+            shutil.rmtree(lost.data.parent)
+            self.progress()
+            successor = cluster.successor(lost)
+            cluster.nodes[cluster.nodes.index(lost)] = successor
+            successor.start(cluster.new)
+            cluster.wait_until_healthy()
+            wait_for("one new id in place of an old one", lambda: len(before ^ cluster.member_ids()) == 2)
+
+    def save(self, release: Release, name: str) -> Backup:
+        acknowledged = {writer: writer.acknowledged.copy() for it in self.workloads for writer in it.writers}
+        backup = Backup(self.cluster.lab.directory / f"{name}.snap", acknowledged)
+        self.cluster.command(release, f"snapshot save {backup.file}")
+        return backup
+
+    def restore(self, backup: Backup, bump: int) -> None:
+        """Replaces the cluster by one of the new release. The clients, agents and proxies stay."""
+        cluster = self.cluster
+        for node in cluster.nodes:
+            node.kill()
+            shutil.rmtree(node.data)
+            flags = [*cluster.restore_flags(node), f"--bump-revision={bump}", "--mark-compacted"]
+            run(
+                *node.enter, cluster.new.trimaran, "snapshot", "restore", backup.file, *flags, cwd=cluster.lab.directory
+            )
+        cluster.start(cluster.new)
+        for writer, acknowledged in backup.acknowledged.items():
+            stored = writer.stored()
+            history.check_writes(acknowledged, stored)
+            check(writer.acknowledged[-1] not in stored, f"{writer.folder} has a write from after the backup")
+
+
+def forward_back_forward(scenario: Scenario) -> None:
+    """Each release starts on what the other has left, both after SIGTERM and after SIGKILL."""
+    cluster = scenario.cluster
+    nodes = cluster.nodes
+    scenario.move_agents_and_proxies(cluster.new)
+    for node in nodes:
+        scenario.switch(node, cluster.new, kill=node is nodes[1])
+    scenario.move_agents_and_proxies(cluster.old)
+    for node in nodes:
+        scenario.switch(node, cluster.old, kill=node is not nodes[1])
+    scenario.switch(nodes[0], cluster.new, kill=True)
+    with scenario.stage("`upgrade finish` is refused; kill -9 of all members, and so of all leaders, while mixed"):
+        refused(nodes[2].name, lambda: cluster.operate("upgrade finish"))
+        scenario.kill_all()
+    scenario.replace(nodes[1])
+    scenario.switch(nodes[2], cluster.new, kill=False)
+
+
+def test(cluster: Cluster) -> None:
+    with step("the old release serves the clients, and saves a backup"):
+        scenario = Scenario(cluster)
+    forward_back_forward(scenario)
+    with scenario.stage("the old commands work with the new members, except where access was closed"):
+        cluster.check_old_commands()
+    with scenario.stage("`upgrade finish`, and at once kill -9 of all members"):
+        cluster.operate("upgrade finish")
+        scenario.version = cluster.new.version
+        scenario.kill_all()
+    with scenario.stage("old commands, and old agents and proxies that restart, work at the new cluster version"):
+        for service in cluster.staying:
+            service.kill()
+            service.start(cluster.old)
+        cluster.check_old_commands()
+        last_backup = scenario.save(cluster.old if cluster.has_users else cluster.new, "last")
+    scenario.move_agents_and_proxies(cluster.new)
+    for workload in scenario.workloads:
+        with step(f"{workload.keyspace}: {workload.summary()}; only now the rival gets the kept lock"):
+            workload.hand_over()
+    with step("the new release restores the backup from after the upgrade"):
+        scenario.restore(last_backup, bump=10**9)
+    with step("the new release restores the backup of the old cluster"):
+        scenario.restore(scenario.first_backup, bump=2 * 10**9)

@@ -1,0 +1,52 @@
+"""Three clusters of the previous release go to this one, back, and forward again, under real clients of each API.
+
+`tests/upgrade.sh` has the changes of members among mixed releases.
+"""
+
+from __future__ import annotations
+
+import argparse
+import subprocess
+import sys
+from pathlib import Path
+
+import harness
+from cs import machines
+from up import clients, history, scenario
+from up.cluster import Release
+from up.dialects import ConsulLink, ZooCfg
+from up.native import Native
+
+PARTS = {"native": Native, "zookeeper": ZooCfg, "consul": ConsulLink}
+PACKAGES = {"iproute2": "/usr/sbin/ip", "bind9-dnsutils": "dig", "curl": "curl", "etcd-client": "etcdctl"}
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old", type=Path, help="program of the previous release; must be the first argument")
+    parser.add_argument("new", type=Path, help="program of this release")
+    parser.add_argument("--only", choices=PARTS, help="upgrade one of the clusters")
+    return parser.parse_args()
+
+
+def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
+    # The machines cannot reach a registry, so the outer run installs everything.
+    harness.apt_install(PACKAGES)
+    clients.install(lab)
+    if only and machines.exist():
+        scenario.test(PARTS[only](lab, Release(lab, "old", old, version=1), Release(lab, "new", new, version=2)))
+        return
+    with harness.step("the checkers refuse bad histories"):
+        history.test()
+    failed = []
+    for name in [only] if only else PARTS:
+        print(name, flush=True)
+        again = [harness.ROOT / "tests/machines.sh", sys.executable, "-B", sys.argv[0], old, new, f"--only={name}"]
+        if subprocess.run(again).returncode != 0:
+            failed.append(name)
+    harness.check(not failed, f"these upgrades have failed: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    arguments = parse_arguments()
+    harness.main("upgrade", lambda lab: test(lab, arguments.old, arguments.new, arguments.only))

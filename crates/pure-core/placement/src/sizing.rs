@@ -85,11 +85,39 @@ impl Shortfall {
     }
 }
 
+/// What a log still takes while its disk is full.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum LogRoom {
+    /// Only what the nodes write themselves, such as votes and the entries that time sessions. Reads depend on those.
+    Internal,
+    /// Also compactions and deletions of ranges, which are the last way to free the disk.
+    BulkDeletions,
+    /// Every command that stores nothing.
+    Deletions,
+}
+
+impl LogRoom {
+    /// The room of a log with `free_bytes`. The shares also cover what is written until the next heartbeat reports a change.
+    #[must_use]
+    pub fn of(free_bytes: u64, segment_bytes: u64) -> Self {
+        const INTERNAL_BYTES_MIN: u64 = 4 << 10;
+        if free_bytes <= INTERNAL_BYTES_MIN.max(segment_bytes / 32) {
+            Self::Internal
+        } else if free_bytes <= segment_bytes / 16 {
+            Self::BulkDeletions
+        } else {
+            Self::Deletions
+        }
+    }
+}
+
 /// What a node can spare for background work, beside the share of its clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Headroom {
     /// The largest copy that fits. Its memory is nearly `u64::MAX` without a limit.
     pub spare: CopySize,
+    /// What its log takes if its disk is full.
+    pub log: LogRoom,
     /// The groups whose copies it has lately refused, and which still would not fit. There are at most [`REFUSED_MAX`].
     pub refused: Vec<GroupId>,
 }

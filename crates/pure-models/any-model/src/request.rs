@@ -125,6 +125,10 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.needs_no_space())
     }
 
+    fn deletes_in_bulk(&self) -> bool {
+        each!(Command(it) = self => it.deletes_in_bulk())
+    }
+
     fn may_take_lock(&self) -> bool {
         each!(Command(it) = self => it.may_take_lock())
     }

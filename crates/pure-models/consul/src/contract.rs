@@ -341,6 +341,10 @@ impl contract::Command for Command {
         }
     }
 
+    fn deletes_in_bulk(&self) -> bool {
+        matches!(&self.action, Action::Txn { ops, .. } if ops.iter().any(|op| op.verb == Verb::DeleteTree))
+    }
+
     fn may_take_lock(&self) -> bool {
         matches!(&self.action, Action::Txn { ops, .. } if ops.iter().any(|op| op.verb == Verb::Lock))
     }

@@ -56,6 +56,11 @@ pub trait Command: Operation {
     /// Whether it stores nothing in any state, and so may use the reserve of a full disk.
     fn needs_no_space(&self) -> bool;
 
+    /// Whether it removes a whole range or history. The logs of full disks keep their last room for such commands.
+    fn deletes_in_bulk(&self) -> bool {
+        false
+    }
+
     /// Whether it may give a lock to a session. It is refused for a while after the holders of locks may have been forgotten.
     fn may_take_lock(&self) -> bool;
 

@@ -14,10 +14,7 @@ use consensus::members::Members;
 use consensus::quorum::Quorum;
 use core::time::Duration;
 use model::Unavailable;
-use placement::sizing::Headroom;
-
-/// Log bytes reserved for votes and other small records while no segment can be created.
-const RESERVE_BYTES: u64 = 4 << 10;
+use placement::sizing::{Headroom, LogRoom};
 
 /// The largest backoff factor for checkpoint retries. A checkpoint may write for minutes before it runs out of space.
 const BACKOFF_MAX: u32 = 8;
@@ -123,28 +120,28 @@ impl DiskSpace {
         self.fetch_due = None;
     }
 
-    /// Whether to admit a command that leaves `left` bytes of log space. A command that frees space may use
-    /// everything except the reserve.
-    pub(crate) fn admits(
+    /// What the log of a peer takes. One that does not report it is assumed to have room.
+    pub(crate) fn log_room_of(&self, peer: NodeId) -> LogRoom {
+        let headroom = self.headroom_of(peer).filter(|_| self.is_full(peer));
+        headroom.map_or(LogRoom::Deletions, |it| it.log)
+    }
+
+    /// Whether every voter `has_room`, or a quorum of reachable ones.
+    pub(crate) fn has_quorum_with(
         &self,
         me: NodeId,
-        group: GroupId,
         members: &Members,
-        frees: bool,
-        left: u64,
+        has_room: impl Fn(NodeId) -> bool,
     ) -> bool {
-        self.is_enough(me, group, members) || frees && left > RESERVE_BYTES
+        let can_store = |id| (id == me || self.reachable.contains(&id)) && has_room(id);
+        members.voters().into_iter().all(&has_room) || members.are_enough(Quorum::Commit, can_store)
     }
 
     /// Whether a group can accept writes: no member's disk is full, or a quorum has space. Otherwise a write would
     /// wait indefinitely for a full disk.
     pub(crate) fn is_enough(&self, me: NodeId, group: GroupId, members: &Members) -> bool {
-        if !self.is_any_full() {
-            return true;
-        }
-        let has_space =
-            |id| (id == me || self.reachable.contains(&id)) && !self.is_full_for(me, id, group);
-        self.full_of(me, group, members).is_empty() || members.are_enough(Quorum::Commit, has_space)
+        !self.is_any_full()
+            || self.has_quorum_with(me, members, |id| !self.is_full_for(me, id, group))
     }
 
     /// The voters of a group whose disks are full.
@@ -311,9 +308,7 @@ mod tests {
                 && space.full_of(me, GroupId::DEFAULT, &members) == [me]
         );
         space.on_heartbeat(others[0], true);
-        assert!(!space.admits(me, GroupId::DEFAULT, &members, false, u64::MAX));
-        assert!(space.admits(me, GroupId::DEFAULT, &members, true, u64::MAX), "it frees space");
-        assert!(!space.admits(me, GroupId::DEFAULT, &members, true, RESERVE_BYTES));
+        assert!(!space.is_enough(me, GroupId::DEFAULT, &members));
         space.on_heartbeat(others[0], false);
         assert!(space.is_enough(me, GroupId::DEFAULT, &members));
         space.on_tick([others[0]].into());

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use base::{GroupId, Lsn, NodeId, Time};
 use core::time::Duration;
 use journal::wal::Wal;
-use placement::sizing::{CopySize, Headroom};
+use placement::sizing::{CopySize, Headroom, LogRoom};
 
 /// The disk of a lane. It knows no replica.
 #[derive(Debug)]
@@ -89,6 +89,7 @@ impl Storage {
         let disk = if self.space.is_short() { 0 } else { account.spare().disk };
         Some(Headroom {
             spare: CopySize { disk, ..account.spare() },
+            log: LogRoom::of(self.wal.free_bytes(), self.wal.segment_bytes()),
             refused: account.refused_groups(),
         })
     }

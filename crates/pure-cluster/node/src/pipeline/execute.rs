@@ -15,7 +15,6 @@ use crate::host::space::{alarm, blocking_full_disks, copy_size};
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
-use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
 
 use crate::request::deferred::Requester;
@@ -39,6 +38,7 @@ use model::machine::entry::{encode_fence, encode_rebuild, encode_refusal};
 use model::machine::rebuild::{RebuildAction, RebuildState, RebuildStep, ShardPhase};
 use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
+use placement::sizing::LogRoom;
 
 /// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
 pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
@@ -89,7 +89,9 @@ impl Execution<'_> {
                 let held_bytes = body.len() + command.copied_bytes();
                 let written_bytes = body.len() as u64;
                 let started = host.with_replica(now, self.out, group, |replica, turn| {
-                    check_disk_space(turn, replica, &body, command.needs_no_space())?;
+                    if !replica.log.has_space_for(turn, &body, needed_log_room(&command)) {
+                        return Err(Unavailable::NoSpace.into());
+                    }
                     turn.requests.admit(now, id, request, group, held_bytes)?;
                     turn.requests.reserve(id, growth);
                     if command.waits_for_sweep() {
@@ -157,7 +159,10 @@ impl Execution<'_> {
         let Self { host, now, id, request, group, out } = self;
 
         let started = host.with_replica(now, out, group, |replica, turn| {
-            check_disk_space(turn, replica, &body, growth == 0)?;
+            let needed = (growth == 0).then_some(LogRoom::Deletions);
+            if !replica.log.has_space_for(turn, &body, needed) {
+                return Err(Unavailable::NoSpace.into());
+            }
             turn.requests.admit(now, id, request, group, body.len())?;
             turn.requests.reserve(id, growth);
             replica.write(turn, WriteOrigin::Client(id), body);
@@ -272,18 +277,10 @@ impl Execution<'_> {
     }
 }
 
-/// Rejects an entry for which the disks have no space. One that `needs_no_space` may use the reserve.
-fn check_disk_space(
-    turn: &TurnContext<'_>,
-    Replica { log, .. }: &Replica,
-    body: &[u8],
-    needs_no_space: bool,
-) -> Result<(), Unavailable> {
-    // Only the leader knows how much of its log is left.
-    let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
-    let left = left.saturating_sub(body.len() as u64);
-    let fits = turn.space.admits(log.me, log.sender.group, log.members(), needs_no_space, left);
-    fits.then_some(()).ok_or(Unavailable::NoSpace)
+/// The room that the logs of full disks must have for a command; `None` if it stores something.
+fn needed_log_room(command: &Command) -> Option<LogRoom> {
+    let room = if command.deletes_in_bulk() { LogRoom::BulkDeletions } else { LogRoom::Deletions };
+    command.needs_no_space().then_some(room)
 }
 
 /// Starts a write to the metadata group.

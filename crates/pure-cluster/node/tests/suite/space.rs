@@ -1,10 +1,10 @@
 //! What the account admits: copies that must fit on the disk and in memory, rotations, and checkpoints that free a full disk.
 
 use crate::encryption::{is_encrypted, master};
-use crate::harness::{Cluster, about, options, pair, plain, put, result, revision};
+use crate::harness::{Cluster, about, delete, options, pair, plain, put, result, revision};
 use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait};
 use base::{GroupId, KeyspaceId};
-use etcd::{Command, Compact, DeleteRange, KeyRange, Txn, TxnOp};
+use etcd::{Command, Compact, DeleteRange, KeyRange, LeaseGrant, Txn, TxnOp};
 use journal::disk::DiskOp;
 use model::Unavailable;
 use node::event::{Body, MemberChange, Note, Response};
@@ -60,6 +60,14 @@ fn store(cluster: &mut Cluster, keyspace: KeyspaceId, value_bytes: usize) {
         cluster.ask(at, plain(Body::Defragment));
         wait(cluster, MOMENT);
     }
+}
+
+fn delete_half_and_compact(cluster: &mut Cluster) {
+    let range = KeyRange::Span { start: "0".into(), end: "5".into() };
+    let delete = Command::DeleteRange(DeleteRange { range, want_previous: false });
+    let deleted = revision(&cluster.answer(0, plain(Body::Write(delete.into()))));
+    let compact = Command::Compact(Compact { revision: deleted, physical: true });
+    result(cluster.answer(0, plain(Body::Write(compact.into()))));
 }
 
 fn was_ever_full(cluster: &Cluster) -> bool {
@@ -181,11 +189,7 @@ fn deleting_half_of_many_tiny_values_frees_a_disk_without_a_free_byte() {
     leave_free(&mut cluster, 0, 0);
     assert!(cluster.has_no_room(0));
 
-    let range = KeyRange::Span { start: "0".into(), end: "5".into() };
-    let delete = Command::DeleteRange(DeleteRange { range, want_previous: false });
-    let deleted = revision(&cluster.answer(0, plain(Body::Write(delete.into()))));
-    let compact = Command::Compact(Compact { revision: deleted, physical: true });
-    result(cluster.answer(0, plain(Body::Write(compact.into()))));
+    delete_half_and_compact(&mut cluster);
     wait(&mut cluster, PATIENCE);
     revision(&cluster.put(0, "k", "v"));
 }
@@ -239,4 +243,113 @@ fn second_copies_that_do_not_fit_cause_no_reads_and_come_with_the_space() {
     leave_free(&mut cluster, 0, AMPLE_BYTES);
     write_checkpoints(&mut cluster);
     assert_eq!(files(&cluster, "values-b"), files(&cluster, "values-a"));
+}
+
+/// A cluster with a lease, and with more data than its reserve holds. The shares of a smaller segment would be only a few records.
+fn with_data(count: usize) -> Cluster {
+    const SEGMENT_BYTES: u64 = 256 << 10;
+    let mut cluster = Cluster::founded(count, |name, seed| BootOptions {
+        segment_bytes: SEGMENT_BYTES,
+        checkpoint_bytes: SEGMENT_BYTES,
+        reserve_bytes: base::limits::RESERVE_SEGMENTS * SEGMENT_BYTES,
+        ..options(name, seed)
+    });
+    cluster.run(Cluster::led);
+    for at in 0..count {
+        leave_free(&mut cluster, at, AMPLE_BYTES);
+    }
+    let grant = Command::LeaseGrant(LeaseGrant { id: 1, ttl_s: 3_600 });
+    result(cluster.answer(0, plain(Body::Write(grant.into()))));
+    revision(&cluster.put(0, "kept", "v"));
+    store(&mut cluster, KeyspaceId::DEFAULT, 900);
+    cluster
+}
+
+/// Deletes scattered keys until that is refused for good. No deletion may have an unknown outcome.
+fn exhaust_log(cluster: &mut Cluster) {
+    let deletion = |key: String| {
+        TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key.into()), want_previous: false })
+    };
+    // Long keys fill the log sooner, and short ones fill the rest.
+    let mut padding = 2_048;
+    for number in (0..1_000).map(|it| it * 37 % 1_000) {
+        let keys = [format!("{}/{number}", number % 10), "x".repeat(padding)];
+        let success = keys.map(deletion).into();
+        let txn = Command::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
+        let response = cluster.answer(number % cluster.nodes.len(), plain(Body::Write(txn.into())));
+        if response != Response::Error(Unavailable::NoSpace.into()) {
+            revision(&response);
+            wait(cluster, Duration::from_millis(25));
+        } else if padding > 1 {
+            padding = padding.div_ceil(16);
+            wait(cluster, MOMENT);
+        } else {
+            // An even shorter entry may still fit.
+            cluster.answer(0, delete("none"));
+            return wait(cluster, MOMENT);
+        }
+    }
+    panic!("no deletion was refused");
+}
+
+/// With exhausted logs on the `full` nodes, the cluster refuses writes, says why, restarts, serves reads, and recovers.
+fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
+    for at in full {
+        leave_free(cluster, *at, 0);
+    }
+    exhaust_log(cluster);
+    for pause in [MOMENT * 4, MOMENT] {
+        (0..3).for_each(|at| cluster.kill(at));
+        (0..3).for_each(|at| cluster.start(at));
+        wait(cluster, pause);
+        for at in 0..3 {
+            assert_eq!(cluster.get(at, "kept"), Some("v".into()));
+            assert_eq!(cluster.get(at, "0/0"), None);
+            let response = cluster.answer(at, delete("kept"));
+            assert_eq!(response, Response::Error(Unavailable::NoSpace.into()));
+            assert_eq!(cluster.has_no_room(at), full.contains(&at));
+            assert_eq!(cluster.status(at).full_disks.len(), full.len());
+        }
+    }
+    for at in full {
+        leave_free(cluster, *at, AMPLE_BYTES);
+    }
+    wait(cluster, MOMENT * 3);
+    for at in 0..3 {
+        assert!(!cluster.has_no_room(at));
+        revision(&cluster.put(at, "k", "v"));
+        assert_eq!(cluster.get(at, "kept"), Some("v".into()));
+    }
+}
+
+/// The leader looked only at its own log. Deletions timed out, and the followers had no room left for a vote.
+#[test]
+#[ignore = "long"]
+fn deletions_are_refused_before_they_fill_the_logs_of_the_followers() {
+    let mut cluster = with_data(3);
+    let leader = cluster.leader();
+    assert_outlasts_exhausted_logs(&mut cluster, &[(leader + 1) % 3, (leader + 2) % 3]);
+}
+
+/// They left only 4 KiB for those. After restarts, reads timed out.
+#[test]
+#[ignore = "long"]
+fn deletions_leave_room_in_the_log_for_elections_and_leases() {
+    assert_outlasts_exhausted_logs(&mut with_data(3), &[0, 1, 2]);
+}
+
+/// The compaction that would have freed the deleted keys was refused too, so only more space helped.
+#[test]
+#[ignore = "long"]
+fn a_range_deletion_and_a_compaction_free_a_disk_that_refuses_other_deletions() {
+    for count in [1, 3] {
+        let mut cluster = with_data(count);
+        for at in 0..count {
+            leave_free(&mut cluster, at, 0);
+        }
+        exhaust_log(&mut cluster);
+        delete_half_and_compact(&mut cluster);
+        wait(&mut cluster, PATIENCE);
+        revision(&cluster.put(0, "k", "v"));
+    }
 }

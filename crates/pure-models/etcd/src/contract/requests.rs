@@ -105,6 +105,14 @@ impl contract::Command for Command {
         cost(self) == 0
     }
 
+    fn deletes_in_bulk(&self) -> bool {
+        match self {
+            Self::DeleteRange(delete) => !matches!(delete.range, KeyRange::One(_)),
+            Self::Compact(_) => true,
+            _ => false,
+        }
+    }
+
     /// Every recipe for locks and elections attaches a key to a lease.
     fn may_take_lock(&self) -> bool {
         !self.leases().is_empty()

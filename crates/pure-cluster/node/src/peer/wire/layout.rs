@@ -17,7 +17,7 @@ use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use core::time::Duration;
 use metadata::codec::{MemberAddresses, Urls};
-use placement::sizing::{CopySize, Headroom, REFUSED_MAX};
+use placement::sizing::{CopySize, Headroom, LogRoom, REFUSED_MAX};
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -101,14 +101,24 @@ impl Format<Headroom> for InFrame {
     fn put(headroom: &Headroom, out: &mut Vec<u8>) {
         out.put_varint(headroom.spare.disk);
         out.put_varint(headroom.spare.memory);
+        out.put_u8(match headroom.log {
+            LogRoom::Internal => 0,
+            LogRoom::BulkDeletions => 1,
+            LogRoom::Deletions => 2,
+        });
         UntilEnd::<Usual>::put(&headroom.refused, out);
     }
 
     fn take(reader: &mut Reader) -> Read<Headroom> {
         let spare = CopySize { disk: reader.varint()?, memory: reader.varint()? };
+        let log = match reader.u8()? {
+            0 => LogRoom::Internal,
+            1 => LogRoom::BulkDeletions,
+            _ => LogRoom::Deletions,
+        };
         let mut refused: Vec<GroupId> = UntilEnd::<Usual>::take(reader)?;
         refused.truncate(REFUSED_MAX);
-        Ok(Headroom { spare, refused })
+        Ok(Headroom { spare, log, refused })
     }
 }
 

@@ -247,19 +247,22 @@ mod tests {
     #[test]
     fn parts_of_responses_and_headroom_keep_their_bytes() {
         use base::codec::{decode, encode};
-        use placement::sizing::{CopySize, Headroom};
+        use placement::sizing::{CopySize, Headroom, LogRoom};
         let call_id = CallId { process: 1, number: 2 };
         let part = PartId { response: 3, number: 4 };
         let ids = [1_u64, 2, 3].map(u64::to_le_bytes).concat();
-        let headroom =
-            Headroom { spare: CopySize { disk: 5, memory: 6 }, refused: vec![GroupId(7)] };
+        let headroom = Headroom {
+            spare: CopySize { disk: 5, memory: 6 },
+            log: LogRoom::Deletions,
+            refused: vec![GroupId(7)],
+        };
         for (message, bytes) in [
             (
                 PeerMessage::ResponsePart { call_id, part, is_last: true, body: "x".into() },
                 [&[32], &ids[..], &[4, 1, b'x']].concat(),
             ),
             (PeerMessage::ResponsePartRequest { call_id, part }, [&[33], &ids[..], &[4]].concat()),
-            (PeerMessage::Headroom(headroom), vec![50, 5, 6, 7]),
+            (PeerMessage::Headroom(headroom), vec![50, 5, 6, 2, 7]),
         ] {
             assert_eq!(encode(&message), bytes);
             assert_eq!(decode(&bytes.into()), Ok(message));

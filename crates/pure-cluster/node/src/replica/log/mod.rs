@@ -32,6 +32,7 @@ use consensus::protocol::Protocol;
 use core::time::Duration;
 use journal::record::{Record, RecordKind};
 use journal::slot::{self, SlotRecord};
+use placement::sizing::LogRoom;
 
 /// A consensus protocol and its pending output.
 ///
@@ -226,6 +227,25 @@ impl ReplicatedLog {
             group,
             records.map(|(kind, body)| Record { group, incarnation, era, kind, body }),
         );
+    }
+
+    /// Whether the disks take an entry. If too many are full, the logs of the leader and of a quorum must have the `needed`
+    /// room. That is `None` for an entry that stores something.
+    pub(crate) fn has_space_for(
+        &self,
+        turn: &TurnContext<'_>,
+        body: &[u8],
+        needed: Option<LogRoom>,
+    ) -> bool {
+        if turn.space.is_enough(self.me, self.sender.group, self.members()) {
+            return true;
+        }
+        let Some(needed) = needed else { return false };
+        let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
+        let own = LogRoom::of(left, turn.wal.segment_bytes());
+        let has_room = |id| needed <= if id == self.me { own } else { turn.space.log_room_of(id) };
+        self.leader().is_none_or(has_room)
+            && turn.space.has_quorum_with(self.me, self.members(), has_room)
     }
 
     /// Steps the protocol if some of its writes may have become durable.

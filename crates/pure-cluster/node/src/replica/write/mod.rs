@@ -26,6 +26,7 @@ use bytes::Bytes;
 use consensus::contract::Refusal;
 use consensus::entry::{Entry, EntryKind};
 use model::{BadRequest, Version};
+use placement::sizing::LogRoom;
 
 /// A housekeeping command whose outcome is unknown is proposed again after this many election timeouts.
 const HOUSEKEEPING_TIMEOUTS: u32 = 8;
@@ -168,8 +169,8 @@ impl WritePath {
             return Err(NotProposed::NotLeader);
         }
         let frees = machine.frees(body).ok_or(NotProposed::NotUnderstood)?;
-        let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
-        if !turn.space.admits(log.me, log.sender.group, log.members(), frees, left) {
+        // The sender has checked whether the command may use the share of bulk deletions.
+        if !log.has_space_for(turn, body, frees.then_some(LogRoom::BulkDeletions)) {
             return Err(NotProposed::NoSpace);
         }
         self.propose(turn, log, machine, body)

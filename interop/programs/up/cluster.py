@@ -19,6 +19,8 @@ from .workload import Workload
 SMALL_FILES = ["--checkpoint-bytes=65536", "--segment-bytes=1048576"]
 FOUNDERS = (1, 2, 3)
 SPARE = 4
+METADATA_GROUP = 0
+DEFAULT_GROUP = 1
 
 
 def address(number: int) -> str:
@@ -93,8 +95,9 @@ class Node(Service):
 class Cluster(abc.ABC):
     """Three members. The clients, agents and proxies run beside the machines, on the bridge."""
 
-    # The number of groups whose revisions the clients raise.
-    written_groups = 1
+    groups = 3
+    # The clients must change all other groups in each stage.
+    idle_groups = frozenset({METADATA_GROUP, DEFAULT_GROUP})
     has_users = False
 
     def __init__(self, lab: Lab, old: Release, new: Release) -> None:

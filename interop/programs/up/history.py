@@ -74,6 +74,11 @@ def check_replicas(replicas: list[Replica]) -> None:
     check(len(set(replicas)) == 1, f"the replicas differ: {replicas}")
 
 
+def check_written(earlier: Replica, later: Replica) -> None:
+    """Equal hashes prove nothing about an idle group, or if the hash ignores the data."""
+    check(later.revision > earlier.revision and later.hash != earlier.hash, f"{earlier} is unchanged in {later}")
+
+
 def _refuses(reason: str, checker: Callable[..., None], *history: object) -> None:
     try:
         checker(*history)
@@ -110,3 +115,6 @@ def test() -> None:
     check_replicas([replica] * 3)
     _refuses("missing", check_replicas, [replica] * 2)
     _refuses("differ", check_replicas, [replica, replica, replace(replica, hash="ab")])
+    check_written(replica, replace(replica, revision=6, hash="ab"))
+    _refuses("unchanged", check_written, replica, replace(replica, revision=6))
+    _refuses("unchanged", check_written, replica, replace(replica, hash="ab"))

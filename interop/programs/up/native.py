@@ -8,7 +8,7 @@ from harness import check, free_port, run, wait_for
 
 from .agents import Agents
 from .clients import Etcd, ZooKeeper
-from .cluster import FOUNDERS, SMALL_FILES, SPARE, Cluster, Node, Service, address, refused
+from .cluster import FOUNDERS, METADATA_GROUP, SMALL_FILES, SPARE, Cluster, Node, Service, address, refused
 from .history import MARK
 from .workload import Workload
 
@@ -61,7 +61,8 @@ def serving(name: str, prefix: str = "") -> list[str]:
 
 
 class Native(Cluster):
-    written_groups = 5
+    groups = 6
+    idle_groups = frozenset({METADATA_GROUP})
     has_users = True
 
     def node(self, number: int) -> Node:

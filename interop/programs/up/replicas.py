@@ -17,7 +17,6 @@ from .cluster import Cluster, Node
 from .history import Replica, check_replicas
 
 HEADER = struct.Struct("<48xQQ24xQ16x")
-METADATA = 0
 
 
 def read_backup(data: bytes) -> list[Replica]:

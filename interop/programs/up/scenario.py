@@ -31,7 +31,7 @@ class Scenario:
         self.progress()
         self.first_backup = self.save(cluster.old, "first")
         # A backup has every group.
-        self.revisions = {it.group: it.revision for it in replicas.read_backup(self.first_backup.file.read_bytes())}
+        self.states = replicas.read_backup(self.first_backup.file.read_bytes())
 
     def progress(self) -> None:
         """Waits until every client has written, read, got an event and held the lock once more."""
@@ -61,10 +61,12 @@ class Scenario:
     def compare_replicas(self) -> None:
         # A member without a replica would pass on that of another member.
         wait_for("all members to hold all shards", self.cluster.holds_all_shards)
-        before = self.revisions
-        self.revisions = {group: replicas.agreed(self.cluster, group).revision for group in before}
-        written = [group for group in before if group != replicas.METADATA and self.revisions[group] > before[group]]
-        check(len(written) == self.cluster.written_groups, f"the revisions went from {before} to {self.revisions}")
+        before = self.states
+        self.states = [replicas.agreed(self.cluster, state.group) for state in before]
+        check(len(self.states) == self.cluster.groups, f"the groups are {self.states}")
+        for earlier, later in zip(before, self.states):
+            if later.group not in self.cluster.idle_groups:
+                history.check_written(earlier, later)
 
     def switch(self, node: Node, release: Release, kill: bool) -> None:
         how = "kill -9" if kill else "SIGTERM"

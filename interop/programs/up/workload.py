@@ -15,9 +15,9 @@ from . import history
 from .clients import Client, insist, repeat
 from .history import Hold
 
-PAUSE_SECONDS = 1.0
+PAUSE_SECONDS = 2.0
 # Longer than the pause, so that the other client asks meanwhile.
-HOLD_SECONDS = 1.5
+HOLD_SECONDS = 2.5
 
 
 class Writer:
@@ -128,8 +128,8 @@ class Workload:
         for writer in self.writers:
             writer.verify()
         history.check_exclusion(self._contended.holds)
-        history.check_exclusion(self._kept.holds)
         check(self._holder() == self._keeper, f"{self._keeper} has lost its lock in {self.keyspace}")
+        history.check_exclusion(self._kept.holds)
 
     def hand_over(self) -> None:
         """Releases the kept lock, to show that nothing else has stopped the rival."""

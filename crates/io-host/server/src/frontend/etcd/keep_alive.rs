@@ -14,9 +14,10 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, Stream, StreamExt};
 use ingress::gateway::ResponseBody;
 use proto::etcdserverpb::LeaseKeepAliveRequest;
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 /// The path of the call.
 pub(crate) const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
@@ -36,8 +37,8 @@ pub(crate) fn serve(
     requests: MessageStream,
 ) -> http::Response<ResponseBody> {
     let requests = Some(requests);
-    let renewals = FuturesOrdered::new();
-    trailers::response(KeepAliveBody { dispatcher, call, share, requests, renewals, failure: None })
+    let renewals = Renewals::default();
+    trailers::response(KeepAliveBody { dispatcher, call, share, requests, renewals })
 }
 
 struct KeepAliveBody {
@@ -46,15 +47,12 @@ struct KeepAliveBody {
     share: Arc<Share>,
     /// `None` once no more are read.
     requests: Option<MessageStream>,
-    /// They run concurrently, because each needs a round to confirm leadership.
-    renewals: FuturesOrdered<BoxFuture<'static, Renewed>>,
-    /// It ends the stream, so the renewals that have already started are answered first.
-    failure: Option<Status>,
+    renewals: Renewals,
 }
 
 impl KeepAliveBody {
     fn begin_renewals(&mut self, context: &mut Context<'_>) {
-        while self.renewals.len() < RENEWALS_MAX
+        while self.renewals.ids.len() < RENEWALS_MAX
             && let Some(requests) = &self.requests
             && let Poll::Ready(request) = requests.poll_message(context)
         {
@@ -66,10 +64,10 @@ impl KeepAliveBody {
             let dispatcher = Arc::clone(&self.dispatcher);
             let call = self.call.clone();
             let charge = self.share.calls.try_charge(CALL_BYTES);
-            self.renewals.push_back(Box::pin(async move {
+            self.renewals.push(id, async move {
                 let _charge = charge?;
                 renew(&dispatcher, &call, id).await
-            }));
+            });
         }
     }
 }
@@ -79,17 +77,75 @@ impl Stream for KeepAliveBody {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.begin_renewals(context);
-        loop {
-            let encode = |it: Renewed| outgoing(&it?);
-            match ready!(self.renewals.poll_next_unpin(context)).map(encode) {
-                Some(Ok(message)) => return Poll::Ready(Some(Ok(message))),
-                Some(Err(why)) => {
-                    self.requests = None;
+        let next = self.renewals.poll(context);
+        if self.renewals.failure.is_some() {
+            self.requests = None;
+        }
+        match next {
+            Poll::Ready(Some(message)) => Poll::Ready(Some(Ok(message))),
+            Poll::Ready(None) if self.requests.is_none() => {
+                Poll::Ready(self.renewals.failure.take().map(Err))
+            }
+            _ => Poll::Pending,
+        }
+    }
+}
+
+/// The renewals of one stream that are under way.
+#[derive(Default)]
+struct Renewals {
+    /// They run concurrently, because each needs a round to confirm leadership.
+    running: FuturesOrdered<BoxFuture<'static, Renewed>>,
+    /// Their leases, in the same order.
+    ids: VecDeque<i64>,
+    /// It ends the stream, so the renewals of other leases are answered first.
+    failure: Option<Status>,
+    failed_ids: Vec<i64>,
+}
+
+impl Renewals {
+    fn push(&mut self, id: i64, renewal: impl Future<Output = Renewed> + Send + 'static) {
+        self.ids.push_back(id);
+        self.running.push_back(Box::pin(renewal));
+    }
+
+    /// The next response; `None` if none is worth waiting for.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        while let Poll::Ready(Some(renewed)) = self.running.poll_next_unpin(context) {
+            let id = self.ids.pop_front();
+            match renewed.and_then(|it| outgoing(&it)) {
+                Ok(message) => return Poll::Ready(Some(message)),
+                Err(why) => {
                     self.failure.get_or_insert(why);
+                    self.failed_ids.extend(id);
                 }
-                None if self.requests.is_some() => return Poll::Pending,
-                None => return Poll::Ready(self.failure.take().map(Err)),
             }
         }
+        // Go's client repeats an unanswered renewal twice a second, and tries another member only when the stream ends.
+        let is_over = self.ids.iter().all(|id| self.failed_ids.contains(id));
+        if is_over { Poll::Ready(None) } else { Poll::Pending }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::{pending, ready};
+    use std::task::Waker;
+
+    /// The repetitions kept the client at a slow member for a second timeout, while its lease ran out.
+    #[test]
+    fn a_failed_renewal_waits_for_other_leases_and_not_for_its_repetitions() {
+        let mut context = Context::from_waker(Waker::noop());
+        let (sender, response) = tokio::sync::oneshot::channel::<Renewed>();
+        let mut renewals = Renewals::default();
+        renewals.push(1, ready(Err(Status::NO_LEADER)));
+        renewals.push(2, async { response.await.unwrap() });
+        renewals.push(1, pending());
+        assert_eq!(renewals.poll(&mut context), Poll::Pending);
+        assert!(sender.send(Ok(Default::default())).is_ok());
+        assert!(matches!(renewals.poll(&mut context), Poll::Ready(Some(_))));
+        assert_eq!(renewals.poll(&mut context), Poll::Ready(None));
+        assert_eq!(renewals.failure, Some(Status::NO_LEADER));
     }
 }

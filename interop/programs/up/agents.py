@@ -48,14 +48,17 @@ class Agents:
     def workload(self) -> Workload:
         return Workload("consul", *self.clients)
 
+    def check_acls(self) -> None:
+        for client in self.clients:
+            refused("Permission denied", lambda it=client: it.api.kv.put("forbidden", "", token="anonymous"))
+
     def verify(self) -> None:
-        """Both agents register a further service, and resolve it and the first one. ACLs are still in force."""
+        """Both agents register a further service, and resolve it and the first one."""
         name = f"web{len(self.services)}"
         self.services.append(name)
         health = {"TTL": "24h", "Status": "passing"}
         for client in self.clients:
             insist("a registration", lambda it=client: it.api.agent.service.register(name, check=health))
-            refused("Permission denied", lambda it=client: it.api.kv.put("forbidden", "", token="anonymous"))
         for host in HOSTS.values():
             for service in (self.services[0], name):
                 dig = ["dig", "+short", f"@{host}", "-p8600", f"{service}.service.consul"]

@@ -129,7 +129,8 @@ class Etcd:
         process.stop()
 
     def holder(self, name: str) -> str:
-        return str(min(self._range("--prefix", f"{name}/"), key=lambda pair: pair["create_revision"]))
+        pairs = self._range("--prefix", f"{name}/")
+        return str(min(pairs, key=lambda pair: pair["create_revision"], default="nobody"))
 
 
 class ZooKeeper:
@@ -173,7 +174,7 @@ class ZooKeeper:
         lock.release()
 
     def holder(self, name: str) -> str:
-        return min(self._children(name), key=lambda child: child.rpartition("__")[2])
+        return min(self._children(name), key=lambda child: child.rpartition("__")[2], default="nobody")
 
 
 class Consul:

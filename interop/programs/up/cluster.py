@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cs import machines
-from harness import Failure, Lab, Process, check, run, wait_for
+from harness import Lab, Process, check, run, wait_for
 
 from .workload import Workload
 
@@ -28,12 +28,17 @@ def address(number: int) -> str:
 
 
 def refused(reason: str, call: Callable[[], object]) -> None:
-    try:
-        result = call()
-    except Exception as error:
-        check(reason in repr(error), f"expected `{reason}`, got {error!r}")
-        return
-    raise Failure(f"expected `{reason}`, got {result}")
+    """A call that fails for another reason, such as a timeout, is repeated. A success fails at once."""
+
+    def attempt() -> str:
+        try:
+            return f"a success: {call()}"
+        except Exception as error:
+            check(reason in repr(error), repr(error))
+            return reason
+
+    outcome = wait_for(f"the refusal `{reason}`", attempt)
+    check(outcome == reason, f"expected `{reason}`, got {outcome}")
 
 
 class Release:
@@ -129,6 +134,10 @@ class Cluster(abc.ABC):
     @abc.abstractmethod
     def verify(self) -> None:
         """Checks what only this cluster has, at each stage."""
+
+    @abc.abstractmethod
+    def check_protection(self) -> None:
+        """Checks that its users, ACLs and encryption are in force, at each stage and after each restore."""
 
     def check_old_commands(self) -> None:
         """Without users, the changelog closes administration to the commands of 0.1."""

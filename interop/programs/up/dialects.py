@@ -46,10 +46,12 @@ class ZooCfg(Cluster):
     def successor(self, lost: Node) -> Node:
         return self.node(int(lost.name.removeprefix("zk")))
 
-    def verify(self) -> None:
+    def check_protection(self) -> None:
         for host in HOSTS:
             with connected(host) as stranger:
                 refused("NoAuth", lambda it=stranger: it.get("/kazoo1"))
+
+    def verify(self) -> None:
         # This shows that the same search can fail in the encrypted cluster.
         check(self.nodes[0].files_with(MARK), "the search finds no plaintext in plain files")
 
@@ -99,3 +101,6 @@ class ConsulLink(Cluster):
 
     def verify(self) -> None:
         self.agents.verify()
+
+    def check_protection(self) -> None:
+        self.agents.check_acls()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from harness import check, free_port, run, wait_for
+from harness import Failure, check, free_port, run, wait_for
 
 from .agents import Agents
 from .clients import Etcd, ZooKeeper
@@ -140,16 +140,23 @@ class Native(Cluster):
     def verify(self) -> None:
         self.agents.verify()
         for node in self.nodes:
-            refused("permission denied", lambda it=node: self._etcd("app", it.url).put("zone", 1, b"forbidden"))
             check(any(node.data.rglob("*-values-*")), f"{node.name} has no files of large values")
+
+    def check_protection(self) -> None:
+        self.agents.check_acls()
+        for node in self.nodes:
+            refused("permission denied", lambda it=node: self._etcd("app", it.url).put("zone", 1, b"forbidden"))
             check(not node.files_with(MARK), f"{node.name} has plaintext on its disk")
 
     def check_old_commands(self) -> None:
         for words, expected in OLD_COMMANDS.items():
             output = self.command(self.old, words)
             check(expected in output, f"the old `{words}` prints no `{expected}`:\n{output}")
-        findings = json.loads(self.command(self.old, "doctor -w json"))
-        check(findings, "the old `doctor` prints nothing")
+        try:
+            check(json.loads(self.command(self.old, "doctor -w json")), "the old `doctor` prints nothing")
+        except Failure as failure:
+            # Its findings depend on the machine, such as a slow disk.
+            check("exited with 5:" in str(failure), str(failure))
 
     def restore_flags(self, node: Node) -> list[str]:
         return [*super().restore_flags(node), ENCRYPTION]

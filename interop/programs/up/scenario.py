@@ -56,6 +56,7 @@ class Scenario:
             for workload in self.workloads:
                 workload.verify()
             self.cluster.verify()
+            self.cluster.check_protection()
             self.compare_replicas()
 
     def compare_replicas(self) -> None:
@@ -126,6 +127,7 @@ class Scenario:
             stored = writer.stored()
             history.check_writes(acknowledged, stored)
             check(writer.acknowledged[-1] not in stored, f"{writer.folder} has a write from after the backup")
+        cluster.check_protection()
 
 
 def forward_back_forward(scenario: Scenario) -> None:

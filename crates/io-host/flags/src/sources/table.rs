@@ -111,7 +111,7 @@ const GENERAL: &[ServerFlag] = &[
         "Domain whose SRV records _etcd-server and _etcd-server-ssl list the members, in place of --initial-cluster"),
     flag("discovery-srv-name", Value("NAME"), "Suffix of those service names, for several clusters in one domain"),
     flag("join", Value("HOST:PORT,…"),
-        "Join the cluster that serves clients at these addresses; ignored once this node has data"),
+        "Join the cluster at these client addresses; a node with data only seeks its peers there"),
     flag("bootstrap-signal", Value("HOST"),
         "With --join and --initial-cluster: a listed node creates the cluster if it cannot join while this DNS name resolves"),
     flag("initial-cluster-state", Value("STATE"),

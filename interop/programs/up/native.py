@@ -36,7 +36,7 @@ OLD_COMMANDS = {
     "endpoint status --cluster": address(SPARE),
     "endpoint hashkv --cluster": address(SPARE),
     "upgrade status": "cluster version",
-    "encryption status": "encrypted",
+    "encryption status": "no member has a file with plaintext",
     "events": "lead",
     "service ls": "web0",
     "keyspace create scratch --shards 2": "scratch",

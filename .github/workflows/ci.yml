@@ -67,7 +67,8 @@ jobs:
           environment-name: packages
           create-args: --channel conda-forge syft
       - run: sudo apt-get update -q && sudo apt-get install -q -y help2man umoci
-      - run: micromamba run --name packages cargo xtask dist
+      - run: rustup component add llvm-tools
+      - run: micromamba run --name packages cargo xtask dist --pgo
       - uses: actions/upload-artifact@v4
         with:
           name: packages

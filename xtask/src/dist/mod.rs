@@ -6,6 +6,7 @@ mod bom;
 mod deb;
 mod files;
 mod image;
+mod pgo;
 mod program;
 mod release;
 
@@ -16,8 +17,9 @@ use std::path::{Path, PathBuf, absolute};
 use xtask::{Result, shell};
 
 const USAGE: &str = "\
-Usage: cargo xtask dist [--binary PATH] [--out DIR]
+Usage: cargo xtask dist [--pgo | --binary PATH] [--out DIR]
 
+  --pgo          Use profile-guided optimisation, as for a release: about a tenth faster, but built twice
   --binary PATH  Package this program instead of building one
   --out DIR      Where to put the packages [default: target/packages]";
 
@@ -36,17 +38,27 @@ const TOOLS: &[(&str, &str)] = &[
 pub(crate) fn run(mut args: &[&str]) -> Result {
     let mut binary = None;
     let mut out = shell::target()?.join("packages");
+    let mut uses_pgo = false;
     while !args.is_empty() {
-        match args {
-            ["--binary", path, ..] => binary = Some(absolute(path)?),
-            ["--out", path, ..] => out = absolute(path)?,
+        args = match args {
+            ["--pgo", rest @ ..] if binary.is_none() => {
+                uses_pgo = true;
+                rest
+            }
+            ["--binary", path, rest @ ..] if !uses_pgo => {
+                binary = Some(absolute(path)?);
+                rest
+            }
+            ["--out", path, rest @ ..] => {
+                out = absolute(path)?;
+                rest
+            }
             ["--help" | "-h"] => {
                 println!("{USAGE}");
                 return Ok(());
             }
             _ => return Err(USAGE.into()),
-        }
-        args = args.get(2..).unwrap_or_default();
+        };
     }
     check_tools()?;
     let release = Release::prepare(out)?;
@@ -54,7 +66,7 @@ pub(crate) fn run(mut args: &[&str]) -> Result {
     let bom = bom::build(&release)?;
     let program = match binary {
         Some(path) => Program::given(&path, &release)?,
-        None => Program::build(&release)?,
+        None => Program::build(&release, uses_pgo)?,
     };
     let prefix = files::install(&release, &program, &bom)?;
     let packages = [

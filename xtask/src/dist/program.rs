@@ -1,5 +1,6 @@
 //! Builds the static program, or takes a given one, and removes its debug information.
 
+use super::pgo;
 use super::release::{Release, VERSION};
 use std::env::{self, consts::ARCH};
 use std::path::{Path, PathBuf};
@@ -13,15 +14,14 @@ pub(super) struct Program {
 }
 
 impl Program {
-    pub(super) fn build(release: &Release) -> Result<Self> {
-        let target = choose_target()?;
-        // Panic messages name the source files of libraries, which are in the home of the user who builds.
-        let home = env::var("CARGO_HOME").map(|it| format!(" --remap-path-prefix={it}=/cargo"));
-        let flags = format!("-C target-feature=+crt-static{}", home.unwrap_or_default());
-        // Without `--target` the flags would also apply to procedural macros, which cannot be static.
-        let build = format!("{} --target {target}", xtask::BUILD_DIST);
-        shell::run(&[("RUSTFLAGS", &flags)], &build)?;
-        let built = shell::target()?.join(target).join("dist/trimaran");
+    pub(super) fn build(release: &Release, uses_pgo: bool) -> Result<Self> {
+        let built = if uses_pgo {
+            let profdata = pgo::find_profdata()?;
+            let profile = pgo::train(&compile(pgo::INSTRUMENT)?, &profdata, &release.scratch)?;
+            compile(&format!("-C profile-use={}", profile.display()))?
+        } else {
+            compile("")?
+        };
         if !is_static(&built)? {
             return Err(format!("{} is linked dynamically", built.display()).into());
         }
@@ -44,6 +44,18 @@ impl Program {
         shell::execute(shell::command("strip --strip-debug -o").arg(&program.path).arg(source))?;
         Ok(program)
     }
+}
+
+/// Builds the static program with further flags for rustc, and returns its path.
+fn compile(more_flags: &str) -> Result<PathBuf> {
+    let target = choose_target()?;
+    // Panic messages name the source files of libraries, which are in the home of the user who builds.
+    let home = env::var("CARGO_HOME").map(|it| format!(" --remap-path-prefix={it}=/cargo"));
+    let flags = format!("-C target-feature=+crt-static{} {more_flags}", home.unwrap_or_default());
+    // Without `--target` the flags would also apply to procedural macros, which cannot be static.
+    let build = format!("{} --target {target}", xtask::BUILD_DIST);
+    shell::run(&[("RUSTFLAGS", &flags)], &build)?;
+    Ok(shell::target()?.join(target).join("dist/trimaran"))
 }
 
 /// musl if Rust has it, because a static glibc still loads the modules that `/etc/nsswitch.conf` names.

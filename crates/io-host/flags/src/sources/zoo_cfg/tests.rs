@@ -198,5 +198,5 @@ fn a_key_with_the_prefix_of_a_property_lets_nobody_pass_acls() {
     let cfg = parsed(text, None).unwrap();
     assert_values(&cfg, &[("zookeeper-skip-acl", "false"), ("zookeeper-require-auth", "sasl")]);
     assert!(!cfg.values.contains_key("zookeeper-super-users"));
-    assert_eq!(cfg.notices.warnings[0].setting, "zookeeper.skipACL");
+    assert_eq!(cfg.notices.warnings[0].setting, "zookeeper.skipACL, zookeeper.superUser");
 }

@@ -284,7 +284,8 @@ impl Shell {
         }
         match operation.trim_start_matches(':').strip_prefix(['-', '=']) {
             Some(default) => self.get(&name).unwrap_or(default).into(),
-            None if !operation.is_empty() => computed(&operation),
+            // An edit such as `${NAME/A/B}` may keep the properties of the value.
+            None if !operation.is_empty() => computed(&format!("{value} {operation}")),
             None if name.is_empty() => "$".into(),
             None => value.into(),
         }

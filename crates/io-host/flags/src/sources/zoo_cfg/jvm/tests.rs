@@ -107,6 +107,7 @@ fn a_property_that_a_script_names_and_the_result_lacks_is_refused() {
         "JVMFLAGS=LOGIN\nJVMFLAGS=-Xmx1g | cat",
         "A=$(cat f); JVMFLAGS=${A:-LOGIN}",
         "A=(LOGIN); JVMFLAGS=${A[*]}",
+        "JVMFLAGS=LOGIN; CLIENT_JVMFLAGS=$JVMFLAGS; JVMFLAGS=${JVMFLAGS/a/b}",
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", &script.replace("LOGIN", LOGIN))]);
         assert!(cfg.notices.check().is_err_and(|it| it.contains("SASLAuth in")), "{script}");

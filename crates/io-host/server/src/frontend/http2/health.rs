@@ -42,7 +42,7 @@ pub(super) async fn health_error(
     let mut charge = share.calls.nothing();
     let range: RangeRequest = decoded(reader?.read(&mut charge, share, None).await?.ok()?).ok()?;
     // Another keyspace may not exist, and a proxy would retry the error of that probe.
-    if range.key != KEY || call.keyspace != call.listener() {
+    if range.key != KEY || !range.range_end.is_empty() || call.keyspace != call.listener() {
         return None;
     }
     let probe = Probe { dispatcher: dispatcher.clone(), keyspace: call.keyspace };

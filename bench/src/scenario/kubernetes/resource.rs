@@ -5,6 +5,8 @@ use crate::load::request::workload::{distinct, scattered, swap_key, value};
 use crate::load::worker::channel::Channel;
 use bytes::Bytes;
 use client::wire::RangeRequest;
+use proto::etcdserverpb::TxnResponse;
+use proto::etcdserverpb::response_op::Response;
 use proto::mvccpb::KeyValue;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,9 +20,26 @@ pub(super) struct Resource {
     pub(super) prefix: &'static str,
     sizes: Range<usize>,
     letters: Bytes,
-    /// The revision of each object, or 0 before it exists. An update holds the lock, so that the next one cannot conflict with it.
-    revisions: Vec<Mutex<i64>>,
+    /// An update holds the lock of its object, so that the next one cannot conflict with it.
+    revisions: Vec<Mutex<Stored>>,
     writes: AtomicU64,
+}
+
+/// What the client knows of an object.
+#[derive(Default)]
+struct Stored {
+    /// 0 before it exists.
+    revision: i64,
+    /// The last update has failed, and may have changed the revision.
+    is_uncertain: bool,
+}
+
+/// The object's revision in the response to an update whose comparison has failed.
+fn found_revision(response: &TxnResponse) -> Option<i64> {
+    match &response.responses.first()?.response {
+        Some(Response::ResponseRange(range)) => Some(range.kvs.first()?.mod_revision),
+        _ => None,
+    }
 }
 
 impl Resource {
@@ -35,7 +54,7 @@ impl Resource {
 
     fn new(prefix: &'static str, sizes: Range<usize>, count: u64) -> Self {
         let letters = value(sizes.end, false);
-        let revisions = (0..count).map(|_| Mutex::new(0)).collect();
+        let revisions = (0..count).map(|_| Mutex::default()).collect();
         Self { prefix, sizes, letters, revisions, writes: AtomicU64::new(0) }
     }
 
@@ -59,16 +78,23 @@ impl Resource {
 
     /// Creates or updates an object by compare-and-swap, and returns its new revision.
     pub(super) async fn write(&self, channel: &Channel, number: u64) -> Result<i64, CallError> {
-        let mut revision =
-            self.revisions.get(number as usize).ok_or(CallError::NoKey)?.lock().await;
+        let mut stored = self.revisions.get(number as usize).ok_or(CallError::NoKey)?.lock().await;
         let serial = self.writes.fetch_add(1, Ordering::Relaxed);
         let value = distinct(&self.letters.slice(..self.size(number)), serial);
-        let response = channel.call(&swap_key(self.key(number), *revision, value)).await?;
-        if !response.succeeded {
-            return Err(CallError::BadResponse);
+        let mut may_conflict = std::mem::replace(&mut stored.is_uncertain, true);
+        loop {
+            let request = swap_key(self.key(number), stored.revision, value.clone());
+            let response = channel.call(&request).await?;
+            if response.succeeded {
+                let revision = response.header.ok_or(CallError::BadResponse)?.revision;
+                *stored = Stored { revision, is_uncertain: false };
+                return Ok(revision);
+            }
+            // Like an API server, it repeats the update with the revision that it has found.
+            stored.revision =
+                found_revision(&response).filter(|_| may_conflict).ok_or(CallError::BadResponse)?;
+            may_conflict = false;
         }
-        *revision = response.header.ok_or(CallError::BadResponse)?.revision;
-        Ok(*revision)
     }
 
     /// Makes a linearizable read of an object, and returns the store's revision.

@@ -2,7 +2,7 @@
 name: trimaran
 
 x-node: &node
-  image: localhost/trimaran:0.1.0
+  image: localhost/trimaran:0.2.0
   pull_policy: never
   # A member that was removed from its cluster exits with 0, and is not restarted.
   restart: on-failure

@@ -27,7 +27,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: wait
-          image: localhost/trimaran:0.1.0
+          image: localhost/trimaran:0.2.0
           args: [--endpoints=trimaran:2379, status, --wait]
           resources:
             requests: {cpu: 10m, memory: 32Mi}

@@ -101,7 +101,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: trimaran}
       containers:
         - name: trimaran
-          image: localhost/trimaran:0.1.0
+          image: localhost/trimaran:0.2.0
           args:
             - server
             - --name=$(POD)

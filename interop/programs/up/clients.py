@@ -19,6 +19,7 @@ from zk import kazoo_client
 # No session may end during the test, also while all members restart on a slow machine.
 SESSION_SECONDS = 40
 RETRY_SECONDS = 0.5
+CHURN_BYTES = 2_000
 log = logging.getLogger("clients")
 
 
@@ -56,6 +57,9 @@ class Client(Protocol):
     name: str
 
     def put(self, folder: str, number: int, value: bytes) -> None: ...
+
+    def churn(self, value: bytes) -> None:
+        """Overwrites and deletes other keys in transactions, one of which fails. The replicas' hashes check the result."""
 
     def get(self, folder: str, number: int) -> bytes | None:
         """A linearizable read, like `get_all`."""
@@ -95,6 +99,11 @@ class Etcd:
 
     def put(self, folder: str, number: int, value: bytes) -> None:
         run(*self.command, f"--user={self.login}", "put", f"{folder}/{number}", input=value.decode())
+
+    def churn(self, value: bytes) -> None:
+        text = value[:CHURN_BYTES].decode()
+        writes = f"put churn/kept {text}\nput churn/next {text}\n"
+        run(*self.command, "txn", input=f'ver("churn/next") = "0"\n\n{writes}\ndel churn/next\n\n')
 
     def _range(self, *words: str) -> list[Any]:
         return json.loads(run(*self.command, "get", "--write-out=json", *words)).get("kvs", [])
@@ -146,6 +155,16 @@ class ZooKeeper:
     def put(self, folder: str, number: int, value: bytes) -> None:
         self.kazoo.create(f"/{folder}/{number}", value)
 
+    def churn(self, value: bytes) -> None:
+        self.kazoo.ensure_path("/churn")
+        for deleted in ("/churn/missing", "/churn/next"):
+            transaction = self.kazoo.transaction()
+            transaction.set_data("/churn", value[:CHURN_BYTES])
+            transaction.create("/churn/next")
+            transaction.delete(deleted)
+            has_failed = any(isinstance(result, Exception) for result in transaction.commit())
+            check(has_failed == (deleted == "/churn/missing"), f"the multi that deletes {deleted} has a wrong result")
+
     def get(self, folder: str, number: int) -> bytes | None:
         path = f"/{folder}/{number}"
         self.kazoo.sync(path)
@@ -189,6 +208,18 @@ class Consul:
 
     def put(self, folder: str, number: int, value: bytes) -> None:
         check(self.api.kv.put(f"{folder}/{number}", value), "the write was refused")
+
+    def churn(self, value: bytes) -> None:
+        text = base64.b64encode(value[:CHURN_BYTES]).decode()
+        writes = [{"KV": {"Verb": "set", "Key": key, "Value": text}} for key in ("churn/kept", "churn/tree/next")]
+        writes.append({"KV": {"Verb": "delete-tree", "Key": "churn/tree/"}})
+        self.api.txn.put(writes)
+        try:
+            self.api.txn.put([*writes, {"KV": {"Verb": "check-not-exists", "Key": "churn/kept"}}])
+        except Exception as error:
+            check("409" in str(error), str(error))
+        else:
+            raise Failure("a transaction has passed a false check")
 
     def get(self, folder: str, number: int) -> bytes | None:
         _, entry = self.api.kv.get(f"{folder}/{number}")

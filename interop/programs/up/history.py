@@ -36,7 +36,7 @@ class Replica:
 
 def value_of(number: int) -> bytes:
     """The value of a client's write. Values of 1 KiB or more stay on disk, and have their own files."""
-    size = 300_000 if number == 1 else 8_000 if number % 3 == 0 else 20
+    size = 300_000 if number % 16 == 1 else 8_000 if number % 3 == 0 else 20
     return f"{MARK}{hashlib.shake_128(str(number).encode()).hexdigest(size // 2)}".encode()
 
 

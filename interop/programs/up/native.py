@@ -51,6 +51,7 @@ OLD_COMMANDS = {
     "lock job echo locked": "locked",
     "user add guest:password": "created",
     "user delete guest": "deleted",
+    "alarm list -w json": "header",
     "defrag": "defragment",
 }
 
@@ -64,6 +65,8 @@ class Native(Cluster):
     groups = 6
     idle_groups = frozenset({METADATA_GROUP})
     has_users = True
+    # The revision of `default` at the previous stage. Every watch has passed it.
+    earlier_revision = 0
 
     def node(self, number: int) -> Node:
         name = f"n{number}"
@@ -139,6 +142,9 @@ class Native(Cluster):
 
     def verify(self) -> None:
         self.agents.verify()
+        if self.earlier_revision:
+            self.operate(f"compaction --physical {self.earlier_revision}")
+        self.earlier_revision = json.loads(self.operate("get any -w json"))["header"]["revision"]
         for node in self.nodes:
             check(any(node.data.rglob("*-values-*")), f"{node.name} has no files of large values")
 

@@ -28,6 +28,7 @@ class Writer:
         self.reader = reader
         self.folder = client.name
         self.attempts = 0
+        self.churned = 0
         self.acknowledged: list[int] = []
         self.read_back: dict[int, bytes] = {}
         self.seen = reader.watch(self.folder)
@@ -38,10 +39,12 @@ class Writer:
         self.client.put(self.folder, number, history.value_of(number))
         self.acknowledged.append(number)
         self.read_back[number] = self.reader.get(self.folder, number) or b"missing"
+        self.client.churn(history.value_of(number))
+        self.churned = number
 
     def has_passed(self, number: int) -> bool:
-        """Whether a later write was acknowledged, read and seen by the watch."""
-        return any(later > number and later in self.read_back for later in self.seen())
+        """Whether a later write was acknowledged, read and seen by the watch, and later transactions have run."""
+        return self.churned > number and any(later > number and later in self.read_back for later in self.seen())
 
     def stored(self) -> dict[int, bytes]:
         return insist(f"the keys of {self.folder}", lambda: self.reader.get_all(self.folder))

@@ -40,6 +40,7 @@ def main() -> None:
     parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
     parser.add_argument("--only", choices=PARTS, help="run one part of the checks")
     parser.add_argument("--packages", type=Path, help="check the packages in this directory instead of new ones")
+    parser.add_argument("--previous", type=Path, help="also install over an earlier release's packages in this directory")
     arguments = parser.parse_args()
     if "MACHINES" not in os.environ:
         install()
@@ -52,9 +53,12 @@ def main() -> None:
 
     def test(lab: Lab) -> None:
         files.overlay_system()
+        packages = (arguments.packages or PACKAGES).resolve()
+        if arguments.previous:
+            files.over_previous(lab, arguments.previous.resolve(), packages)
         for name, part in PARTS.items():
             if arguments.only in (None, name):
-                part(lab, (arguments.packages or PACKAGES).resolve())
+                part(lab, packages)
 
     harness.main("packages", test)
 

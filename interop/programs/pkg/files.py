@@ -125,3 +125,32 @@ def deb(lab: Lab, packages: Path) -> None:
         check("hello" in run(PROGRAM, "get", "greeting"), "the data is lost")
         server.stop()
         dpkg.run("--purge", "trimaran")
+
+
+def over_previous(lab: Lab, previous: Path, packages: Path) -> None:
+    """Installs the packages over those of the previous release."""
+    (old,), (new,), dpkg = previous.glob("*.deb"), packages.glob("*.deb"), Dpkg(lab)
+    version = run("dpkg-deb", "--field", new, "Version").strip()
+    check(version != run("dpkg-deb", "--field", old, "Version").strip(), f"both debs have the version {version}")
+    with step("the deb replaces that of the previous release, and keeps the settings and the data"):
+        dpkg.run("--install", old)
+        SETTINGS.write_text(f"{SETTINGS.read_text()}name: default\n")
+        server = start_unit(lab)
+        run(PROGRAM, "put", "from", "the previous release")
+        _, calls = dpkg.run("--install", new)
+        check("--no-block try-restart trimaran.service" in calls and "stop" not in calls, calls)
+        check(SETTINGS.read_text().endswith("name: default\n"), "the settings were replaced")
+        check(server.stop() == 0, "the previous release has not stopped cleanly")
+        server = start_unit(lab)
+        check(version in run(PROGRAM, "--version"), "the program is the old one")
+        run(PROGRAM, "upgrade", "finish")
+        check("the previous release" in run(PROGRAM, "get", "from"), "the data is lost")
+        server.stop()
+        dpkg.run("--purge", "trimaran")
+        run("rm", "-r", DATA)
+    with step("the archive replaces that of the previous release"):
+        prefix = lab.directory / "prefix"
+        prefix.mkdir()
+        for folder in (previous, packages):
+            run("tar", "-xf", *folder.glob("*.tar.gz"), "-C", prefix, "--strip-components=1")
+        check(version in run(prefix / "bin/trimaran", "--version"), "the program is the old one")

@@ -85,25 +85,32 @@ impl Shortfall {
     }
 }
 
-/// What a log still takes while its disk is full.
+/// What a log takes. Each level includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogRoom {
     /// Only what the nodes write themselves, such as votes and the entries that time sessions. Reads depend on those.
     Internal,
-    /// Also compactions and deletions of ranges, which are the last way to free the disk.
+    /// Also compactions, without which no deletion frees the disk.
+    Compactions,
+    /// Also deletions of ranges, and the sessions that ZooKeeper's clients need in order to read.
     BulkDeletions,
     /// Every command that stores nothing.
     Deletions,
+    /// Also commands that store something. The log of a full disk never has this room.
+    Writes,
 }
 
 impl LogRoom {
-    /// The room of a log with `free_bytes`. The shares also cover what is written until the next heartbeat reports a change.
+    /// The room of a full disk's log with `free_bytes`. The shares also cover what is written until the next heartbeat reports a change.
     #[must_use]
     pub fn of(free_bytes: u64, segment_bytes: u64) -> Self {
         const INTERNAL_BYTES_MIN: u64 = 4 << 10;
-        if free_bytes <= INTERNAL_BYTES_MIN.max(segment_bytes / 32) {
+        let share = segment_bytes / 32;
+        if free_bytes <= INTERNAL_BYTES_MIN.max(share) {
             Self::Internal
-        } else if free_bytes <= segment_bytes / 16 {
+        } else if free_bytes <= 2 * share {
+            Self::Compactions
+        } else if free_bytes <= 3 * share {
             Self::BulkDeletions
         } else {
             Self::Deletions

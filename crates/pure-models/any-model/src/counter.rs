@@ -13,7 +13,7 @@ use model::chunk::{SnapshotError, refuse_if};
 use model::contract::{
     self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page, Transfer,
 };
-use model::{AclCoverage, KeyRange, Limits, Meter, Need, Summary, Version};
+use model::{AclCoverage, KeyRange, Limits, LogRoom, Meter, Need, Summary, Version};
 
 /// The number of recent changes that can be watched.
 const HISTORY_MAX: usize = 256;
@@ -259,8 +259,8 @@ impl contract::Command for Command {
         }
     }
 
-    fn needs_no_space(&self) -> bool {
-        true
+    fn needed_room(&self) -> LogRoom {
+        LogRoom::Deletions
     }
 
     fn may_take_lock(&self) -> bool {

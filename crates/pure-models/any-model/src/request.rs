@@ -8,6 +8,7 @@ use base::prng::Prng;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use core::time::Duration;
+use model::LogRoom;
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};
@@ -121,12 +122,8 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.since())
     }
 
-    fn needs_no_space(&self) -> bool {
-        each!(Command(it) = self => it.needs_no_space())
-    }
-
-    fn deletes_in_bulk(&self) -> bool {
-        each!(Command(it) = self => it.deletes_in_bulk())
+    fn needed_room(&self) -> LogRoom {
+        each!(Command(it) = self => it.needed_room())
     }
 
     fn may_take_lock(&self) -> bool {

@@ -17,7 +17,9 @@ use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
 use model::transfer::{TransferCursor, TransferPage};
 use model::value::{ValueChunk, ValueHandle, ValueNeeds};
-use model::{LargeValues, Limits, Meter, Metered, Summary, Unavailable, Unfinished, Version};
+use model::{
+    LargeValues, Limits, LogRoom, Meter, Metered, Summary, Unavailable, Unfinished, Version,
+};
 
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
@@ -317,10 +319,10 @@ impl State {
         each!(State(it) = self => it.sessions())
     }
 
-    /// Whether an encoded entry needs no space; `None` if [`State::apply`] could not decode it.
+    /// The room that an encoded entry needs in the logs; `None` if [`State::apply`] could not decode it.
     #[must_use]
-    pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
-        each!(State(it) = self => it.needs_no_space(body))
+    pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
+        each!(State(it) = self => it.needed_room(body))
     }
 
     /// The version that introduced an encoded entry; `None` if [`State::apply`] could not decode it.

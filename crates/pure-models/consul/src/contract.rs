@@ -15,7 +15,7 @@ use core::ops::ControlFlow;
 
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, AclCoverage, KeyRange, Limits, Meter, Need, Summary, Version};
+use model::{Access, AclCoverage, KeyRange, Limits, LogRoom, Meter, Need, Summary, Version};
 
 /// Selects the changes after which a query may have another result. They show no more than that.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -311,12 +311,12 @@ impl contract::Command for Command {
     }
 
     /// With full disks, a keyspace still tells the truth about health, and gives up locks.
-    fn needs_no_space(&self) -> bool {
+    fn needed_room(&self) -> LogRoom {
         let adds_nothing = |op: &Op| match &op.target {
             Target::Pair { value, .. } if op.verb == Verb::Unlock => value.is_empty(),
             _ => !op.verb.stores(),
         };
-        match &self.action {
+        let stores_nothing = match &self.action {
             Action::Txn { ops, .. } => ops.iter().all(adds_nothing),
             Action::Reconcile { update, .. } => update.needs_no_space(),
             Action::CreateSession(_)
@@ -338,11 +338,14 @@ impl contract::Command for Command {
             | Action::MoveAgents(_)
             | Action::Expire { .. }
             | Action::Renew { .. } => true,
+        };
+        match &self.action {
+            _ if !stores_nothing => LogRoom::Writes,
+            Action::Txn { ops, .. } if ops.iter().any(|op| op.verb == Verb::DeleteTree) => {
+                LogRoom::BulkDeletions
+            }
+            _ => LogRoom::Deletions,
         }
-    }
-
-    fn deletes_in_bulk(&self) -> bool {
-        matches!(&self.action, Action::Txn { ops, .. } if ops.iter().any(|op| op.verb == Verb::DeleteTree))
     }
 
     fn may_take_lock(&self) -> bool {

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use core::fmt::Debug;
 use core::ops::ControlFlow;
 use core::time::Duration;
+use placement::sizing::LogRoom;
 
 /// What a node must know of any request before it executes it.
 pub trait Operation: Codec + Clone + Debug {
@@ -53,13 +54,8 @@ pub trait Command: Operation {
     /// Match without a wildcard, so that a new kind does not compile until it names its version.
     fn since(&self) -> Version;
 
-    /// Whether it stores nothing in any state, and so may use the reserve of a full disk.
-    fn needs_no_space(&self) -> bool;
-
-    /// Whether it removes a whole range or history. The logs of full disks keep their last room for such commands.
-    fn deletes_in_bulk(&self) -> bool {
-        false
-    }
+    /// The room that the logs must have for it: [`LogRoom::Writes`] if it stores something in any state.
+    fn needed_room(&self) -> LogRoom;
 
     /// Whether it may give a lock to a session. It is refused for a while after the holders of locks may have been forgotten.
     fn may_take_lock(&self) -> bool;

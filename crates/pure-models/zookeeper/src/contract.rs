@@ -13,7 +13,7 @@ use core::ops::ControlFlow;
 
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, AclCoverage, KeyRange, Meter, Need, Summary, Version};
+use model::{Access, AclCoverage, KeyRange, LogRoom, Meter, Need, Summary, Version};
 
 /// Selects every change. Only a node follows them, for the [`crate::Watches`] of its clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -217,9 +217,13 @@ impl contract::Command for Command {
         }
     }
 
-    /// A client needs a session to delete something.
-    fn needs_no_space(&self) -> bool {
-        self.ops().all(|op| op.stored_bytes() == 0)
+    fn needed_room(&self) -> LogRoom {
+        match self {
+            // A client needs a session even to read.
+            Self::Connect { .. } | Self::Close { .. } => LogRoom::BulkDeletions,
+            _ if self.ops().all(|op| op.stored_bytes() == 0) => LogRoom::Deletions,
+            _ => LogRoom::Writes,
+        }
     }
 
     fn may_take_lock(&self) -> bool {

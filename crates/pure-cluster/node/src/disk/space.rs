@@ -120,10 +120,14 @@ impl DiskSpace {
         self.fetch_due = None;
     }
 
-    /// What the log of a peer takes. One that does not report it is assumed to have room.
-    pub(crate) fn log_room_of(&self, peer: NodeId) -> LogRoom {
-        let headroom = self.headroom_of(peer).filter(|_| self.is_full(peer));
-        headroom.map_or(LogRoom::Deletions, |it| it.log)
+    /// Which entries of a group a peer still takes while no quorum has space. One that does not report it is assumed to take deletions.
+    pub(crate) fn log_room_of(&self, peer: NodeId, group: GroupId) -> LogRoom {
+        match self.headroom_of(peer) {
+            // It stores no entry before it has the copy.
+            Some(headroom) if headroom.refused.contains(&group) => LogRoom::Internal,
+            Some(headroom) if self.is_full(peer) => headroom.log,
+            _ => LogRoom::Deletions,
+        }
     }
 
     /// Whether every voter `has_room`, or a quorum of reachable ones.

@@ -89,7 +89,7 @@ impl Execution<'_> {
                 let held_bytes = body.len() + command.copied_bytes();
                 let written_bytes = body.len() as u64;
                 let started = host.with_replica(now, self.out, group, |replica, turn| {
-                    if !replica.log.has_space_for(turn, &body, needed_log_room(&command)) {
+                    if !replica.log.has_space_for(turn, &body, command.needed_room()) {
                         return Err(Unavailable::NoSpace.into());
                     }
                     turn.requests.admit(now, id, request, group, held_bytes)?;
@@ -159,7 +159,7 @@ impl Execution<'_> {
         let Self { host, now, id, request, group, out } = self;
 
         let started = host.with_replica(now, out, group, |replica, turn| {
-            let needed = (growth == 0).then_some(LogRoom::Deletions);
+            let needed = if growth == 0 { LogRoom::Deletions } else { LogRoom::Writes };
             if !replica.log.has_space_for(turn, &body, needed) {
                 return Err(Unavailable::NoSpace.into());
             }
@@ -275,12 +275,6 @@ impl Execution<'_> {
         });
         Ok(None)
     }
-}
-
-/// The room that the logs of full disks must have for a command; `None` if it stores something.
-fn needed_log_room(command: &Command) -> Option<LogRoom> {
-    let room = if command.deletes_in_bulk() { LogRoom::BulkDeletions } else { LogRoom::Deletions };
-    command.needs_no_space().then_some(room)
 }
 
 /// Starts a write to the metadata group.

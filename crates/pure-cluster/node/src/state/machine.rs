@@ -20,6 +20,7 @@ use model::machine::rebuild::RebuildState;
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Summary, Version, WriteNumber};
 use placement::sizing::DataSize;
+use placement::sizing::LogRoom;
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
@@ -210,11 +211,11 @@ impl GroupMachine {
         }
     }
 
-    /// Whether a command is allowed when space is short; `None` if [`GroupMachine::apply`] cannot decode it.
-    pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
+    /// The room that a command needs in the logs; `None` if [`GroupMachine::apply`] cannot decode it.
+    pub(crate) fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
         match self {
-            Self::Metadata(_) => Change::decode(body).ok().map(|_| true),
-            _ => self.service_interface()?.needs_no_space(body),
+            Self::Metadata(_) => Change::decode(body).ok().map(|_| LogRoom::Compactions),
+            _ => self.service_interface()?.needed_room(body),
         }
     }
 

@@ -174,6 +174,7 @@ fn a_voter_without_room_to_catch_up_forwards_requests_and_counts_as_full() {
     wait(&mut cluster, MOMENT);
     assert_eq!(cluster.status(leader).full_disks, [id(&cluster, 2)]);
     assert_eq!(cluster.put(leader, "k", "w"), Response::Error(Unavailable::NoSpace.into()));
+    assert_eq!(cluster.answer(leader, delete("k")), Response::Error(Unavailable::NoSpace.into()));
 
     leave_free(&mut cluster, 2, AMPLE_BYTES);
     wait(&mut cluster, MOMENT);
@@ -331,7 +332,7 @@ fn deletions_are_refused_before_they_fill_the_logs_of_the_followers() {
     assert_outlasts_exhausted_logs(&mut cluster, &[(leader + 1) % 3, (leader + 2) % 3]);
 }
 
-/// They left only 4 KiB for those. After restarts, reads timed out.
+/// Deletions left only 4 KiB of the log. The elections after restarts used that up, and reads timed out.
 #[test]
 #[ignore = "long"]
 fn deletions_leave_room_in_the_log_for_elections_and_leases() {
@@ -352,4 +353,28 @@ fn a_range_deletion_and_a_compaction_free_a_disk_that_refuses_other_deletions() 
         wait(&mut cluster, PATIENCE);
         revision(&cluster.put(0, "k", "v"));
     }
+}
+
+/// Range deletions and compactions had one share of the log, so many small ranges left no room for the compaction.
+#[test]
+#[ignore = "long"]
+fn a_compaction_frees_a_disk_that_refuses_range_deletions() {
+    let mut cluster = with_data(1);
+    leave_free(&mut cluster, 0, 0);
+    let delete_span = |start: String, end: String| {
+        let range = KeyRange::Span { start: start.into(), end: end.into() };
+        plain(Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into()))
+    };
+    exhaust_log(&mut cluster);
+    let deleted = revision(&cluster.answer(0, delete_span("0".into(), "5".into())));
+    let is_refused = (0..1_000).any(|_| {
+        let response = cluster.answer(0, delete_span("x".into(), "y".into()));
+        response == Response::Error(Unavailable::NoSpace.into())
+    });
+    assert!(is_refused);
+
+    let compact = Command::Compact(Compact { revision: deleted, physical: true });
+    result(cluster.answer(0, plain(Body::Write(compact.into()))));
+    wait(&mut cluster, PATIENCE);
+    revision(&cluster.put(0, "k", "v"));
 }

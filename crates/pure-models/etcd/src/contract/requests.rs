@@ -13,7 +13,7 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::{self, Operation};
 use model::session::{ALL_SESSIONS, SessionStatus, marked_id};
-use model::{Access, BadRequest, KeyRange, Need, Route, SeveralShards, Shards, Version};
+use model::{Access, BadRequest, KeyRange, LogRoom, Need, Route, SeveralShards, Shards, Version};
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
@@ -101,15 +101,14 @@ impl contract::Command for Command {
         }
     }
 
-    fn needs_no_space(&self) -> bool {
-        cost(self) == 0
-    }
-
-    fn deletes_in_bulk(&self) -> bool {
+    fn needed_room(&self) -> LogRoom {
         match self {
-            Self::DeleteRange(delete) => !matches!(delete.range, KeyRange::One(_)),
-            Self::Compact(_) => true,
-            _ => false,
+            _ if cost(self) > 0 => LogRoom::Writes,
+            Self::Compact(_) => LogRoom::Compactions,
+            Self::DeleteRange(delete) if !matches!(delete.range, KeyRange::One(_)) => {
+                LogRoom::BulkDeletions
+            }
+            _ => LogRoom::Deletions,
         }
     }
 

@@ -134,8 +134,8 @@ fn undecodable_or_foreign_command_is_an_error_and_changes_nothing() {
     assert_eq!(unknown, Err(why));
     let stray = encode(&Envelope::default(), &Command::Put(put("a", "1")));
     assert!(machine.apply(Index(1), 0, &stray, &|| true).is_err(), "another keyspace");
-    assert_eq!(machine.needs_no_space(&stray), None);
-    assert!(Machine::new(KeyspaceId(0)).needs_no_space(&stray).is_some());
+    assert_eq!(machine.needed_room(&stray), None);
+    assert!(Machine::new(KeyspaceId(0)).needed_room(&stray).is_some());
     assert_eq!((machine.applied(), machine.revision()), (Index(0), Revision(1)));
 }
 

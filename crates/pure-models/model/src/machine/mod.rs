@@ -28,6 +28,7 @@ use bytes::Bytes;
 use core::ops::Deref;
 use core::time::Duration;
 use entry::Payload;
+use placement::sizing::LogRoom;
 use rebuild::{RebuildState, ShardPhase};
 use sequences::Sequences;
 
@@ -312,14 +313,15 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// Whether an encoded entry needs no space; `None` if [`Machine::apply`] could not decode it. An undecodable entry
+    /// The room that an encoded entry needs in the logs; `None` if [`Machine::apply`] could not decode it. An undecodable entry
     /// stops every replica, so call this before proposing a body from another node.
     #[must_use]
-    pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
+    pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => true,
-            Payload::Rebuild(step) => step.needs_no_space(),
-            Payload::Command(command) => command.needs_no_space(),
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => LogRoom::Compactions,
+            Payload::Rebuild(step) if step.needs_no_space() => LogRoom::Deletions,
+            Payload::Rebuild(_) => LogRoom::Writes,
+            Payload::Command(command) => command.needed_room(),
         })
     }
 

@@ -103,8 +103,9 @@ impl Format<Headroom> for InFrame {
         out.put_varint(headroom.spare.memory);
         out.put_u8(match headroom.log {
             LogRoom::Internal => 0,
-            LogRoom::BulkDeletions => 1,
-            LogRoom::Deletions => 2,
+            LogRoom::Compactions => 1,
+            LogRoom::BulkDeletions => 2,
+            LogRoom::Deletions | LogRoom::Writes => 3,
         });
         UntilEnd::<Usual>::put(&headroom.refused, out);
     }
@@ -113,7 +114,8 @@ impl Format<Headroom> for InFrame {
         let spare = CopySize { disk: reader.varint()?, memory: reader.varint()? };
         let log = match reader.u8()? {
             0 => LogRoom::Internal,
-            1 => LogRoom::BulkDeletions,
+            1 => LogRoom::Compactions,
+            2 => LogRoom::BulkDeletions,
             _ => LogRoom::Deletions,
         };
         let mut refused: Vec<GroupId> = UntilEnd::<Usual>::take(reader)?;

@@ -262,7 +262,7 @@ mod tests {
                 [&[32], &ids[..], &[4, 1, b'x']].concat(),
             ),
             (PeerMessage::ResponsePartRequest { call_id, part }, [&[33], &ids[..], &[4]].concat()),
-            (PeerMessage::Headroom(headroom), vec![50, 5, 6, 2, 7]),
+            (PeerMessage::Headroom(headroom), vec![50, 5, 6, 3, 7]),
         ] {
             assert_eq!(encode(&message), bytes);
             assert_eq!(decode(&bytes.into()), Ok(message));

@@ -229,21 +229,23 @@ impl ReplicatedLog {
         );
     }
 
-    /// Whether the disks take an entry. If too many are full, the logs of the leader and of a quorum must have the `needed`
-    /// room. That is `None` for an entry that stores something.
+    /// Whether the disks take an entry. If too many are full, the logs of the leader and of a quorum must have the `needed` room.
     pub(crate) fn has_space_for(
         &self,
         turn: &TurnContext<'_>,
         body: &[u8],
-        needed: Option<LogRoom>,
+        needed: LogRoom,
     ) -> bool {
-        if turn.space.is_enough(self.me, self.sender.group, self.members()) {
+        let group = self.sender.group;
+        if turn.space.is_enough(self.me, group, self.members()) {
             return true;
         }
-        let Some(needed) = needed else { return false };
         let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
         let own = LogRoom::of(left, turn.wal.segment_bytes());
-        let has_room = |id| needed <= if id == self.me { own } else { turn.space.log_room_of(id) };
+        let has_room = |id| {
+            let room = if id == self.me { own } else { turn.space.log_room_of(id, group) };
+            needed <= room
+        };
         self.leader().is_none_or(has_room)
             && turn.space.has_quorum_with(self.me, self.members(), has_room)
     }

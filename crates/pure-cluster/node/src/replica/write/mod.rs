@@ -26,7 +26,6 @@ use bytes::Bytes;
 use consensus::contract::Refusal;
 use consensus::entry::{Entry, EntryKind};
 use model::{BadRequest, Version};
-use placement::sizing::LogRoom;
 
 /// A housekeeping command whose outcome is unknown is proposed again after this many election timeouts.
 const HOUSEKEEPING_TIMEOUTS: u32 = 8;
@@ -168,9 +167,8 @@ impl WritePath {
         if transfers || !log.leads() || log.lead.ballot != ballot {
             return Err(NotProposed::NotLeader);
         }
-        let frees = machine.frees(body).ok_or(NotProposed::NotUnderstood)?;
-        // The sender has checked whether the command may use the share of bulk deletions.
-        if !log.has_space_for(turn, body, frees.then_some(LogRoom::BulkDeletions)) {
+        let needed = machine.needed_room(body).ok_or(NotProposed::NotUnderstood)?;
+        if !log.has_space_for(turn, body, needed) {
             return Err(NotProposed::NoSpace);
         }
         self.propose(turn, log, machine, body)

@@ -152,8 +152,13 @@ fn below(start: impl Into<Bytes>, access: Access) -> Need<'static> {
     Need::Keys(Cow::Owned(KeyRange::Span { end: key::end_of(&start), start }), access)
 }
 
+/// The catalog ignores the case of a node's name, so permissions must see only one spelling of it.
+fn on_node(node: &str, id: &str) -> Bytes {
+    key::of(CATALOG, format_args!("{}/{id}", node.to_ascii_lowercase()))
+}
+
 fn whole_node(name: &str, access: Access) -> Need<'static> {
-    below(key::of(CATALOG, format_args!("{name}/")), access)
+    below(on_node(name, ""), access)
 }
 
 impl Op {
@@ -163,23 +168,21 @@ impl Op {
         if let (Target::Check(check), true) = (&self.target, self.verb.stores()) {
             need(match check.service_id.as_str() {
                 "" => whole_node(&check.node, Access::WRITE),
-                id => one(key::of(CATALOG, format_args!("{}/{id}", check.node)), Access::WRITE),
+                id => one(on_node(&check.node, id), Access::WRITE),
             });
         }
     }
 
     fn need(&self) -> Need<'static> {
         let access = if self.verb.writes() { Access::WRITE } else { Access::READ };
-        let on_node =
-            |node: &str, id: &str| one(key::of(CATALOG, format_args!("{node}/{id}")), access);
         match &self.target {
             Target::Pair { key, .. } if matches!(self.verb, Verb::GetTree | Verb::DeleteTree) => {
                 below(key::pair(key), access)
             }
             Target::Pair { key, .. } => one(key::pair(key), access),
             Target::Node(node) => whole_node(&node.name, access),
-            Target::Service(service) => on_node(&service.node, &service.id),
-            Target::Check(check) => on_node(&check.node, &check.id),
+            Target::Service(service) => one(on_node(&service.node, &service.id), access),
+            Target::Check(check) => one(on_node(&check.node, &check.id), access),
         }
     }
 }

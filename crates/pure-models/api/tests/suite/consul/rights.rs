@@ -5,6 +5,7 @@ use super::{Site, text_of};
 use agent::{Call, CallError, Contact};
 use api::consul::{Local, PermitCheck, Permits, Reply, route_local};
 use consul::{AgentRun, Health, Permit, Read, Report, Resource, Secret, Service, Update};
+use model::contract::Operation;
 use serde_json::{Value as Json, json};
 
 const NODE: &str = r#"node "h1" { policy = "write" }"#;
@@ -264,4 +265,33 @@ fn an_agent_forgets_the_oldest_of_too_many_tokens() {
         permits.on_result(&check(number), Ok(consul::Response::default())).unwrap();
     }
     assert_eq!([0, 1, 1024].map(|it| permits.knows(&check(it))), [false, true, true]);
+}
+
+/// A user who was denied `catalog/db1/` could read and overwrite that node as `DB1`.
+#[test]
+fn every_spelling_of_a_node_needs_the_same_permissions_of_a_user() {
+    let site = Site::with_hosts(1);
+    let needs = |method: &str, path: &str, body: &str| {
+        let mut all = Vec::new();
+        match site.route(method, path, body).unwrap() {
+            api::consul::Call::Read { query, .. } => {
+                query.each_need(&mut |need| all.push(format!("{need:?}")));
+            }
+            api::consul::Call::Write { command, .. } => {
+                command.each_need(&mut |need| all.push(format!("{need:?}")));
+            }
+            _ => panic!("{path} neither reads nor writes"),
+        }
+        assert!(!all.is_empty());
+        all
+    };
+    let [lower, upper] = ["db1", "DB1"].map(|node| {
+        let check = json!({ "CheckID": "alive", "Name": "alive", "ServiceID": "web" });
+        let body = json!({ "Node": node, "Address": "10.0.0.1", "Service": { "Service": "web" }, "Check": check });
+        [
+            needs("PUT", "catalog/register", &body.to_string()),
+            needs("GET", &format!("catalog/node/{node}"), ""),
+        ]
+    });
+    assert_eq!(lower, upper);
 }

@@ -1,6 +1,16 @@
 //! Defines one type per kind of identifier or position, so that swapped arguments do not compile.
 
 use core::fmt;
+use core::net::IpAddr;
+
+/// Identifies a caller by its IPv4 address, or by its /64 of IPv6, because one machine can usually choose any address in it.
+#[must_use]
+pub const fn source_of(address: IpAddr) -> u64 {
+    match address.to_canonical() {
+        IpAddr::V4(address) => address.to_bits() as u64,
+        IpAddr::V6(address) => (address.to_bits() >> 64) as u64,
+    }
+}
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident, $prefix:literal) => {

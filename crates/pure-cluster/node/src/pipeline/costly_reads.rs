@@ -12,16 +12,16 @@ use crate::request::admission::{QueuedResponse, Requests};
 use crate::request::{Body, Request, StateQuery};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use base::id::source_of;
 use base::limits::{READ_SNAPSHOTS_MAX, REQUESTS_MAX};
 use base::{GroupId, Time, sometimes};
-use core::net::IpAddr;
 use model::{Unavailable, UnknownOutcome};
 
-/// The clients of one keyspace at one address. Other nodes have no address.
+/// The clients of one keyspace with one [`source_of`]. Other nodes have no address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Share {
     first_group: GroupId,
-    from: Option<IpAddr>,
+    source: Option<u64>,
 }
 
 /// The costly reads of a lane.
@@ -53,8 +53,8 @@ impl CostlyReads {
             return Some(queued);
         };
         let group = served.group;
-        let share =
-            Share { first_group: host.budget.first_group(group), from: read.requester.from };
+        let source = read.requester.from.map(source_of);
+        let share = Share { first_group: host.budget.first_group(group), source };
         let own = self.queues.get(&share).map_or(0, VecDeque::len);
         let mut request = Request::of_node(group, Body::Status);
         request.deadline = read.requester.deadline.unwrap_or(request.deadline);

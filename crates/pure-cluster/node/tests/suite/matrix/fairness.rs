@@ -263,9 +263,13 @@ fn a_costly_list_of_several_shards_has_a_job_for_each_at_every_member() {
 fn few_costly_reads_have_a_snapshot_and_their_callers_take_turns(site: &mut Site) {
     let client = site.client(Keyspace::Consul, WayIn::Leader).unwrap();
     site.cluster.queries = Some([].into());
-    let from = |host: u8| Request { from: Some([10, 0, 0, host].into()), ..read(client, MANY) };
-    let greedy = flood(site, client.at, vec![from(1); 20]);
-    let other = site.cluster.ask(client.at, from(2));
+    let from = |network: u16, host: u16| Request {
+        from: Some([0x2001, 0xdb8, 0, network, 0, 0, 0, host].into()),
+        ..read(client, MANY)
+    };
+    // One machine can use any address of its /64.
+    let greedy = flood(site, client.at, (0..20).map(|host| from(1, host)).collect());
+    let other = site.cluster.ask(client.at, from(2, 0));
     site.wait(Duration::from_millis(100));
     assert_eq!(site.cluster.status(client.at).queues.costly_reads, 21);
     client.write(site, KEY, "later").unwrap();

@@ -5,6 +5,7 @@ use crate::zookeeper::settings::Settings;
 use crate::zookeeper::wire::{Input, frame};
 use alloc::vec::Vec;
 use base::checksum::content_id;
+use base::id::source_of;
 use bytes::Bytes;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -88,13 +89,5 @@ impl Handshake {
             }
             _ => Err(Disconnect("no session can begin now")),
         }
-    }
-}
-
-/// An IPv4 address, or a /64 of IPv6, because one machine can usually choose any address in it.
-fn source_of(address: IpAddr) -> u64 {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.to_bits().into(),
-        IpAddr::V6(address) => (address.to_bits() >> 64) as u64,
     }
 }

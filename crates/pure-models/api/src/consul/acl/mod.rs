@@ -42,8 +42,27 @@ pub fn default_policy_warning(settings: &Settings, response: &Response) -> Optio
     ))
 }
 
-/// Shows `secret` only if it is the token's: a repeated write gets the response of the first one, whose secret may be
-/// another.
+/// Shows a token that the request has created.
+///
+/// A repeated write gets the response of the first one, whose random secret no node has kept. A success would make a script
+/// store a placeholder as the secret.
+fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
+    let hash = Secret::of(&secret);
+    let show = one_token(request, secret);
+    move |response| match response.rows.iter().find_map(Row::token) {
+        Some(token) if token.secret != hash => {
+            let accessor = token.accessor;
+            let why = format!(
+                "The token {accessor} was created, but the response with its secret was lost; try: create another one, \
+                 and delete this one. After a bootstrap, do that through a server's administration socket"
+            );
+            Reply::error(500, why)
+        }
+        _ => show(response),
+    }
+}
+
+/// Shows `secret` only if it is the token's.
 fn one_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
     let settings = Arc::clone(&request.context.settings);
     move |response| {
@@ -84,7 +103,7 @@ pub(super) fn bootstrap(request: &Request) -> Checked<Call> {
         token: Token { description: "Bootstrap Token (Global Management)".into(), ..token }.into(),
         default_policy: request.context.settings.acl_default_policy.unwrap_or_default(),
     };
-    let show = one_token(request, secret);
+    let show = created_token(request, secret);
     let render = move |response: &Response| match response.refusal() {
         None => show(response),
         Some(Refusal::Exists) => already_bootstrapped(),
@@ -118,8 +137,13 @@ pub(super) fn set_default_policy(request: &Request) -> Checked<Call> {
 
 pub(super) fn set_token(request: &Request) -> Checked<Call> {
     let SentToken { token, secret } = body::token(request)?;
-    let action = Action::SetToken { token: token.into(), is_update: !request.name.is_empty() };
-    request.write(action, one_token(request, secret))
+    let is_update = !request.name.is_empty();
+    let action = Action::SetToken { token: token.into(), is_update };
+    if is_update {
+        request.write(action, one_token(request, secret))
+    } else {
+        request.write(action, created_token(request, secret))
+    }
 }
 
 pub(super) fn update_or_clone_token(request: &Request) -> Checked<Call> {
@@ -134,7 +158,7 @@ fn clone_token(request: &Request, original: Uuid) -> Checked<Call> {
     fields.allow_only(&["Description"], "a clone, which can differ only in its Description")?;
     let SentToken { token, secret } = body::new_token(request, String::new())?;
     let token = Token { description: fields.name(&["Description"])?, ..token }.into();
-    let show = one_token(request, secret);
+    let show = created_token(request, secret);
     let render = move |response: &Response| match response.refusal() {
         None => show(response),
         Some(Refusal::Missing) => Refusal::UnknownToken.into(),

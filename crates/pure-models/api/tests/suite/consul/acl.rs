@@ -405,3 +405,29 @@ fn a_field_that_would_have_no_effect_is_refused() {
     assert_eq!(site.send(&update, &read), read);
     assert_eq!(site.send(&update, &token), token);
 }
+
+/// An agent repeats a write whose response was lost. The client then got status 200, and `<hidden>` as its secret.
+#[test]
+fn a_repeated_creation_of_a_token_fails_if_its_secret_is_lost() {
+    fn assert_fails(site: &mut Site, path: &str) {
+        let write = |site: &Site| match site.route("PUT", path, "{}").unwrap() {
+            api::consul::Call::Write { command, render } => (command, render),
+            _ => panic!("{path} is no write"),
+        };
+        let (first, _) = write(site);
+        let (_, render_again) = write(site);
+        let reply = render_again(&site.apply(&first));
+        assert_eq!(reply.status, 500, "{path}");
+        assert!(text_of(&reply).contains("secret was lost"), "{path}");
+    }
+    assert_fails(&mut Site::with_hosts(1), "acl/bootstrap");
+
+    let (mut site, root) = with_policies(&[]);
+    site.context.secret = Some(root);
+    let original = site.put("acl/token", "{}");
+    assert_fails(&mut site, "acl/token");
+    assert_fails(
+        &mut site,
+        &format!("acl/token/{}/clone", original["AccessorID"].as_str().unwrap()),
+    );
+}

@@ -446,28 +446,33 @@ impl Runtime {
     }
 
     /// Shows services and checks, and waits for their change if the request asks for that.
-    pub async fn view(self: &Arc<Self>, view: LocalView, permit: Permit) -> Reply {
+    ///
+    /// # Errors
+    /// That of `current_permit`, which is called again after each wait: the caller may have lost its rights meanwhile.
+    pub async fn view<F: Future<Output = Result<Permit, Reply>>>(
+        self: &Arc<Self>,
+        view: LocalView,
+        current_permit: impl Fn() -> F,
+    ) -> Result<Reply, Reply> {
         let begun = Instant::now();
         let mut installed = self.installed.subscribe();
-        let request = Arc::new((view, permit));
+        let view = Arc::new(view);
         loop {
-            let reply = self.render(&request).await;
-            let Some(wait) = request.0.wait_after(&reply) else { return reply };
+            let reply = self.render(Arc::clone(&view), current_permit().await?).await;
+            let Some(wait) = view.wait_after(&reply) else { return Ok(reply) };
             if timeout_at(begun + wait, installed.changed()).await.is_err() {
-                return reply;
+                return Ok(reply);
             }
         }
     }
 
-    async fn render(self: &Arc<Self>, request: &Arc<(LocalView, Permit)>) -> Reply {
+    async fn render(self: &Arc<Self>, view: Arc<LocalView>, permit: Permit) -> Reply {
         let runtime = Arc::clone(self);
-        let request = Arc::clone(request);
         let turn = Arc::clone(&self.renderings).acquire_owned().await;
         let render = move || {
             // The work goes on if the request is cancelled.
             let _turn = turn;
-            let (view, permit) = &*request;
-            let seen = runtime.agent.lock().view(permit, &view.wanted);
+            let seen = runtime.agent.lock().view(&permit, &view.wanted);
             (view.render)(&seen)
         };
 

@@ -239,7 +239,9 @@ impl HostAgent {
                 node: self.runtime.inspect(|it| it.node().clone()),
                 cluster: None,
             }),
-            Local::View(view) => self.runtime.view(view, permit.await?).await,
+            Local::View(view) => {
+                self.runtime.view(view, || self.permit(secret.clone(), false)).await?
+            }
             Local::Update { id, outcome } => {
                 self.runtime.update(&id, outcome, &permit.await?).await
             }

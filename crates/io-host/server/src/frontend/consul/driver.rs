@@ -131,7 +131,13 @@ impl Driver<'_> {
                 Step::Write(command) => self.write(&mut exchange, *command, &mut progress).await,
                 // It is large, and most requests do not need it.
                 Step::Wait(wait) => {
-                    Some(exchange.on_wait_ended(Box::pin(self.wait(wait, deadline)).await))
+                    let next = exchange.on_wait_ended(Box::pin(self.wait(wait, deadline)).await);
+                    if matches!(next, Step::Read { .. })
+                        && let Err(reply) = Box::pin(self.service.check_expiry(self.caller)).await
+                    {
+                        return reply.into();
+                    }
+                    Some(next)
                 }
                 Step::DescribeCluster => {
                     Some(exchange.on_cluster(self.service.keyspace.cluster().await))

@@ -156,7 +156,7 @@ impl ConsulService {
                     cluster: Some(cluster),
                 })
             }
-            Local::View(view) => self.agent.view(view, permit.await?).await,
+            Local::View(view) => self.agent.view(view, || self.permit(caller, false)).await?,
             Local::Update { id, outcome } => self.agent.update(&id, outcome, &permit.await?).await,
             Local::Change(change) => {
                 // A user's login ends, so what it has registered is the node's own.
@@ -175,6 +175,7 @@ impl ConsulService {
 
     /// A write is judged by the leader's copy of the rules if there is a leader: TTLs must run without one too.
     async fn permit(&self, caller: &ConsulCaller, writes: bool) -> Result<Permit, Reply> {
+        self.check_expiry(caller).await?;
         let read = Read::OwnRights { node: self.node.clone(), writes };
         let fetch = |level| self.keyspace.read(caller, read.clone(), level);
         let is_heard = self.agent.inspect(|it| *it.contact() == Contact::Alive);

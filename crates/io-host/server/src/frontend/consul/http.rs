@@ -146,6 +146,15 @@ impl ConsulService {
         })
     }
 
+    /// Refuses a token that has expired while its request has waited. The state may notice that late, after an outage.
+    pub(super) async fn check_expiry(&self, caller: &ConsulCaller) -> Result<(), Reply> {
+        match self.keyspace.confirm(&mut caller.clone(), consul_api::PREFIX, false).await {
+            Err(why) if why == Forbidden::TokenInvalid.into() => Err(why.into()),
+            // The read that follows checks everything else.
+            _ => Ok(()),
+        }
+    }
+
     async fn serve(
         &self,
         caller: &ConsulCaller,

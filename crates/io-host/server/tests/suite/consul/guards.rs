@@ -86,6 +86,27 @@ fn a_deleted_token_cannot_change_the_agent_of_a_member_with_its_next_request() {
     }
 }
 
+/// The query kept the rights that it had when it began, and showed a later definition.
+#[test]
+fn a_held_query_of_a_local_service_ends_with_its_token() {
+    let world = World::with_consul("consul-held", 1, |_| {});
+    let root = with_token(&world.consul(0), &world.consul(0).ok("PUT", "acl/bootstrap", ""));
+    let token = web_token(&root);
+    let caller = with_token(&world.consul(0), &token);
+    root.ok("PUT", "agent/service/register", r#"{"Name":"web"}"#);
+    let known = caller.ok("GET", "agent/service/web", "");
+    let path = format!("agent/service/web?hash={}", known["ContentHash"].as_str().unwrap());
+    let held = caller.send("GET", &path, "");
+    eventually("it is held", || {
+        let page = root.call("GET", "/metrics", "").body;
+        let mut used = page.lines().filter(|it| it.starts_with("trimaran_client_budget_used"));
+        used.any(|it| it.contains("watches") && !it.ends_with(" 0"))
+    });
+    root.ok("DELETE", &format!("acl/token/{}", token["AccessorID"].as_str().unwrap()), "");
+    root.ok("PUT", "agent/service/register", r#"{"Name":"web","Port":80}"#);
+    assert_eq!(held.answer().status, 403);
+}
+
 /// The agent brings most changes to the catalog with the node's own rights, so the audit log lacked them.
 #[test]
 fn each_change_of_the_agent_of_a_member_is_audited_with_its_caller() {

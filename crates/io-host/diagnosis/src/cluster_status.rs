@@ -224,13 +224,17 @@ impl ClusterStatus {
         }
     }
 
-    /// Whether `from` reaches the voter `to` of a group. True if `from` has reported nothing.
+    /// Whether `from` reaches the voter `to` of a group. If `from` has reported nothing, the report of `to` counts: a cut
+    /// link also keeps a command at one end from asking the other. True if neither has reported.
     pub fn reaches(&self, group: u64, from: u64, to: u64) -> bool {
-        let reached = self.reached.get(&(from, group)).filter(|reached| !reached.is_empty());
-        reached.is_none_or(|reached| reached.contains(&to))
+        let report = |member: u64, of: u64| {
+            let reached = self.reached.get(&(member, group)).filter(|it| !it.is_empty())?;
+            Some(reached.contains(&of))
+        };
+        report(from, to).or_else(|| report(to, from)).unwrap_or(true)
     }
 
-    /// The pairs of members that both answer, hold a group together and do not reach each other.
+    /// The pairs of members that both run, hold a group together and do not reach each other.
     pub fn broken_links(&self) -> BTreeSet<(u64, u64)> {
         let mut links = BTreeSet::new();
         for (from, group) in self.reached.keys().copied() {
@@ -239,9 +243,9 @@ impl ClusterStatus {
                 continue;
             }
             let voters = self.of(group).map_or(&[][..], |held| &held.voters);
-            let cut = voters
-                .iter()
-                .filter(|to| self.holds(**to, group) && !self.reaches(group, from, **to));
+            let is_heard = |id: u64| self.of(group).is_some_and(|it| it.reached.contains(&id));
+            let runs = |id: u64| self.holds(id, group) || is_heard(id);
+            let cut = voters.iter().filter(|to| runs(**to) && !self.reaches(group, from, **to));
             links.extend(cut.map(|to| (from.min(*to), from.max(*to))));
         }
         links

@@ -412,6 +412,18 @@ mod tests {
         assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, HealthState::NoQuorum);
     }
 
+    /// At one end of the cut link, "any one node can be lost" was said. Stopping the leader then ended all writes.
+    #[test]
+    fn a_cut_link_counts_although_its_other_end_cannot_be_queried() {
+        let mut status = planned(&[1, 2, 3]);
+        for (id, reached) in [(1, [1, 2].as_slice()), (2, &[2, 1, 3])] {
+            status.add(vec![Held { leader: 2, ..led(2, &[1, 2, 3], reached) }], Some(id));
+        }
+        assert_eq!(Vec::from_iter(status.broken_links()), [(1, 3)]);
+        let orders = keyspace::sharded(&status.keyspaces[0], &status, &nodes(3, 2));
+        assert_eq!((orders.spare, orders.divided), (0, 1));
+    }
+
     /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
     #[test]
     fn fault_tolerance_considers_every_combination_of_node_failures() {

@@ -105,7 +105,7 @@ pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
     )
 }
 
-/// Members that answer and do not reach each other.
+/// Members that run and do not reach each other.
 pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
     let links = cluster.health.cluster_status.as_ref()?.broken_links();
     // A member that has stopped serving has cut its links itself.

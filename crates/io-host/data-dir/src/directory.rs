@@ -6,7 +6,7 @@ use crate::error::DirectoryError;
 use bytes::Bytes;
 use journal::disk::{DiskUsage, RESERVE_FILE};
 use node::lane::boot::is_own_file;
-use rustix::fs::{FlockOperation, flock, fstatvfs, syncfs};
+use rustix::fs::{Advice, FlockOperation, fadvise, flock, fstatvfs, syncfs};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -207,7 +207,13 @@ impl Directory {
             files.retain(|(name, _)| !name.ends_with(".chunk"));
         }
         for (name, _) in files.iter().filter(|(name, _)| is_own_file(name)) {
-            File::open(self.path.join(name))?.sync_all()?;
+            let file = File::open(self.path.join(name))?;
+            file.sync_all()?;
+            // After a failed write, Linux keeps the pages as if they were on the disk, and reports the failure only
+            // once. Recovery must read what the disk has. A chunk whose write has failed never gets its name.
+            if !name.ends_with(".chunk") {
+                fadvise(&file, 0, None, Advice::DontNeed)?;
+            }
         }
         self.sync()
     }

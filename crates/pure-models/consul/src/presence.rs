@@ -105,4 +105,15 @@ impl Presence {
     pub fn is_of(&self, heartbeat: &Enrollment) -> bool {
         self.id == heartbeat.node.id && self.agent.started_ms == heartbeat.started_ms
     }
+
+    /// Whether this heartbeat comes from another host with the same name, and this agent would have failed if the servers
+    /// heard most agents. Hosts that were all replaced would otherwise keep each other suspect for ten minutes.
+    #[must_use]
+    pub fn is_replaced_by(&self, heartbeat: &Enrollment) -> bool {
+        /// At the fifth extension an agent has been unheard for 23.7 intervals; it fails after 20.
+        const EXTENSIONS_UNTIL_FAILED: u64 = 5;
+        self.liveness == Liveness::Suspect
+            && self.extensions >= EXTENSIONS_UNTIL_FAILED
+            && self.id != heartbeat.node.id
+    }
 }

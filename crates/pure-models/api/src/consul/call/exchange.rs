@@ -10,8 +10,8 @@ use alloc::string::ToString;
 use base::Revision;
 use base::consistency::Freshness;
 use consul::{
-    Action, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response, Secret,
-    WatchFilter,
+    Action, AgentRun, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response,
+    Secret, WatchFilter,
 };
 use core::mem::take;
 use core::time::Duration;
@@ -251,6 +251,15 @@ impl Exchange {
         match stage {
             Stage::Reading(render) => self.reply_to_read(render(&response), freshness.linearizable),
             Stage::Lookup { token, otherwise, render } if !is_refused => {
+                if let Some(agent) = replaced_agent(&response, otherwise.as_deref()) {
+                    // An old copy of the row may hide that the agent is heard again.
+                    if !freshness.linearizable {
+                        let lookup = Query { token, read: Read::Presence(agent.node) };
+                        let stage = Stage::Lookup { token, otherwise, render };
+                        return self.read(stage, lookup, Consistency::LINEARIZABLE);
+                    }
+                    return self.free_name(Command { token, action: Action::Leave(agent) }, render);
+                }
                 match (timer_in(&response, otherwise.as_deref()), otherwise) {
                     (Some(timer), otherwise) => {
                         let renewal = Query { token, read: Read::Renew(timer) };
@@ -413,6 +422,18 @@ impl Exchange {
         Step::Write(command)
     }
 
+    /// Makes a replaced agent `leave`, and refuses the heartbeat of its successor, whose next one gets the name.
+    fn free_name(&mut self, leave: Command, render: Render) -> Step {
+        let refuse = move |left: &Response| {
+            let freed = Refusal::Conflict(
+                "The node name was in use by a silent agent, and is free now".into(),
+            );
+            let why = left.refusal().cloned().unwrap_or(freed);
+            render(&Response { failures: why.into(), ..Response::default() })
+        };
+        self.write(leave.into(), Box::new(refuse))
+    }
+
     fn reply_to_read(&mut self, reply: Reply, is_linearizable: bool) -> Step {
         if is_linearizable {
             let contact = Contact { has_leader: true, age: Duration::ZERO };
@@ -444,6 +465,13 @@ fn with_freshness(mut reply: Reply, contact: Contact, level: &str) -> Reply {
         ("x-consul-effective-consistency", level.into()),
     ]);
     reply
+}
+
+/// The agent that has the name of a heartbeat, if [`consul::Presence::is_replaced_by`] that.
+fn replaced_agent(found: &Response, otherwise: Option<&Command>) -> Option<AgentRun> {
+    let Action::Enroll(heartbeat) = &otherwise?.action else { return None };
+    let presence = found.rows.first()?.presence()?;
+    presence.is_replaced_by(heartbeat).then(|| presence.agent.clone())
 }
 
 /// The timer that a renewal has to restart. `None` if there is none, or if the heartbeat of an agent changes some row.

@@ -212,6 +212,23 @@ fn many_hosts_that_return_with_new_addresses_do_not_wait_for_each_other() {
     assert!((4..7).all(|at| !is_refused(&site, at)));
 }
 
+/// They were refused for ten minutes, while DNS gave the addresses of the dead hosts.
+#[test]
+fn many_hosts_that_return_without_their_data_wait_only_until_the_old_sessions_may_end() {
+    let mut site = with_lock(4);
+    for at in 0..3 {
+        site.hosts[at].condition = Condition::Dead;
+        let new = node_at(&format!("new{at}"), &format!("10.0.9.{at}"));
+        site.add_host(Node { name: format!("h{}", at + 1), ..new });
+    }
+    site.wait(FAILED_MS);
+    assert!((4..7).all(|at| is_refused(&site, at)) && is_locked(&mut site));
+    site.wait(FAILED_MS + 10_000);
+    assert!((4..7).all(|at| !is_refused(&site, at)) && !is_locked(&mut site));
+    assert_eq!(site.get("catalog/node/h1")["Node"]["Address"], "10.0.9.0");
+    site.machine.validate();
+}
+
 #[test]
 fn an_agent_knows_that_it_is_cut_off_long_before_its_sessions_end() {
     for restarts in [false, true] {

@@ -73,3 +73,29 @@ node 2; serves n1
     );
     assert_eq!(output.matches("the DNS lookup of n2.test failed").count(), 2, "{output}");
 }
+
+/// It took the other cluster for a restore of its own, sent writes there, and stayed when its own cluster returned.
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_proxy_does_not_follow_the_cluster_that_has_the_old_address_of_a_name() {
+    let script = r#"
+alone() {
+  start $1 "trimaran server --name $2 --data-dir $MACHINES/$2 --insecure \
+    --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://10.0.0.${1#n}:2379"
+  serves $1
+  on $1 trimaran put cluster $2
+}
+reads() { terminal n3 "until trimaran get cluster 2> /dev/null | grep -x $1; do sleep 0.1; done"; }
+fails() { if on n3 trimaran --command-timeout 3s get cluster; then exit 1; fi; }
+alone n1 production
+start n3 "trimaran proxy --listen 127.0.0.1:2379 --endpoints store.test:2379"
+reads production
+echo > hosts; stop n1; fails
+alone n1 staging; fails
+alone n2 production
+echo '10.0.0.102 store.test' > hosts
+reads production
+"#;
+    let output = play(&(world("files", r"10.0.0.101 store.test\n") + script));
+    assert!(!output.contains("staging"), "{output}");
+}

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::hash::RandomState;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tls::Security;
 use tokio::time::timeout;
 use tracing::warn;
@@ -76,7 +77,13 @@ async fn survey(cluster: &Cluster) {
         asked.push(async move {
             let ask = async {
                 let connection = member.pooled(Traffic::Own).await.ok()?;
-                connection.ask_identity().await.then(|| connection.identity.get())
+                let shown = connection.ask_identity().await.then(|| connection.identity.get())?;
+                // The name no longer vouches for that server. The next dial looks it up again.
+                if connection.has_outdated_address && shown != Some(former) {
+                    connection.is_closed.store(true, Relaxed);
+                    return None;
+                }
+                Some(shown)
             };
             (member.key, timeout(DIAL_TIMEOUT, ask).await.ok().flatten())
         });

@@ -66,6 +66,8 @@ pub(crate) struct Connection {
     was_used: AtomicBool,
     /// The identity that the server has shown last.
     pub(super) identity: IdentityCell,
+    /// Whether it was dialled while the lookup of its name failed, at an address that any machine may have by now.
+    pub(super) has_outdated_address: bool,
     /// The page that shows the identity. It needs no user.
     version_page: Uri,
 }
@@ -200,6 +202,7 @@ impl Member {
             is_closed: AtomicBool::new(false),
             was_used: AtomicBool::new(false),
             identity: IdentityCell::default(),
+            has_outdated_address: self.target.dns_failure().is_some(),
             version_page: self.uri(PathAndQuery::from_static("/version")),
         });
         let weak = Arc::downgrade(&connection);

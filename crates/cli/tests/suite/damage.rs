@@ -225,3 +225,26 @@ fn lost_keys_of_several_shards_are_listed_and_leave_with_automatic_compaction() 
     lose_list_and_delete(&cluster, "orders", 140);
     wait_until_complete(&cluster, "n1");
 }
+
+/// Linux keeps the pages of a failed write in its cache, and a later sync succeeds. The restarted node appended behind
+/// records that were not on the disk, and its log was damaged after the next reboot.
+#[test]
+#[ignore = "needs a target directory on a disk, and /proc/PID/io"]
+fn a_restart_after_a_failed_write_cannot_read_its_log_from_the_page_cache() {
+    const VALUE_BYTES: usize = 100_000;
+    let cluster = Cluster::up("damage-cache", 1);
+    let node = cluster.leader();
+    at(&node.endpoint, &["put", "key", &"x".repeat(VALUE_BYTES)]).expect("a put");
+    send(node.pid.expect("it runs"), Signal::KILL);
+    wait_until("it is gone", || cluster.node(&node.name).pid.is_none());
+    for segment in files(&cluster.dir.join(&node.name), "wal-0-") {
+        fs::read(segment).expect("it is read into the cache");
+    }
+
+    cluster.dev(&["start", &node.name]).ok();
+    let pid = cluster.leader().pid.expect("it runs");
+    let counts = fs::read_to_string(format!("/proc/{pid}/io")).expect("the kernel counts I/O");
+    let read = counts.lines().find_map(|line| line.strip_prefix("read_bytes: "));
+    let from_disk: usize = read.expect("a count").parse().expect("a number");
+    assert!(from_disk >= VALUE_BYTES, "{counts}");
+}

@@ -245,7 +245,9 @@ impl ClusterStatus {
             let voters = self.of(group).map_or(&[][..], |held| &held.voters);
             let is_heard = |id: u64| self.of(group).is_some_and(|it| it.reached.contains(&id));
             let runs = |id: u64| self.holds(id, group) || is_heard(id);
-            let cut = voters.iter().filter(|to| runs(**to) && !self.reaches(group, from, **to));
+            let cut = voters
+                .iter()
+                .filter(|to| **to != from && runs(**to) && !self.reaches(group, from, **to));
             links.extend(cut.map(|to| (from.min(*to), from.max(*to))));
         }
         links

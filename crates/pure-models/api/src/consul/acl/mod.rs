@@ -49,7 +49,7 @@ pub fn default_policy_warning(settings: &Settings, response: &Response) -> Optio
 fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
     let hash = Secret::of(&secret);
     let show = one_token(request, secret);
-    move |response| match response.rows.iter().find_map(Row::token) {
+    move |response| match response.rows.iter().find_map(|row| row.token()) {
         Some(token) if token.secret != hash => {
             let accessor = token.accessor;
             let why = format!(

@@ -195,7 +195,9 @@ impl Operation for Command {
             Action::Reconcile { agent, update: update @ Update::Define { .. }, .. } => {
                 update.definitions(&agent.node).iter().for_each(|op| op.each_need(need));
             }
-            Action::Enroll(it) => need(whole_node(&it.node.name, Access::WRITE)),
+            Action::Enroll(it) | Action::Replace(it) => {
+                need(whole_node(&it.node.name, Access::WRITE))
+            }
             Action::Reconcile { agent: AgentRun { node, .. }, .. }
             | Action::Leave(AgentRun { node, .. })
             | Action::ForceLeave { node, .. } => need(whole_node(node, Access::WRITE)),
@@ -269,7 +271,7 @@ impl contract::Command for Command {
             Action::Reconcile { update: Update::Define { .. }, .. } => "Register",
             Action::Reconcile { update: Update::Report(_), .. } => "CheckUpdate",
             Action::Reconcile { update: Update::Remove { .. }, .. } => "Deregister",
-            Action::Enroll(_) => "AgentJoin",
+            Action::Enroll(_) | Action::Replace(_) => "AgentJoin",
             Action::Leave(_) | Action::ForceLeave { .. } => "AgentLeave",
             Action::CreateSession(_) => "SessionCreate",
             Action::DestroySession(_) => "SessionDestroy",
@@ -309,7 +311,7 @@ impl contract::Command for Command {
             | Action::ForceLeave { .. }
             | Action::Expire { .. }
             | Action::Renew { .. } => Version::V1,
-            Action::MoveAgents(_) => Version::V2,
+            Action::MoveAgents(_) | Action::Replace(_) => Version::V2,
         }
     }
 
@@ -336,6 +338,7 @@ impl contract::Command for Command {
             | Action::DeletePolicy(_)
             | Action::Members(_)
             | Action::Enroll(_)
+            | Action::Replace(_)
             | Action::Leave(_)
             | Action::ForceLeave { .. }
             | Action::MoveAgents(_)

@@ -103,6 +103,7 @@ variants! { Action {
     15 => Leave(agent),
     16 => ForceLeave { node, prunes },
     17 => MoveAgents(members),
+    18 => Replace(enrollment),
 } }
 
 variants! { Read {

@@ -59,6 +59,8 @@ pub enum Action {
     DeletePolicy(Uuid),
     /// Puts an agent's node into the catalog, and makes it alive. It is refused while another agent has the name.
     Enroll(Box<Enrollment>),
+    /// Like `Enroll`, but first makes the agent that has the name fail, if [`crate::Presence::is_replaced_by`] the heartbeat.
+    Replace(Box<Enrollment>),
     /// An update by an agent. `sequence` grows with each one of its run.
     Reconcile {
         agent: AgentRun,

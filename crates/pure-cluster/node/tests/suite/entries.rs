@@ -139,6 +139,7 @@ fn actions_of_agents(
     let checks = vec![Check { monitor, ..check }];
     let report = Report { id: "c".into(), status: Health::Warning, output: "o".into() };
     vec![
+        Action::Replace(Enrollment { node: node.clone(), started_ms: 9, interval_ms: 1000 }.into()),
         Action::Enroll(Enrollment { node, started_ms: 9, interval_ms: 1000 }.into()),
         reconcile(Update::Define { service: Some(service.into()), checks }),
         reconcile(Update::Report(vec![report])),

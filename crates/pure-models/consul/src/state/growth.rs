@@ -20,12 +20,13 @@ pub(crate) fn of_command(table: &Table, Command { action, .. }: &Command) -> usi
             let ops = update.definitions(&agent.node);
             ops.iter().map(|op| of_op(table, op, &ops)).sum()
         }
-        Action::Enroll(it) => match table.get(&key::node(&it.node.name)).and_then(|row| row.node())
-        {
-            Some(old) => it.node.footprint().saturating_sub(old.footprint()),
-            // A node, its check and its agent.
-            None => 3 * LINKED_ROW_COST + 2 * it.node.footprint(),
-        },
+        Action::Enroll(it) | Action::Replace(it) => {
+            match table.get(&key::node(&it.node.name)).and_then(|row| row.node()) {
+                Some(old) => it.node.footprint().saturating_sub(old.footprint()),
+                // A node, its check and its agent.
+                None => 3 * LINKED_ROW_COST + 2 * it.node.footprint(),
+            }
+        }
         Action::SetToken { token, is_update: true } => {
             let old = table.get(&key::of(key::TOKENS, token.accessor)).and_then(|row| row.token());
             Codec::footprint(&**token).saturating_sub(old.map_or(0, Codec::footprint))

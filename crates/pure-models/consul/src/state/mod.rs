@@ -131,6 +131,9 @@ fn run(
         Action::Enroll(it) => {
             return Ok(agents::enroll(Catalog { table, changed_nodes }, &permit, it)?);
         }
+        Action::Replace(it) => {
+            return Ok(agents::replace(Catalog { table, changed_nodes }, &permit, it)?);
+        }
         Action::Reconcile { agent, sequence, update } => {
             let definitions = update.definitions(&agent.node);
             agents::reconcile(Catalog { table, changed_nodes }, &permit, agent, *sequence, update)?;

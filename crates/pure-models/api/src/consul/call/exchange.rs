@@ -10,12 +10,12 @@ use alloc::string::ToString;
 use base::Revision;
 use base::consistency::Freshness;
 use consul::{
-    Action, AgentRun, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response,
-    Secret, WatchFilter,
+    Action, Command, Health, Liveness, Permit, Query, Read, Refusal, Resource, Response, Secret,
+    WatchFilter,
 };
 use core::mem::take;
 use core::time::Duration;
-use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
+use model::{BadRequest, Consistency, RequestError, Unavailable, UnknownOutcome};
 
 /// How often a read is sent whose response was lost with a leader or a connection.
 const ATTEMPTS_MAX: usize = 4;
@@ -117,6 +117,8 @@ enum Stage {
     Lookup { token: Option<Secret>, otherwise: Option<Box<Command>>, render: Render },
     /// It says whether the timer of `found` was renewed.
     Renewal { found: Response, otherwise: Option<Box<Command>>, render: Render },
+    /// It becomes the reply, unless the cluster's version is too low for [`Action::Replace`].
+    Replacing { enroll: Box<Command>, render: Render },
     /// It belongs to a blocking query.
     Held(Box<Held>),
     /// It describes the cluster.
@@ -244,6 +246,12 @@ impl Exchange {
         };
         let (stage, Served { response, freshness }) = match (take(&mut self.stage), result) {
             (Stage::Held(held), result) => return self.on_held_result(held, result),
+            (
+                Stage::Replacing { enroll, render },
+                Err(RequestError::Bad(BadRequest::NeedsUpgrade)),
+            ) => {
+                return self.write(enroll, render);
+            }
             (_, Err(why)) => return Step::Reply(why.into()),
             (stage, Ok(served)) => (stage, served),
         };
@@ -251,30 +259,22 @@ impl Exchange {
         match stage {
             Stage::Reading(render) => self.reply_to_read(render(&response), freshness.linearizable),
             Stage::Lookup { token, otherwise, render } if !is_refused => {
-                if let Some(agent) = replaced_agent(&response, otherwise.as_deref()) {
-                    // An old copy of the row may hide that the agent is heard again.
-                    if !freshness.linearizable {
-                        let lookup = Query { token, read: Read::Presence(agent.node) };
-                        let stage = Stage::Lookup { token, otherwise, render };
-                        return self.read(stage, lookup, Consistency::LINEARIZABLE);
-                    }
-                    return self.free_name(Command { token, action: Action::Leave(agent) }, render);
-                }
                 match (timer_in(&response, otherwise.as_deref()), otherwise) {
                     (Some(timer), otherwise) => {
                         let renewal = Query { token, read: Read::Renew(timer) };
                         let stage = Stage::Renewal { found: response, otherwise, render };
                         self.read(stage, renewal, Consistency::LINEARIZABLE)
                     }
-                    (None, Some(command)) => self.write(command, render),
+                    (None, Some(command)) => self.write_instead(command, &response, render),
                     (None, None) => Step::Reply(render(&response)),
                 }
             }
             Stage::Renewal { found, render, .. } if !is_refused => Step::Reply(render(&found)),
             Stage::Renewal { otherwise: Some(command), render, .. } => self.write(command, render),
-            Stage::Final(render) | Stage::Lookup { render, .. } | Stage::Renewal { render, .. } => {
-                Step::Reply(render(&response))
-            }
+            Stage::Final(render)
+            | Stage::Replacing { render, .. }
+            | Stage::Lookup { render, .. }
+            | Stage::Renewal { render, .. } => Step::Reply(render(&response)),
             Stage::Removal { server, command } => {
                 if let Some(why) = response.refusal() {
                     return Step::Reply(why.clone().into());
@@ -422,16 +422,18 @@ impl Exchange {
         Step::Write(command)
     }
 
-    /// Makes a replaced agent `leave`, and refuses the heartbeat of its successor, whose next one gets the name.
-    fn free_name(&mut self, leave: Command, render: Render) -> Step {
-        let refuse = move |left: &Response| {
-            let freed = Refusal::Conflict(
-                "The node name was in use by a silent agent, and is free now".into(),
-            );
-            let why = left.refusal().cloned().unwrap_or(freed);
-            render(&Response { failures: why.into(), ..Response::default() })
-        };
-        self.write(leave.into(), Box::new(refuse))
+    /// Writes the `otherwise` of a renewal. A heartbeat may replace the agent that the lookup has `found`.
+    fn write_instead(&mut self, otherwise: Box<Command>, found: &Response, render: Render) -> Step {
+        let old = found.rows.first().and_then(|row| row.presence());
+        match &otherwise.action {
+            Action::Enroll(heartbeat) if old.is_some_and(|it| it.is_replaced_by(heartbeat)) => {
+                let action = Action::Replace(heartbeat.clone());
+                let replace = Command { token: otherwise.token, action };
+                self.stage = Stage::Replacing { enroll: otherwise, render };
+                Step::Write(replace.into())
+            }
+            _ => self.write(otherwise, render),
+        }
     }
 
     fn reply_to_read(&mut self, reply: Reply, is_linearizable: bool) -> Step {
@@ -465,13 +467,6 @@ fn with_freshness(mut reply: Reply, contact: Contact, level: &str) -> Reply {
         ("x-consul-effective-consistency", level.into()),
     ]);
     reply
-}
-
-/// The agent that has the name of a heartbeat, if [`consul::Presence::is_replaced_by`] that.
-fn replaced_agent(found: &Response, otherwise: Option<&Command>) -> Option<AgentRun> {
-    let Action::Enroll(heartbeat) = &otherwise?.action else { return None };
-    let presence = found.rows.first()?.presence()?;
-    presence.is_replaced_by(heartbeat).then(|| presence.agent.clone())
 }
 
 /// The timer that a renewal has to restart. `None` if there is none, or if the heartbeat of an agent changes some row.

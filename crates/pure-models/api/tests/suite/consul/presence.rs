@@ -4,7 +4,7 @@ use super::dns::address_count;
 use super::{Condition, Site};
 use agent::{Call, CallError, Change, Contact};
 use api::consul::{needs_leader, node_at};
-use consul::{Action, Node};
+use consul::{Action, Enrollment, Node};
 use model::contract::DataModel;
 use serde_json::{Value as Json, json};
 
@@ -214,8 +214,9 @@ fn many_hosts_that_return_with_new_addresses_do_not_wait_for_each_other() {
 
 /// They were refused for ten minutes, while DNS gave the addresses of the dead hosts.
 #[test]
-fn many_hosts_that_return_without_their_data_wait_only_until_the_old_sessions_may_end() {
+fn many_hosts_that_return_without_their_data_wait_no_longer_than_one_would() {
     let mut site = with_lock(4);
+    let lasting = format!("session/info/{}", site.session(r#"{"NodeChecks":[]}"#));
     for at in 0..3 {
         site.hosts[at].condition = Condition::Dead;
         let new = node_at(&format!("new{at}"), &format!("10.0.9.{at}"));
@@ -226,7 +227,21 @@ fn many_hosts_that_return_without_their_data_wait_only_until_the_old_sessions_ma
     site.wait(FAILED_MS + 10_000);
     assert!((4..7).all(|at| !is_refused(&site, at)) && !is_locked(&mut site));
     assert_eq!(site.get("catalog/node/h1")["Node"]["Address"], "10.0.9.0");
+    assert_ne!(site.get(&lasting), json!([]), "it does not depend on the agent");
     site.machine.validate();
+}
+
+#[test]
+fn an_agent_that_is_heard_again_is_not_replaced_by_a_delayed_entry() {
+    let mut site = with_lock(3);
+    site.hosts.iter_mut().for_each(|it| it.condition = Condition::CutOff);
+    site.wait(3 * FAILED_MS);
+    site.hosts[0].condition = Condition::Connected;
+    site.wait(2000);
+    let node = Node { name: "h1".into(), ..node_at("other", "10.0.9.9") };
+    let heartbeat = Enrollment { node, started_ms: 1, interval_ms: 1000 };
+    assert!(site.apply(&Action::Replace(heartbeat.into()).into()).refusal().is_some());
+    assert!(is_locked(&mut site));
 }
 
 #[test]

@@ -35,10 +35,7 @@ pub(in crate::state) fn enroll(
     heartbeat: &Enrollment,
 ) -> Result<Vec<Arc<Row>>, Refusal> {
     let Enrollment { node, started_ms, interval_ms } = heartbeat;
-    allow(permit.rights().writes(Resource::Node, &node.name))?;
-    // The name may be stored in another case.
-    let stored = lookup::require_node(catalog.table, &node.name).ok();
-    allow(stored.is_none_or(|name| permit.rights().writes(Resource::Node, &name)))?;
+    allow_enrollment(catalog.table, permit, &node.name)?;
     let old = lookup::presence(catalog.table, &node.name);
     old.map_or(Ok(()), |old| require_name(old, heartbeat))?;
     let new = Presence {
@@ -55,6 +52,27 @@ pub(in crate::state) fn enroll(
     enter(catalog.table, new, Alive);
     catalog.set_node_check(&node.name, true);
     Ok(catalog.table.cloned(&key::agent(&node.name)))
+}
+
+/// See [`crate::Action::Replace`].
+pub(in crate::state) fn replace(
+    mut catalog: Catalog,
+    permit: &Permit,
+    heartbeat: &Enrollment,
+) -> Result<Vec<Arc<Row>>, Refusal> {
+    allow_enrollment(catalog.table, permit, &heartbeat.node.name)?;
+    let old = lookup::presence(catalog.table, &heartbeat.node.name);
+    if let Some(old) = old.filter(|it| it.is_replaced_by(heartbeat)).cloned() {
+        fail(&mut catalog, &old);
+    }
+    enroll(catalog, permit, heartbeat)
+}
+
+fn allow_enrollment(table: &Table, permit: &Permit, name: &str) -> Result<(), Refusal> {
+    allow(permit.rights().writes(Resource::Node, name))?;
+    // The name may be stored in another case.
+    let stored = lookup::require_node(table, name).ok();
+    allow(stored.is_none_or(|name| permit.rights().writes(Resource::Node, &name)))
 }
 
 /// Another host gets a name only when the sessions of the one before have ended. A restart gets it at once, and at
@@ -128,15 +146,17 @@ pub(in crate::state) fn on_timer(mut catalog: Catalog, old: &Presence) {
             enter(table, old.clone(), Silent);
             catalog.set_node_check(node, false);
         }
-        Silent => {
-            base::sometimes!(AgentFailed);
-            enter(table, old.clone(), Failed);
-            sessions::end_all_of(table, node, NODE_CHECK);
-            catalog.set_node_check(node, false);
-        }
+        Silent => fail(&mut catalog, old),
         Failed => delete_node(&mut catalog, node),
         Left => presences::remove(table, node),
     }
+}
+
+fn fail(catalog: &mut Catalog, old: &Presence) {
+    base::sometimes!(AgentFailed);
+    enter(catalog.table, old.clone(), Failed);
+    sessions::end_all_of(catalog.table, &old.agent.node, NODE_CHECK);
+    catalog.set_node_check(&old.agent.node, false);
 }
 
 /// Gives every agent its whole time again: no heartbeat has arrived while there was no leader.

@@ -84,6 +84,24 @@ impl ConsulModel {
         Ok(self.agents.row(&key))
     }
 
+    pub(super) fn replace(
+        &mut self,
+        caller: &Caller,
+        heartbeat: &Enrollment,
+    ) -> Result<Rows, Refusal> {
+        self.must_write_node(caller, &heartbeat.node.name)?;
+        if let Some(old) = self.agent(&heartbeat.node.name)
+            && old.liveness == Suspect
+            && old.extensions >= 5
+            && old.id != heartbeat.node.id
+        {
+            let node = old.agent.node.clone();
+            self.enter(old, Failed);
+            self.set_node_check(&node, Health::Critical);
+        }
+        self.enroll(caller, heartbeat)
+    }
+
     pub(super) fn move_agent(&mut self, member: &Node) {
         let Some(old) = self.agent(&member.name) else { return };
         if old.id == member.id && old.liveness != Left && old.address != member.address {

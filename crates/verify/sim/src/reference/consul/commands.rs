@@ -82,6 +82,7 @@ impl ConsulModel {
             Action::Members(members) => self.set_members(members),
             Action::MoveAgents(members) => members.iter().for_each(|it| self.move_agent(it)),
             Action::Enroll(heartbeat) => return Ok(self.enroll(&caller, heartbeat)?),
+            Action::Replace(heartbeat) => return Ok(self.replace(&caller, heartbeat)?),
             Action::Reconcile { agent, sequence, update } => {
                 self.reconcile(&caller, agent, *sequence, update)?
             }

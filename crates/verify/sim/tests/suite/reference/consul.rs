@@ -250,10 +250,12 @@ fn update(prng: &mut Prng) -> Update {
 fn action_of_agent(prng: &mut Prng) -> Action {
     let started_ms = pick(prng, &[1, 2, 2, 2]);
     let agent = AgentRun { node: text(prng, &NODES), started_ms };
+    let heartbeat = |prng: &mut Prng| {
+        Box::new(Enrollment { node: node(prng), started_ms, interval_ms: pick(prng, &[1, 100]) })
+    };
     match prng.below(12) {
-        0..=3 => Action::Enroll(
-            Enrollment { node: node(prng), started_ms, interval_ms: pick(prng, &[1, 100]) }.into(),
-        ),
+        0..=2 => Action::Enroll(heartbeat(prng)),
+        3 => Action::Replace(heartbeat(prng)),
         4 => Action::Leave(agent),
         5 => Action::ForceLeave { node: agent.node, prunes: prng.chance(1, 2) },
         6 => Action::MoveAgents(some(prng, 2, node)),

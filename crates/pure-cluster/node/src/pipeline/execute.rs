@@ -159,7 +159,10 @@ impl Execution<'_> {
         let Self { host, now, id, request, group, out } = self;
 
         let started = host.with_replica(now, out, group, |replica, turn| {
-            let needed = if growth == 0 { LogRoom::Deletions } else { LogRoom::Writes };
+            let needed = match growth {
+                0 => replica.machine().needed_room(&body).unwrap_or(LogRoom::Deletions),
+                _ => LogRoom::Writes,
+            };
             if !replica.log.has_space_for(turn, &body, needed) {
                 return Err(Unavailable::NoSpace.into());
             }

@@ -243,7 +243,7 @@ impl PeerTracker {
             if let Some(LastCall { urls, .. }) = copy.filter(|it| cx.now.since(it.at) < REPORT_TIME)
             {
                 problems.push(StartProblem {
-                    what: format!("a copy of the data directory of {} was started at {}, and this member refuses it", known.name, urls.join(",")),
+                    what: format!("a copy of the data directory of {} was started at {}, and this member refuses it", known.name, urls.join(",").escape_debug()),
                     remedy: "stop that process if it still runs, and do not start it on that directory again".into(),
                 });
             }

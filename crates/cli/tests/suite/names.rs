@@ -74,28 +74,46 @@ node 2; serves n1
     assert_eq!(output.matches("the DNS lookup of n2.test failed").count(), 2, "{output}");
 }
 
+/// `$server` starts a cluster of one, and `reads NAME` waits until the proxy on n3 reaches that cluster.
+const ALONE: &str = r#"
+server="trimaran server --name n --insecure --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://localhost:1"
+reads() { terminal n3 "until trimaran get cluster 2> /dev/null | grep -x $1; do sleep 0.1; done"; }
+"#;
+
 /// It took the other cluster for a restore of its own, sent writes there, and stayed when its own cluster returned.
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_proxy_does_not_follow_the_cluster_that_has_the_old_address_of_a_name() {
     let script = r#"
-alone() {
-  start $1 "trimaran server --name $2 --data-dir $MACHINES/$2 --insecure \
-    --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://10.0.0.${1#n}:2379"
-  serves $1
-  on $1 trimaran put cluster $2
-}
-reads() { terminal n3 "until trimaran get cluster 2> /dev/null | grep -x $1; do sleep 0.1; done"; }
 fails() { if on n3 trimaran --command-timeout 3s get cluster; then exit 1; fi; }
-alone n1 production
+start n1 "$server --data-dir $MACHINES/production"; serves n1; on n1 trimaran put cluster production
 start n3 "trimaran proxy --listen 127.0.0.1:2379 --endpoints store.test:2379"
 reads production
 echo > hosts; stop n1; fails
-alone n1 staging; fails
-alone n2 production
+start n1 "$server --data-dir $MACHINES/staging"; serves n1; on n1 trimaran put cluster staging
+fails
+start n2 "$server --data-dir $MACHINES/production"
 echo '10.0.0.102 store.test' > hosts
 reads production
 "#;
-    let output = play(&(world("files", r"10.0.0.101 store.test\n") + script));
+    let output = play(&(world("files", r"10.0.0.101 store.test\n") + ALONE + script));
     assert!(!output.contains("staging"), "{output}");
+}
+
+/// It stayed with the other cluster for as long as that answered.
+#[test]
+#[ignore = "needs network namespaces"]
+fn a_proxy_returns_from_another_cluster_when_most_of_its_names_lead_home() {
+    let script = r#"
+start n1 "$server --data-dir $MACHINES/production"; serves n1; on n1 trimaran put cluster production
+start n3 "trimaran proxy --listen 127.0.0.1:2379 --endpoints a.test:2379,b.test:2379,c.test:2379"
+reads production
+stop n1
+start n1 "$server --data-dir $MACHINES/staging"; serves n1; on n1 trimaran put cluster staging
+reads staging
+start n2 "$server --data-dir $MACHINES/production"
+reads production
+"#;
+    let hosts = r"10.0.0.101 a.test\n10.0.0.2 b.test\n10.0.0.102 c.test\n";
+    play(&(world("files", hosts) + ALONE + script));
 }

@@ -105,4 +105,5 @@ async fn survey(cluster: &Cluster) {
         warn!(%former, ?next, "another cluster has taken the place of the servers; following it");
         cluster.followed.identity.set(next);
     }
+    cluster.followed.on_survey(next != Some(former), survey.is_undecided());
 }

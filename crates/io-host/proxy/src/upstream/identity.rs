@@ -5,9 +5,14 @@
 use base::ClusterIdentity;
 use futures_util::future::BoxFuture;
 use ingress::task;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+/// How often a provisional choice is surveyed again.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An identity, or none, that tasks share without a lock.
 #[derive(Debug, Default)]
@@ -31,6 +36,8 @@ pub(crate) struct Followed {
     pub(super) cluster: OnceLock<Weak<dyn Survey>>,
     /// Held during a [`Survey`].
     surveying: Arc<Mutex<()>>,
+    /// Whether it was chosen without most of the configured addresses, and those have not agreed since.
+    is_provisional: AtomicBool,
 }
 
 /// The owner of all addresses, as one of them sees it.
@@ -43,6 +50,25 @@ pub(super) trait Survey: Send + Sync {
 }
 
 impl Followed {
+    /// Takes the result of a [`Survey`]. While another cluster serves the calls, nothing else would notice that the former
+    /// one has returned, so a provisional choice is surveyed until it is decided.
+    pub(super) fn on_survey(self: &Arc<Self>, has_changed: bool, is_undecided: bool) {
+        if !is_undecided {
+            self.is_provisional.store(false, Relaxed);
+        } else if has_changed && !self.is_provisional.swap(true, Relaxed) {
+            let followed = Arc::downgrade(self);
+            task::spawn(async move {
+                loop {
+                    sleep(CONFIRM_INTERVAL).await;
+                    match followed.upgrade() {
+                        Some(it) if it.is_provisional.load(Relaxed) => it.reconsider().await,
+                        _ => return,
+                    }
+                }
+            });
+        }
+    }
+
     /// Waits for a [`Survey`], and begins one if none is under way.
     pub(super) async fn reconsider(&self) {
         if let Ok(guard) = Arc::clone(&self.surveying).try_lock_owned()

@@ -70,6 +70,12 @@ impl IdentitySurvey {
         // A configured server without an identity may be of a cluster at version 1.
         self.configured.is_empty().then_some(former)
     }
+
+    /// Whether a later survey could overrule [`Self::successor`], because no identity has most of the configured addresses.
+    #[must_use]
+    pub fn is_undecided(&self) -> bool {
+        self.configured_count >= 3 && majority(&self.configured, self.configured_count).is_none()
+    }
 }
 
 /// The identity that most of `total` addresses show, and at least two.

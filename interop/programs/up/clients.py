@@ -203,6 +203,8 @@ class Consul:
         self.name = name
         self.api = importlib.import_module("consul").Consul(host, 8500, token=token, consistency="consistent")
         self.api.http.session.trust_env = False
+        # The library sends no token with a transaction.
+        self.api.http.session.headers["X-Consul-Token"] = token
         self.session = insist("a session", lambda: self.api.session.create(ttl=SESSION_SECONDS, lock_delay=0))
         repeat(f"{name} renews", lambda: self.api.session.renew(self.session), pause_seconds=5)
 

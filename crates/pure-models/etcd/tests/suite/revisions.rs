@@ -6,11 +6,13 @@ use crate::build::{
 use crate::shortcuts::Shortcuts;
 use crate::shortcuts::encode;
 use base::codec::CodecError;
-use base::{Index, KeyspaceId, Revision};
+use base::{Index, KeyspaceId, NodeId, Revision};
 use bytes::Bytes;
 use etcd::{Command, KvError, Machine, OpResult, Put, TxnOp};
-use model::Envelope;
 use model::contract::DataModel;
+use model::machine::entry::{encode_fence, encode_refusal};
+use model::quota::{AlarmEffect, Refusal, Shortage};
+use model::{Envelope, LogRoom};
 
 #[test]
 fn empty_store_is_at_revision_one_and_the_first_write_at_two() {
@@ -171,4 +173,15 @@ fn reported_size_grows_with_keys_and_values() {
     let held = |key: &str, value: &str| Keyspace::with(&[(key, value)]).0.summary().bytes;
     assert_eq!(Keyspace::new().0.summary().bytes, 0);
     assert_eq!(held("abc", "12345") - held("a", ""), 7);
+}
+
+/// Clients that go on writing to a full disk must not use up the room that frees it.
+#[test]
+fn a_fence_may_use_the_share_of_compactions_and_a_refusal_may_not() {
+    let machine = Machine::new(KeyspaceId(0));
+    let refusal = Refusal { shortage: Shortage::Memory(NodeId(1)), effect: AlarmEffect::Keep };
+    let refused = encode_refusal(&Envelope::default(), refusal);
+    assert_eq!(machine.needed_room(&refused), Some(LogRoom::Deletions));
+    let fence = encode_fence(&Envelope::default(), 1);
+    assert_eq!(machine.needed_room(&fence), Some(LogRoom::Compactions));
 }

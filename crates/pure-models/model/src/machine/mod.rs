@@ -318,7 +318,9 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => LogRoom::Compactions,
+            Payload::Fence(_) | Payload::ClearAlarm => LogRoom::Compactions,
+            // Each refused write that has a number adds one.
+            Payload::Refusal(_) => LogRoom::Deletions,
             Payload::Rebuild(step) if step.needs_no_space() => LogRoom::Deletions,
             Payload::Rebuild(_) => LogRoom::Writes,
             Payload::Command(command) => command.needed_room(),

@@ -1,10 +1,12 @@
 //! What the servers conclude from the heartbeats of agents, and from their silence.
 
 use super::dns::address_count;
-use super::{Condition, Site};
+use super::{Condition, Site, text_of};
 use agent::{Call, CallError, Change, Contact};
-use api::consul::{needs_leader, node_at};
+use api::consul::{Exchange, Served, Step, link, needs_leader, node_at};
+use base::consistency::Freshness;
 use consul::{Action, Enrollment, Node};
+use model::BadRequest;
 use model::contract::DataModel;
 use serde_json::{Value as Json, json};
 
@@ -214,7 +216,7 @@ fn many_hosts_that_return_with_new_addresses_do_not_wait_for_each_other() {
 
 /// They were refused for ten minutes, while DNS gave the addresses of the dead hosts.
 #[test]
-fn many_hosts_that_return_without_their_data_wait_no_longer_than_one_would() {
+fn many_hosts_that_return_without_their_data_wait_less_than_a_minute() {
     let mut site = with_lock(4);
     let lasting = format!("session/info/{}", site.session(r#"{"NodeChecks":[]}"#));
     for at in 0..3 {
@@ -229,6 +231,25 @@ fn many_hosts_that_return_without_their_data_wait_no_longer_than_one_would() {
     assert_eq!(site.get("catalog/node/h1")["Node"]["Address"], "10.0.9.0");
     assert_ne!(site.get(&lasting), json!([]), "it does not depend on the agent");
     site.machine.validate();
+}
+
+#[test]
+fn at_cluster_version_1_a_new_host_gets_the_usual_refusal_of_its_name() {
+    let mut site = with_lock(3);
+    site.hosts.iter_mut().for_each(|it| it.condition = Condition::CutOff);
+    site.wait(3 * FAILED_MS);
+    let node = Node { name: "h1".into(), ..node_at("other", "10.0.9.9") };
+    let heartbeat = Call::Heartbeat { node: node.into(), started_ms: 1 };
+    let call = link::translate(heartbeat, None, &site.context.settings).unwrap();
+    let (mut exchange, Step::Read { query, .. }) = Exchange::begin(call) else {
+        panic!("no lookup")
+    };
+    let found = Served { response: site.machine.query(&query), freshness: Freshness::LINEARIZABLE };
+    let Step::Write(first) = exchange.on_result(Ok(found)) else { panic!("no write") };
+    assert!(matches!(first.action, Action::Replace(_)));
+    let second = exchange.on_result(Err(BadRequest::NeedsUpgrade.into()));
+    let Step::Reply(reply) = site.advance(&mut exchange, second) else { panic!("no reply") };
+    assert!(text_of(&reply).contains("in use"));
 }
 
 #[test]

@@ -158,6 +158,7 @@ class Native(Cluster):
         for words, expected in OLD_COMMANDS.items():
             output = self.command(self.old, words)
             check(expected in output, f"the old `{words}` prints no `{expected}`:\n{output}")
+        self.command(self.old, f"snapshot save {self.lab.directory}/by-old.snap")
         try:
             check(json.loads(self.command(self.old, "doctor -w json")), "the old `doctor` prints nothing")
         except Failure as failure:

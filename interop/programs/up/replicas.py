@@ -61,7 +61,7 @@ def _blobs(frames: io.BytesIO) -> bytes:
 def _fetch(cluster: Cluster, node: Node, group: int) -> Replica:
     request = cluster.lab.directory / f"{node.name}.request"
     response = cluster.lab.directory / f"{node.name}-{group}.response"
-    message = b"\x08" + _varint(group)
+    message = b"\x08" + _varint(group) + b"\x20" + _varint(cluster.new.version)
     request.write_bytes(struct.pack(">BI", 0, len(message)) + message)
     response.write_bytes(b"")
     flags = ["--http2-prior-knowledge", "-HContent-Type: application/grpc", "-D-", f"-o{response}"]

@@ -11,6 +11,9 @@ use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse, StatusRequest};
 use proto::trimaranpb::SaveRequest;
 use tonic::{Code, Response, Status, Streaming};
 
+/// The newest cluster version whose metadata the commands of this release read.
+const CLUSTER_VERSION: u32 = 2;
+
 /// The length before the checksum is a multiple of this.
 const ALIGN_BYTES: u64 = 512;
 
@@ -36,7 +39,13 @@ impl Client {
     /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header. An etcd
     /// server sends its own snapshot instead.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
-        self.save(SaveRequest { group, partial, etcd_format: false }).await
+        self.save(SaveRequest {
+            group,
+            partial,
+            etcd_format: false,
+            cluster_version: CLUSTER_VERSION,
+        })
+        .await
     }
 
     /// Starts a snapshot in etcd's format from an endpoint. It has the client's keyspace, which must have one shard, and

@@ -10,6 +10,9 @@ pub struct SaveRequest {
     /// Send what etcd's `Snapshot` sends, which unlike that call does not count as a stored backup. The other fields are ignored.
     #[prost(bool, tag = "3")]
     pub etcd_format: bool,
+    /// The newest cluster version whose metadata the caller reads. Release 0.1 sends none, and gets the format of version 1.
+    #[prost(uint32, tag = "4")]
+    pub cluster_version: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmBackupRequest {

@@ -171,7 +171,7 @@ pub(super) fn all(ids: &Ids) -> Vec<Attempt> {
     direct.push(grpc(Keys, "KV/Range", frame(&health)));
     for &group in &ids.groups {
         for partial in [false, true] {
-            let save = SaveRequest { group, partial, etcd_format: false };
+            let save = SaveRequest { group, partial, ..SaveRequest::default() };
             direct.push(grpc(Administration, "Backups/Save", frame(&save)));
         }
     }

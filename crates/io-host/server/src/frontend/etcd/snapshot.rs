@@ -15,7 +15,7 @@ use metadata::users::Users;
 use metadata::users::UsersQuery;
 use model::{Need, Unavailable};
 use node::event::{RequestError, Response, StateQuery};
-use node::request::snapshot::Snapshot;
+use node::request::snapshot::{Snapshot, Source};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use proto::trimaranpb::{ConfirmBackupRequest, ConfirmBackupResponse, SaveRequest};
 use recovery::backup::DIRECTORY;
@@ -45,7 +45,7 @@ pub(crate) async fn save(
     call: &Call,
     request: SaveRequest,
 ) -> Result<mpsc::Receiver<BlobResult>, Status> {
-    let SaveRequest { group, partial, etcd_format } = request;
+    let SaveRequest { group, partial, etcd_format, cluster_version } = request;
     if etcd_format {
         return export(dispatcher, call, Receipt::Confirmed).await;
     }
@@ -53,7 +53,10 @@ pub(crate) async fn save(
     if call.listener() != KeyspaceId::DEFAULT {
         return Err(Status::SNAPSHOT_OF_SHARDS);
     }
-    let snapshot = take(dispatcher, &call, partial).await?;
+    let mut snapshot = take(dispatcher, &call, partial).await?;
+    if call.keyspace == DIRECTORY && cluster_version == 0 {
+        snapshot.source = Source::Metadata(Some(metadata_in(&mut snapshot)?.encode_for_v1()));
+    }
     let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);
     Ok(stream(dispatcher, permit(dispatcher)?, &call, Box::new(writing), Receipt::Confirmed))
 }
@@ -97,9 +100,7 @@ async fn export(
     call: &Call,
     mut receipt: Receipt,
 ) -> Result<mpsc::Receiver<BlobResult>, Status> {
-    let chunk = take(dispatcher, &call.about(DIRECTORY), false).await?.next_chunk();
-    let metadata =
-        chunk.and_then(|chunk| Metadata::decode(&chunk).ok()).ok_or(Status::WRONG_RESPONSE)?;
+    let metadata = metadata_in(&mut take(dispatcher, &call.about(DIRECTORY), false).await?)?;
     let keyspaces = metadata.keyspaces();
     let shard = match keyspaces.get(call.keyspace) {
         None if call.keyspace == KeyspaceId::DEFAULT => call.keyspace,
@@ -127,6 +128,12 @@ async fn export(
     let export = task::blocking(move || EtcdExport::of(snapshot, shard, &users)).await;
     let export = export.and_then(Result::ok).ok_or(Status::WRONG_RESPONSE)?;
     Ok(stream(dispatcher, permit, call, Box::new(export), receipt))
+}
+
+/// Takes the one chunk of a snapshot of the metadata group.
+fn metadata_in(snapshot: &mut Snapshot) -> Result<Metadata, Status> {
+    let chunk = snapshot.next_chunk().ok_or(Status::WRONG_RESPONSE)?;
+    Metadata::decode(&chunk).map_err(|_| Status::WRONG_RESPONSE)
 }
 
 /// Freezes the state of the call's group.

@@ -61,14 +61,13 @@ class Service:
         self.name = name
         self.line = line
         self.enter: list[str] = []
-        self.variables: dict[str, str] = {}
         self.release: Release
         self.process: Process
 
     def start(self, release: Release) -> None:
         self.release = release
         command = [*self.enter, release.bin / self.line[0], *self.line[1:]]
-        self.process = self.lab.start(self.name, command, self.variables, cwd=self.lab.directory)
+        self.process = self.lab.start(self.name, command, cwd=self.lab.directory)
 
     def check_running(self) -> None:
         check(self.process.is_running(), f"{self.name} has exited:\n{self.process.own_output()[-2000:]}")

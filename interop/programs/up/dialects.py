@@ -83,11 +83,7 @@ class ConsulLink(Cluster):
         file = self.lab.directory / f"{name}.json"
         file.write_text(json.dumps(self._settings(name) | own))
         line = ["consul", "agent", "-server", "-bootstrap-expect=3", f"-config-file={file}"]
-        node = Node(self.lab, name, line, number, f"https://{host}:8301", f"https://{host}:8300")
-        for flag in SMALL_FILES:
-            key, _, value = flag.removeprefix("--").partition("=")
-            node.variables[f"TRIMARAN_{key.upper().replace('-', '_')}"] = value
-        return node
+        return Node(self.lab, name, line, number, f"https://{host}:8301", f"https://{host}:8300")
 
     def found(self) -> list[Workload]:
         servers = [f"node server{number} {address(number)} server.dc1.consul" for number in (*FOUNDERS, SPARE)]

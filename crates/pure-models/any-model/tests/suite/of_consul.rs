@@ -323,12 +323,7 @@ fn actions_of_agents() -> Vec<Action> {
         reconcile(Update::Remove { services: ids("i").collect(), checks: Vec::new() }),
         reconcile(Update::Remove { services: Vec::new(), checks: ids("c").collect() }),
         Action::Replace(
-            Enrollment {
-                node: Node { id: "other".into(), ..node(0) },
-                started_ms: 1,
-                interval_ms: AGENT_INTERVAL_MS,
-            }
-            .into(),
+            Enrollment { node: node(0), started_ms: 2, interval_ms: AGENT_INTERVAL_MS }.into(),
         ),
         Action::Leave(agent()),
         Action::ForceLeave { node: "n0".into(), prunes: false },

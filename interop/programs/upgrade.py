@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -50,3 +51,6 @@ def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
 if __name__ == "__main__":
     arguments = parse_arguments()
     harness.main("upgrade", lambda lab: test(lab, arguments.old, arguments.new, arguments.only))
+    # The clients' threads still run, and Python has crashed while it shut down beneath them.
+    sys.stdout.flush()
+    os._exit(0)

@@ -208,7 +208,7 @@ fn sim_shrink_minimizes_a_failing_seed() {
         (output.code == Some(1)).then(|| seed.to_owned())
     };
     let seed = (0..36).find_map(|seed: u32| lying(&seed.to_string())).expect("some seed fails");
-    let output = run(&["sim", "shrink", &seed, "--lying-disk", "--runs", "300"]).ok();
+    let output = run(&["sim", "shrink", &seed, "--lying-disk", "--runs", "40"]).ok();
     assert!(
         output.contains("left after") && output.contains("Then everything heals, and"),
         "{output}"

@@ -180,6 +180,9 @@ impl SegmentIndex {
     /// Releases all current entries of a group that has no checkpoint on this node. Later entries may be needed.
     pub(crate) fn release_held(&mut self, group: GroupId) {
         let usages = self.segments.iter().filter_map(|live| live.groups.get(&group));
+        // The indexes of an earlier replica would release entries that the newest one has yet to write.
+        let newest = self.incarnations.get(&group);
+        let usages = usages.filter(|usage| Some(&usage.summary.incarnation) == newest);
         let highest = usages.filter_map(|usage| usage.highest).max();
         highest.into_iter().for_each(|index| self.release(group, index));
     }

@@ -154,6 +154,26 @@ fn entries_below_a_restore_do_not_block_segment_deletion_after_restart() {
     assert!(start(&mut disk).report.log_start > 2);
 }
 
+/// A node restarted while it created a shard that it had held before. The log then dropped the new replica's entries.
+#[test]
+fn the_entries_of_an_earlier_replica_release_none_of_a_later_one() {
+    let of_new_replica = |record| Record { incarnation: Incarnation(2), ..record };
+    let mut disk = MemoryDisk::new();
+    let mut wal = begin(&mut disk);
+    wal.append(entry(2, 7, false, b"earlier"));
+    write(&mut wal, &mut disk, 1, 11);
+    wal.append(of_new_replica(restore(2, 0, false)));
+    drain(&mut wal, &mut disk, Time(1));
+
+    let mut wal = start(&mut disk).wal;
+    wal.release_held(TWO);
+    wal.append(of_new_replica(entry(2, 1, false, b"later")));
+    write(&mut wal, &mut disk, 12, 30);
+    wal.release(ONE, Index(30));
+    write(&mut wal, &mut disk, 31, 31);
+    assert_eq!(start(&mut disk).groups[&TWO].entries.len(), 1);
+}
+
 /// Their votes would be kept for ever, and their entries would keep the log.
 #[test]
 fn a_log_start_leaves_out_deleted_groups() {

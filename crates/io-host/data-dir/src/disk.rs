@@ -5,7 +5,7 @@ use crate::error::DirectoryError;
 use base::limits::DISK_FILE_BYTES_MAX;
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{AtFlags, FallocateFlags, StatxFlags, fallocate, statx};
 use rustix::io::{Errno, pwritev};
 use std::fs::File;
 use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
@@ -31,11 +31,20 @@ pub struct RealDisk {
     directory: Arc<Directory>,
     /// The last file written stays open, because the log appends to one file for a long time. No other does: a
     /// removed file occupies space until it is closed.
-    written: Option<(String, File)>,
+    written: Option<WrittenFile>,
     /// The first write failure, which fails all later operations: the kernel may have discarded the dirty pages, and
     /// a second sync would report success. Read errors and a lack of space for a new file do not count, because they
     /// change nothing.
     failed: Option<DiskError>,
+}
+
+/// A file that stays open between writes.
+#[derive(Debug)]
+struct WrittenFile {
+    name: String,
+    file: File,
+    /// Whether it had a name when it was opened. Some file systems count none.
+    counts_names: bool,
 }
 
 impl RealDisk {
@@ -96,24 +105,29 @@ impl RealDisk {
 
     /// Closes the cached file if it has this name, which is about to be replaced or removed.
     fn close(&mut self, name: &str) {
-        self.written.take_if(|(written, _)| written == name);
+        self.written.take_if(|it| it.name == name);
     }
 
     fn write(&mut self, name: &str, offset: u64, parts: &[Bytes]) -> io::Result<DiskDone> {
-        if parts.is_empty() && self.written.as_ref().is_none_or(|(written, _)| written != name) {
+        if parts.is_empty() && self.written.as_ref().is_none_or(|it| it.name != name) {
             // It does not stay open: another handle may replace it before this one writes to it.
             return self.directory.open_file(name)?.sync_data().map(|()| DiskDone::Synced);
         }
-        let file = match &self.written {
-            Some((written, file)) if written == name => file,
+        let WrittenFile { file, counts_names, .. } = match &self.written {
+            Some(written) if written.name == name => written,
             _ => {
                 let file = self.directory.open_file(name)?;
-                &self.written.insert((name.into(), file)).1
+                let counts_names = !has_no_name(&file);
+                &*self.written.insert(WrittenFile { name: name.into(), file, counts_names })
             }
         };
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         write_all_at(file, offset, &mut slices)?;
         file.sync_data()?;
+        // The sync of such a file succeeds, although no later start can read it.
+        if *counts_names && has_no_name(file) {
+            return Err(io::Error::other("the file was deleted or replaced while it was open"));
+        }
         Ok(DiskDone::Synced)
     }
 
@@ -154,6 +168,13 @@ const fn makes_names(op: &DiskOp) -> bool {
             | DiskOp::Replace { .. }
             | DiskOp::Rename { .. }
     )
+}
+
+/// Whether the file system says that no directory has this file. Unlike `fstat`, this asks for no timestamps, which would
+/// make the next write update the inode.
+fn has_no_name(file: &File) -> bool {
+    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+    statx(file, c"", flags, StatxFlags::NLINK).is_ok_and(|it| it.stx_nlink == 0)
 }
 
 fn is_full(why: &io::Error) -> bool {

@@ -245,3 +245,19 @@ fn open_error_names_the_directory_that_cannot_be_created() {
     assert!(refused.contains("blocked"), "{refused}");
     fs::remove_file(&path).unwrap();
 }
+
+/// A node went on acknowledging writes to a log that somebody had deleted.
+#[test]
+fn a_write_fails_if_its_open_file_was_deleted_or_replaced() {
+    for is_replaced in [false, true] {
+        let path = place(&format!("deleted-{is_replaced}"));
+        let mut disk = RealDisk::open(&path).unwrap();
+        disk.sync(create("wal-0.durable", 16)).unwrap();
+        disk.sync(write("wal-0.durable", 0, &[b"kept"])).unwrap();
+        let change =
+            if is_replaced { create("wal-0.durable", 16) } else { DiskOp::remove("wal-0.durable") };
+        disk.new_handle().sync(change).unwrap();
+        let error = disk.sync(write("wal-0.durable", 4, &[b"lost"])).unwrap_err();
+        assert!(error.why.contains("deleted or replaced"), "{error}");
+    }
+}

@@ -89,6 +89,14 @@ pub enum ServerError {
         /// Where.
         index: base::Index,
     },
+    /// The checkpoints of a shard are gone, and its log cannot replace them.
+    #[error(
+        "the checkpoint files of the shard {0} (state-{number}-*) are missing, so this node must not vote\n  \
+         try: put those files back; or, if the other members have a quorum, replace this one (docs/guides/replacing.md); \
+         or restore a backup",
+        number = .0.0
+    )]
+    LostReplica(base::GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     #[error("{0}")]
     Version(Unsupported),

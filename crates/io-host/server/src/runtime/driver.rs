@@ -236,6 +236,7 @@ impl Driver {
             Halt::UnknownCommand { group, index } => {
                 return Err(ServerError::UnknownCommand { group, index });
             }
+            Halt::LostReplica(group) => return Err(ServerError::LostReplica(group)),
             Halt::Version(why) => return Err(ServerError::Version(why)),
             Halt::EtcdInUse => return Err(ServerError::EtcdInUse),
             Halt::Removed => self.node_view.starter.input(|it, _| it.on_removed()),

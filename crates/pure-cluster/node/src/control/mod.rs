@@ -29,11 +29,9 @@ use crate::peer::wire::NotProposed;
 use crate::pipeline::execute::{ExecuteResult, write_metadata};
 use crate::pipeline::protection;
 use crate::pipeline::watch_table::WatchTable;
-use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::write::pending::WriteOrigin;
 use crate::request::rights::check_change;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
@@ -68,16 +66,12 @@ pub(crate) struct ControlPlane {
 }
 
 impl ControlPlane {
-    pub(crate) fn new(
-        policy: RepairPolicy,
-        retained_votes: BTreeMap<GroupId, RetainedVote>,
-        repair: Repair,
-    ) -> Self {
+    pub(crate) fn new(policy: RepairPolicy, shards: ShardReconciler, repair: Repair) -> Self {
         Self {
             planner: Planner::new(policy),
             membership: MembershipReconciler::default(),
             replies: Replies::default(),
-            shards: ShardReconciler::new(retained_votes),
+            shards,
             rebuilds: Default::default(),
             repair,
             replacements: Replacements::default(),

@@ -5,9 +5,14 @@
 //! became a holder. Its first log record voids the earlier records and repeats their vote. That record is durable
 //! before the first checkpoint is written, and a removal deletes the checkpoints before it releases the log, so no
 //! crash leaves a checkpoint without its log.
+//!
+//! So a log without a checkpoint is that of a removed replica, unless the current metadata still assigns its incarnation.
+//! Then the checkpoints were lost. The replica goes on if its log is whole, because its first checkpoint follows from the
+//! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
 
 use crate::disk::restore::restored;
-use crate::event::{Action, RequestError};
+use crate::disk::stable::{base_of, with_log};
+use crate::event::{Action, Halt, RequestError};
 use crate::host::ReplicaHost;
 use crate::host::factory::NewReplica;
 use crate::host::groups::Groups;
@@ -28,7 +33,9 @@ use consensus::members::Members;
 use consensus::protocol::Protocol;
 use consensus::quorum::Voters;
 use journal::checkpoint::Contents;
+use journal::history::GroupRecovered;
 use journal::record::{Record, RecordKind};
+use journal::wal::Wal;
 use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
 use model::UnknownOutcome;
@@ -47,6 +54,8 @@ pub(crate) struct ShardReconciler {
     clearing: BTreeSet<GroupId>,
     /// The votes of removed replicas. They bind the node if it holds the shard again.
     retained_votes: BTreeMap<GroupId, RetainedVote>,
+    /// The logs that the start has found without a checkpoint, until it is known whether their replicas were removed.
+    orphans: BTreeMap<GroupId, GroupRecovered>,
 }
 
 /// A replica that is being created: first a log record, then an empty checkpoint.
@@ -90,8 +99,21 @@ impl Creation {
 }
 
 impl ShardReconciler {
-    pub(super) fn new(retained_votes: BTreeMap<GroupId, RetainedVote>) -> Self {
-        Self { retained_votes, ..Self::default() }
+    /// `orphans` are the logs in `wal` of the groups that have no checkpoint.
+    pub(crate) fn new(
+        retained_votes: BTreeMap<GroupId, RetainedVote>,
+        mut orphans: BTreeMap<GroupId, GroupRecovered>,
+        wal: &mut Wal,
+    ) -> Self {
+        for (group, log) in &mut orphans {
+            // No replica can start from a log without its beginning, or needs one that shows no entry.
+            if base_of(log) > Index::ZERO || log.entries.is_empty() {
+                log.entries.clear();
+                wal.release_held(*group);
+            }
+        }
+        orphans.retain(|_, log| base_of(log) > Index::ZERO || !log.entries.is_empty());
+        Self { retained_votes, orphans, ..Self::default() }
     }
 
     /// Stops the process on a violation.
@@ -120,6 +142,7 @@ impl ShardReconciler {
             self.forget_deleted(host);
             host.groups.forget_deleted();
             if is_current {
+                self.release_removed(host);
                 self.create_missing(host, is_damaged);
             }
             restore_incarnations(host);
@@ -166,6 +189,20 @@ impl ShardReconciler {
         });
     }
 
+    /// Releases the logs without a checkpoint whose replicas the metadata does not assign to this node any more.
+    fn release_removed(&mut self, host: &mut ReplicaHost) {
+        self.orphans.retain(|group, log| {
+            let shard = host.metadata().and_then(|it| it.keyspaces().shard(*group));
+            let since = shard.and_then(|it| it.since(host.own.me));
+            let is_needed =
+                since == Some(Index(log.incarnation.0)) || self.creating.contains_key(group);
+            if !is_needed {
+                host.disk.wal.release_held(*group);
+            }
+            is_needed
+        });
+    }
+
     /// Begins to create the assigned replicas that are missing. That includes a shard which is already moving
     /// away: only its first members can start it.
     fn create_missing(&mut self, host: &mut ReplicaHost, is_damaged: bool) {
@@ -175,29 +212,30 @@ impl ShardReconciler {
         };
         let missing = |shard: &Shard| {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
-            let founds = since == shard.made && !may_have_founded(shard, is_damaged);
+            let has_log = self.orphans.contains_key(&shard.group);
+            let founds = since == shard.made && (has_log || !may_have_founded(shard, is_damaged));
             let founders = if founds { shard.founders.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
             Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
         };
         let missing: Vec<_> = keyspaces.shards().filter_map(missing).collect();
         for (group, service, protocol, founders, incarnation) in missing {
-            // The first record of a new incarnation voids those of earlier ones, so it must repeat their vote.
-            let old = self.retained_votes.remove(&group).and_then(|retained| retained.promise);
-            let promise =
-                base::mutant!(OldReplicaVoteForgotten, old, None).map(|(ballot, body)| {
-                    // A vote that this version cannot decode is kept as it is.
-                    (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
-                });
-            let empty =
-                RecordKind::Restore { index: Index::ZERO, ballot: Ballot::ZERO, keep: false };
-            let (kind, body) = match promise.clone() {
-                Some((ballot, body)) => (RecordKind::Vote { ballot }, body),
-                None => (empty, Bytes::new()),
-            };
-            let record = Record { group, incarnation, era: FIRST_ERA, kind, body };
+            let orphan = self.orphans.get(&group);
+            if orphan.is_some_and(|log| base_of(log) > Index::ZERO) {
+                host.halt.get_or_insert(Halt::LostReplica(group));
+                return;
+            }
+            let mut promise = self.retained_votes.remove(&group).and_then(|it| it.promise);
+            if orphan.is_none() {
+                // A vote that this version cannot decode is kept as it is.
+                promise =
+                    base::mutant!(OldReplicaVoteForgotten, promise, None).map(|(ballot, body)| {
+                        (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
+                    });
+                host.disk.wal.append(first_record(group, incarnation, promise.clone()));
+            }
             let retained = RetainedVote { incarnation, promise };
-            let waits_for = Some(host.disk.wal.append(record));
+            let waits_for = Some(host.disk.wal.last_lsn());
             self.creating
                 .insert(group, Creation { founders, service, protocol, retained, waits_for });
         }
@@ -241,7 +279,8 @@ impl ShardReconciler {
         out: &mut Vec<Action>,
     ) {
         let group = kept.contents.group;
-        let Some(Creation { retained, service, founders, .. }) = self.creating.remove(&group)
+        let Some(Creation { retained, service, founders, protocol, .. }) =
+            self.creating.remove(&group)
         else {
             return;
         };
@@ -249,7 +288,16 @@ impl ShardReconciler {
         let first = Members::new(Voters::majority([]));
         let state = restored(GroupMachine::new(group, service), kept, None, Vec::new());
         let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
-        let stable = Stable { vote, durable: host.disk.durable(), ..Stable::default() };
+        let mut stable = Stable { vote, durable: host.disk.durable(), ..Stable::default() };
+        let orphan = self.orphans.remove(&group);
+        let is_new = orphan.is_none();
+        if let Some(log) = orphan {
+            let Ok(resumed) = with_log(stable, protocol, log) else {
+                host.halt.get_or_insert(Halt::LostReplica(group));
+                return;
+            };
+            stable = resumed;
+        }
         let new = NewReplica { group, state, stable, first, non_voting, healing: false, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
@@ -257,7 +305,7 @@ impl ShardReconciler {
         }
         // The preferred leader campaigns before the timers of the others expire, which saves a transfer.
         let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
-        if !founders.is_empty() && shard.is_some_and(|it| it.leader == host.own.me) {
+        if is_new && !founders.is_empty() && shard.is_some_and(|it| it.leader == host.own.me) {
             host.with_replica(now, out, group, |it, turn| it.step(turn, Input::Campaign));
         }
     }
@@ -306,6 +354,20 @@ impl ShardReconciler {
             disk.wal.release(group, Index(u64::MAX));
         }
     }
+}
+
+/// The first record of an incarnation voids those of earlier ones, so it must repeat their vote.
+fn first_record(
+    group: GroupId,
+    incarnation: Incarnation,
+    promise: Option<(Ballot, Bytes)>,
+) -> Record {
+    let empty = RecordKind::Restore { index: Index::ZERO, ballot: Ballot::ZERO, keep: false };
+    let (kind, body) = match promise {
+        Some((ballot, body)) => (RecordKind::Vote { ballot }, body),
+        None => (empty, Bytes::new()),
+    };
+    Record { group, incarnation, era: FIRST_ERA, kind, body }
 }
 
 /// Whether a founder without a replica must assume that it has lost one, and would found a second, empty shard.

@@ -735,6 +735,8 @@ pub enum Halt {
         /// Where.
         index: Index,
     },
+    /// The checkpoints of this shard are gone, and its log cannot replace them.
+    LostReplica(GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     Version(Unsupported),
     /// The node would close a cluster whose clients use etcd's API without users. It has not been ready.

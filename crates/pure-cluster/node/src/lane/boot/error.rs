@@ -1,7 +1,7 @@
 //! Errors that prevent a node from starting.
 
 use crate::disk::restore::RestoreError;
-use alloc::format;
+use crate::disk::stable::EntryFault;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index};
@@ -66,26 +66,6 @@ pub enum BootError {
         /// Checkpoints that cannot be read.
         damaged: Vec<String>,
     },
-}
-
-/// Why an entry of the log cannot be used.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EntryFault {
-    /// An earlier entry is lost, so the log may be quarantined and repaired.
-    Gap,
-    /// A newer release wrote it. The log is intact and must stay.
-    UnknownKind,
-}
-
-impl EntryFault {
-    fn describe(self, group: GroupId, index: Index, damaged: &[String]) -> String {
-        let why = match self {
-            Self::Gap => "an entry before it is missing",
-            Self::UnknownKind => "its kind is unknown; a newer version wrote it",
-        };
-        let label = if damaged.is_empty() { "" } else { "; damaged checkpoints: " };
-        format!("the log of {group} at {index}: {why}{label}{}", damaged.join("; "))
-    }
 }
 
 impl From<RestoreError> for BootError {

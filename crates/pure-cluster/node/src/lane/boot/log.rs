@@ -6,10 +6,11 @@
 //! checkpoint, or gets a restore record that makes it begin there, or lacks entries and counts as corrupt
 //! (docs/decisions/0092-installed-checkpoints.md).
 
-use super::error::{BootError, EntryFault};
+use super::error::BootError;
 use super::members::MemberSources;
 use super::v1;
 use crate::disk::restore::Restored;
+use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
 use crate::replica::log::retained_vote::RetainedVote;
 use alloc::collections::BTreeMap;
@@ -18,7 +19,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index, Lsn};
 use consensus::contract::Stable;
-use consensus::entry::{Entry, EntryKind, Place};
+use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use journal::disk::{Disk, DiskOp};
 use journal::history::GroupRecovered;
@@ -54,6 +55,7 @@ pub(super) enum OnDamage<'a> {
 pub(super) struct OpenedLog {
     pub(super) recovered: Recovered,
     pub(super) owner: Owner,
+    /// The groups that can start. The logs of all others stay in `recovered`.
     pub(super) stables: BTreeMap<GroupId, Stable>,
     /// The incarnation and vote of every group that appears in the log.
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
@@ -139,10 +141,17 @@ impl LogOpener<'_> {
         let mut stables = BTreeMap::new();
         let mut skipped = Vec::new();
         for (group, state) in states {
+            let logged_base = recovered.groups.get(group).map_or(Index::ZERO, base_of);
+            // Only the metadata knows the data model of such a shard, so it is created again around its log.
+            let has_only_log = *group > GroupId::DEFAULT
+                && state.stored.newest().is_none()
+                && logged_base == Index::ZERO;
+            if has_only_log && healing.is_none() && matches!(self.on_damage, OnDamage::Repair(_)) {
+                continue;
+            }
             let found = recovered.groups.remove(group);
             let durable = recovered.wal.durable();
             let protocol = state.protocol.unwrap_or(self.protocol);
-            let logged_base = found.as_ref().map_or(Index::ZERO, base_of);
             match stable(protocol, *group, found, state, durable) {
                 Ok(stable) => {
                     let base =
@@ -191,11 +200,6 @@ impl LogOpener<'_> {
         }
         Ok((found.map_err(BootError::Recover)?, owner))
     }
-}
-
-/// The index after which a group's log is complete.
-fn base_of(found: &GroupRecovered) -> Index {
-    found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released)
 }
 
 /// How a group's log relates to its checkpoint. See docs/decisions/0092-installed-checkpoints.md.
@@ -258,32 +262,13 @@ fn stable(
         Continuity::NeedsRestore => true,
         Continuity::Broken => return Err(bad(base.index.next(), EntryFault::Gap)),
     };
-    let vote = found.vote.map(|(_, body)| body);
+    let empty = Stable { restore_unwritten, ..empty };
     if restore_unwritten && !kind.has_gaps() {
         // Any entries after the checkpoint's position were never committed.
         base::sometimes!(LogVoidAtBoot);
-        return Ok(Stable { vote, restore_unwritten, ..empty });
+        return Ok(Stable { vote: found.vote.map(|(_, body)| body), ..empty });
     }
-    let mut entries = Vec::with_capacity(found.entries.len());
-    let mut accepted = Vec::new();
-    for (index, entry) in found.entries {
-        if index <= base.index {
-            continue;
-        }
-        if kind.has_gaps() {
-            accepted.push(entry.accepted);
-        } else if index.0 != base.index.0 + entries.len() as u64 + 1 {
-            return Err(bad(index, EntryFault::Gap));
-        }
-        let kind = EntryKind::from_u8(entry.entry_kind)
-            .ok_or_else(|| bad(index, EntryFault::UnknownKind))?;
-        let ballot = entry.ballot;
-        let log_time = entry.log_time;
-        let body = entry.body;
-        entries.push(Entry { index, ballot, kind, log_time, body });
-    }
-    let committed = found.committed;
-    Ok(Stable { vote, restore_unwritten, entries, accepted, committed, ..empty })
+    with_log(empty, kind, found).map_err(|it| bad(it.index, it.why))
 }
 
 #[cfg(test)]

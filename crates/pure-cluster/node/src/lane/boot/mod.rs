@@ -15,8 +15,10 @@ mod resolve;
 mod v1;
 
 use crate::control::eligibility::Eligibility;
+use crate::control::shards::ShardReconciler;
 use crate::control::{ControlPlane, Repair};
 use crate::disk::restore::{Restored, restore};
+pub use crate::disk::stable::EntryFault;
 use crate::disk::values::ValueLoader;
 use crate::event::Member;
 pub use crate::event::{Joining, Peer};
@@ -29,7 +31,7 @@ use crate::job::values::listed;
 use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -42,7 +44,7 @@ pub use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;
-pub use error::{BootError, EntryFault};
+pub use error::BootError;
 use journal::checkpoint;
 use journal::checkpoint::ValueFiles;
 use journal::disk::{Disk, DiskDone, DiskOp};
@@ -230,14 +232,20 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let peers =
         if last_peers.is_empty() { addresses::first(&bootstrap, me) } else { last_peers.clone() };
     let OpenedLog { recovered, stables, .. } = &mut log;
+    let unusable: BTreeSet<GroupId> =
+        states.keys().copied().filter(|it| !stables.contains_key(it)).collect();
+    if !unusable.is_empty() {
+        states.retain(|group, _| !unusable.contains(group));
+        for op in checkpoint::forget(&disk.list().map_err(BootError::Disk)?, &unusable) {
+            disk.sync(op).map_err(BootError::Disk)?;
+        }
+    }
     for (group, state) in &states {
         // I150: if the log lacks the restore record of the newest checkpoint, it may lack that of the older one too.
         let is_unlogged = stables.get(group).is_some_and(|it| it.restore_unwritten);
         let older = state.stored.released();
         recovered.wal.release(*group, if is_unlogged { older.prev() } else { older });
     }
-    // These shards were deleted, were moved away, or are being created.
-    recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
     let divergence = journal::lost::diverged(disk).map_err(BootError::Disk)?;
     let eligibility =
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
@@ -399,7 +407,7 @@ fn assemble(
     now: Time,
 ) -> Result<Lane, BootError> {
     let OpenedLog { recovered, owner, healing, mut stables, mut retained_votes, .. } = log;
-    let wal = recovered.wal;
+    let mut wal = recovered.wal;
     let non_voting = !repair.may_vote();
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
@@ -454,11 +462,12 @@ fn assemble(
     let groups = Groups::new(groups);
     let files = ValueFiles::new(owner, &keys);
     let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
+    let shards = ShardReconciler::new(retained_votes, recovered.groups, &mut wal);
     let disk =
         Storage::new(owner.node, wal, values, options.reserve_bytes, options.timing.election);
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);
 
-    let control = ControlPlane::new(options.repair, retained_votes, repair);
+    let control = ControlPlane::new(options.repair, shards, repair);
     Ok(Lane::new(host, control, keys, options.access))
 }
 

@@ -458,7 +458,7 @@ impl Cluster {
                     self.removed.push(at);
                     self.nodes[at] = None;
                 }
-                Action::Halt(why @ Halt::EtcdInUse) => {
+                Action::Halt(why @ (Halt::EtcdInUse | Halt::LostReplica(_))) => {
                     self.halts.push((at, why));
                     self.kill_and_deliver(at);
                 }

@@ -11,7 +11,7 @@ use etcd::OpResult;
 use journal::disk::{Disk, DiskOp};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
-use node::event::{Body, Consistency, Response};
+use node::event::{Body, Consistency, Halt, Response};
 use std::time::Duration;
 
 rows!(members_that_are_damaged_in_turn_are_repaired_in_every_keyspace);
@@ -38,6 +38,66 @@ fn members_that_are_damaged_in_turn_are_repaired_in_every_keyspace(site: &mut Si
     }
     site.settle();
     assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), before);
+    site.assert_serves();
+}
+
+/// Stops a node, and deletes the checkpoints of its shards, or only damages them. Its log stays intact.
+fn lose_shard_checkpoints(cluster: &mut Cluster, at: usize, are_deleted: bool) {
+    cluster.kill(at);
+    let disk = &mut cluster.disks[at];
+    for (file, _) in disk.list().unwrap() {
+        let is_of_shard = file.starts_with("state-")
+            && !["state-0-", "state-1-"].iter().any(|it| file.starts_with(it));
+        if is_of_shard && are_deleted {
+            disk.sync(DiskOp::remove(file)).unwrap();
+        } else if is_of_shard {
+            assert!(disk.rot(&file, 20, 1));
+        }
+    }
+}
+
+/// Without the files the replicas started empty and voted. With damaged ones they all took etcd's data model.
+#[test]
+fn shards_that_have_their_whole_log_need_no_checkpoint() {
+    for members in [1, 2, 3] {
+        for are_deleted in [true, false] {
+            let site = &mut Site::founded(members);
+            site.wait(Duration::from_secs(1));
+            for at in 0..members {
+                lose_shard_checkpoints(&mut site.cluster, at, are_deleted);
+            }
+            // The second start finds what the first has written.
+            for _ in 0..2 {
+                (0..members).for_each(|at| site.cluster.start(at));
+                site.wait(Duration::from_secs(5));
+                for keyspace in Keyspace::ALL {
+                    let read =
+                        Client { keyspace, at: 0 }.read(site, KEY, Consistency::LINEARIZABLE);
+                    assert_eq!(read, Ok(Some("first".into())), "{keyspace:?} of {members}");
+                }
+                (0..members).for_each(|at| site.cluster.kill(at));
+            }
+        }
+    }
+}
+
+/// The replica started empty, and formed a majority with one that was behind.
+#[test]
+fn a_node_stops_if_its_log_cannot_replace_the_missing_checkpoints_of_a_shard() {
+    let site = &mut Site::founded(3);
+    let keyspace = Keyspace::ZooKeeper;
+    let value = "v".repeat(4000);
+    for _ in 0..60 {
+        Client { keyspace, at: 0 }.write(site, KEY, &value).unwrap();
+    }
+    site.wait(Duration::from_secs(2));
+    lose_shard_checkpoints(&mut site.cluster, 2, true);
+    for _ in 0..2 {
+        site.cluster.start(2);
+        site.cluster.run(|it| it.nodes[2].is_none());
+        let halts = std::mem::take(&mut site.cluster.halts);
+        assert!(matches!(halts[..], [(2, Halt::LostReplica(_))]), "{halts:?}");
+    }
     site.assert_serves();
 }
 

@@ -305,6 +305,7 @@ impl RunningMember {
             if announcement.incarnation == self.origin.incarnation
                 && self.moving.is_none()
                 && announcement.address.urls.iter().all(is_proven)
+                && self.is_trusted(cx, credential)
             {
                 self.peers.on_own_copy(&announcement, cx.now);
             }
@@ -421,8 +422,12 @@ impl RunningMember {
             return;
         }
         let is_moving = announcement.as_ref().is_some_and(|it| it.is_moving);
+        // The configuration may still name a member that was removed, and that has kept its certificate.
+        let is_member =
+            cx.record.members.values().flat_map(|it| it.urls()).any(|it| credential(it));
         if hello.node == self.origin.node {
-            let is_original = hello.incarnation == self.origin.incarnation
+            let is_original = is_member
+                && hello.incarnation == self.origin.incarnation
                 && !is_moving
                 && (self.moving.is_some() || self.urls(cx).contains(url));
             if mutant!(RunningOriginalIgnored, is_original, false) && self.led.is_none() {
@@ -430,9 +435,6 @@ impl RunningMember {
             }
             return;
         }
-        // The configuration may still name a member that was removed, and that has kept its certificate.
-        let is_member =
-            cx.record.members.values().flat_map(|it| it.urls()).any(|it| credential(it));
         // A node on an empty disk may have the id of one that it is to replace.
         self.is_removed |= is_member
             && answer.is_removed
@@ -446,7 +448,9 @@ impl RunningMember {
                 let process = answer.introduction.as_ref().map_or(0, |it| it.process);
                 self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
-            check = report.check;
+            // It may be a member with a certificate for a new address, so its objection holds the move, but ends nothing.
+            let is_objection = matches!(report.check, CopyCheck::Stale | CopyCheck::Running);
+            check = if is_objection && !is_member { CopyCheck::Reserved } else { report.check };
             self.on_report(cx, url, report, answer, is_member);
         } else if answer.introduction.is_none() {
             // Release 0.1 says only that `member update` has given this member the new address.

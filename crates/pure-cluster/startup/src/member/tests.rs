@@ -178,3 +178,60 @@ fn only_a_members_certificate_moves_a_peer_or_ends_this_node() {
         assert_eq!(matches!(cx.record.state, StartState::Refused(_)), is_member);
     }
 }
+
+/// Any certificate of the peer CA could make `doctor` report a copy.
+#[test]
+fn only_a_trusted_certificate_shows_a_copy_of_this_member() {
+    for url in ["https://a:1", "https://stranger:1"] {
+        let mut cx = context();
+        let mut member = member_with_tls(&mut cx, "https://removed:1");
+        let own = member.introduction(&cx);
+        let mut announcement = own.announcement().unwrap();
+        announcement.address.urls = vec![url.into()];
+        let introduction = Introduction { process: 2, announcement: encode(&announcement), ..own };
+        let question = Question { introduction: Some(introduction), ..Question::default() };
+        member.answer(&mut cx, &question, &|it| it == url, &mut Answer::default());
+        assert_eq!(member.peers.problems(&cx).len(), usize::from(url == "https://a:1"));
+    }
+}
+
+/// A removed member that was still in `--initial-cluster` answered as the moving member, or as its peer.
+#[test]
+fn only_a_members_certificate_ends_a_moving_node() {
+    for url in ["https://b:1", "https://removed:1"] {
+        for claimed in [NodeId(1), NodeId(2)] {
+            let mut cx = context();
+            let mut member = member_with_tls(&mut cx, "https://removed:1");
+            let introduction = Introduction { process: 2, ..member.introduction(&cx) };
+            member.begin_move(&mut cx, vec!["https://a:2".into()]);
+            let report = PeerReport {
+                check: CopyCheck::Stale,
+                voters: vec![NodeId(1)],
+                addresses: BTreeMap::new(),
+            };
+            let answer = Answer {
+                introduction: Some(introduction),
+                report: encode(&report),
+                ..Answer::default()
+            };
+            let hello = Hello {
+                cluster: ClusterId(1),
+                node: claimed,
+                incarnation: Incarnation(1),
+                to: NodeId(0),
+                class: node::event::Class::Urgent,
+                registered: None,
+                introduces: true,
+            };
+            let outcome = AskOutcome::Answered { hello, answer: answer.into() };
+            cx.now = Time::ZERO + Duration::from_secs(60);
+            let asked = cx.now;
+            member.on_outcome(&mut cx, &String::from(url), asked, &outcome, &|it| it == url);
+            if !matches!(cx.record.state, StartState::Refused(_)) {
+                member.decide(&mut cx);
+            }
+            let has_ended = matches!(cx.record.state, StartState::Refused(_));
+            assert_eq!(has_ended, url == "https://b:1", "{url} as {claimed}");
+        }
+    }
+}

@@ -225,13 +225,13 @@ impl ClusterStatus {
     }
 
     /// Whether `from` reaches the voter `to` of a group. If `from` has reported nothing, the report of `to` counts: a cut
-    /// link also keeps a command at one end from asking the other. True if neither has reported.
-    pub fn reaches(&self, group: u64, from: u64, to: u64) -> bool {
+    /// link also keeps a command at one end from asking the other. `None` if neither has reported.
+    pub fn reaches(&self, group: u64, from: u64, to: u64) -> Option<bool> {
         let report = |member: u64, of: u64| {
             let reached = self.reached.get(&(member, group)).filter(|it| !it.is_empty())?;
             Some(reached.contains(&of))
         };
-        report(from, to).or_else(|| report(to, from)).unwrap_or(true)
+        report(from, to).or_else(|| report(to, from))
     }
 
     /// The pairs of members that both run, hold a group together and do not reach each other.
@@ -245,9 +245,9 @@ impl ClusterStatus {
             let voters = self.of(group).map_or(&[][..], |held| &held.voters);
             let is_heard = |id: u64| self.of(group).is_some_and(|it| it.reached.contains(&id));
             let runs = |id: u64| self.holds(id, group) || is_heard(id);
-            let cut = voters
-                .iter()
-                .filter(|to| **to != from && runs(**to) && !self.reaches(group, from, **to));
+            let cut = voters.iter().filter(|to| {
+                **to != from && runs(**to) && self.reaches(group, from, **to) == Some(false)
+            });
             links.extend(cut.map(|to| (from.min(*to), from.max(*to))));
         }
         links

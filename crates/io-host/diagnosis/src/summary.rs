@@ -41,6 +41,7 @@ impl ClusterHealth {
             (HealthState::Unknown, _) => "cannot determine whether all keys can be written",
             (HealthState::Split, _) => "clients may write to different clusters",
             (state, _) if state > HealthState::Unknown => "some or all keys cannot be written",
+            (_, 0) if self.may_have_more_spare() => "it is unknown whether a node can be lost",
             (_, 0) => "no node can be lost",
             (_, 1) => "any one node can be lost",
             (_, spare) => &format!("any {spare} nodes can be lost"),

@@ -101,6 +101,7 @@ impl Survey {
             health.spare = certain.spare;
             for (keyspace, certain) in health.keyspaces.iter_mut().zip(certain.keyspaces) {
                 keyspace.spare = certain.spare;
+                keyspace.spare_at_best = certain.spare_at_best;
             }
         }
         ClusterFacts {

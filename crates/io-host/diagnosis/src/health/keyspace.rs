@@ -59,8 +59,10 @@ pub struct KeyspaceHealth {
     pub paused: usize,
     /// For how many more milliseconds some shard grants no locks.
     pub lock_delay_ms: u64,
-    /// How many arbitrary nodes can fail with all shards still writable.
+    /// How many arbitrary nodes are known to be able to fail with all shards still writable.
     pub spare: usize,
+    /// The same if the links work that nobody has reported.
+    pub spare_at_best: usize,
     /// The data size, as reported by the shard leaders.
     pub bytes: u64,
     /// The names of the voters that its shards without a leader or a quorum wait for.
@@ -85,6 +87,8 @@ struct Replicas {
     behind: bool,
     /// How many arbitrary replicas can be lost.
     spare: usize,
+    /// The same if the links work that nobody has reported.
+    spare_at_best: usize,
     /// Whether the disk of a reachable voter is full.
     full: bool,
     /// Whether broken links between replicas lower `spare`.
@@ -129,8 +133,14 @@ impl Replicas {
             usable.iter().partition(|id| reported.is_some_and(|held| held.behind.contains(id)));
         // These can acknowledge a write now: they hear a leader, keep up, and have a working disk with space.
         in_sync.retain(|id| !is(*id, NodeHealth::has_no_leader));
-        let reaches = |from, to| status.is_none_or(|status| status.reaches(group, from, to));
-        let spare = tolerated_losses(&in_sync, &quorums, reaches);
+        let reaches = |from, to| status?.reaches(group, from, to);
+        let spare_at_best =
+            tolerated_losses(&in_sync, &quorums, |from, to| reaches(from, to) != Some(false));
+        // A member that answers and has not reported this group yet is about to.
+        let answers = |id| is(id, |node| node.status.is_some());
+        let spare = tolerated_losses(&in_sync, &quorums, |from, to| {
+            reaches(from, to).unwrap_or_else(|| answers(from) || answers(to))
+        });
         let leader = match held {
             None if group == DEFAULT => leader(nodes).unwrap_or_default(),
             _ => held.map_or(0, |held| held.leader),
@@ -159,8 +169,9 @@ impl Replicas {
             stalled: weight(&quorums, &stalled),
             behind: !behind.is_empty(),
             spare,
+            spare_at_best,
             full: !full.is_empty(),
-            divided: spare < tolerated_losses(&in_sync, &quorums, |_, _| true),
+            divided: spare_at_best < tolerated_losses(&in_sync, &quorums, |_, _| true),
             led,
             read_only: held.is_some_and(|held| held.read_only),
         }
@@ -177,7 +188,7 @@ impl KeyspaceHealth {
     fn new(name: &str, protocol: &str) -> Self {
         let name = name.to_owned();
         let protocol = protocol.to_owned();
-        Self { name, protocol, spare: usize::MAX, ..Self::default() }
+        Self { name, protocol, spare: usize::MAX, spare_at_best: usize::MAX, ..Self::default() }
     }
 
     /// Adds a shard to the counts.
@@ -197,6 +208,7 @@ impl KeyspaceHealth {
         self.full += usize::from(it.full);
         self.divided += usize::from(it.divided);
         self.spare = self.spare.min(it.spare);
+        self.spare_at_best = self.spare_at_best.min(it.spare_at_best);
         if lost || !it.led {
             self.awaited.extend(it.missing.iter().cloned());
         }
@@ -269,6 +281,7 @@ pub(super) fn default(
     if protocol == FLEXIBLE_PROTOCOL && cluster_status.and_then(|it| it.of(DEFAULT)).is_none() {
         // Any quorums are possible: no loss is known to be safe, and a leader may commit without a majority.
         replicas.spare = 0;
+        replicas.spare_at_best = 0;
         if replicas.led {
             replicas.unknown = replicas.needed;
         }

@@ -177,6 +177,11 @@ impl ClusterHealth {
         names.chain(removed.iter().map(|id| format!("{id:x}"))).collect()
     }
 
+    /// Whether [`Self::spare`] could be higher, because neither end of some link can be queried.
+    pub fn may_have_more_spare(&self) -> bool {
+        self.keyspaces.iter().all(|it| it.spare_at_best > self.spare)
+    }
+
     /// The leader of `default`, if it answers or other members hear it.
     pub fn leader(&self) -> Option<u64> {
         leader(&self.nodes)
@@ -191,6 +196,7 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
     let names: Vec<String> = silent.iter().map(|node| node.name()).collect();
     let access_hint = nodes.iter().find_map(NodeHealth::access_hint);
+    let has_damaged_log = nodes.iter().any(|it| it.reports(MemberCondition::LogDamaged));
     Some(match (state, silent.as_slice()) {
         (HealthState::Healthy, _) => return None,
         (HealthState::Unknown | HealthState::Degraded, []) if access_hint.is_some() => {
@@ -201,7 +207,9 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         (HealthState::NoLeader | HealthState::Unknown, [_, ..]) => {
             format!("start {}, then: trimaran status --wait", names.join(", "))
         }
-        (HealthState::NoLeader | HealthState::Unknown, []) => "trimaran status --wait".into(),
+        (HealthState::NoLeader | HealthState::Unknown, []) if !has_damaged_log => {
+            "trimaran status --wait".into()
+        }
         (HealthState::Degraded, [one, ..]) if one.member.is_offline => {
             format!("start {}, then: trimaran node online {}", one.name(), one.argument())
         }
@@ -250,6 +258,7 @@ fn errors(nodes: &[NodeHealth]) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::cluster_status::Liveness;
+    use proto::cause::condition::LOG_DAMAGED;
     use proto::etcdserverpb::Member;
     use proto::etcdserverpb::StatusResponse;
     use proto::trimaranpb::{Held, Keyspace, KeyspacesResponse, Quorums, Shard};
@@ -424,6 +433,27 @@ mod tests {
         assert_eq!((orders.spare, orders.divided), (0, 1));
     }
 
+    /// The leader said "any one node can be lost" while the link between its followers was cut.
+    #[test]
+    fn a_link_counts_only_if_one_of_its_ends_has_reported_it() {
+        let mut status = planned(&[1, 2, 3]);
+        status.add(vec![led(DEFAULT, &[1, 2, 3], &[1, 2, 3])], Some(1));
+        status.add(vec![led(2, &[1, 2, 3], &[1, 2, 3])], Some(1));
+        assert!(status.broken_links().is_empty());
+        let health = ClusterHealth::new(nodes(3, 1), "raft", Some(status));
+        assert_eq!(health.sentence(), "degraded: it is unknown whether a node can be lost");
+    }
+
+    /// Two of three logs were damaged, and the advice was to wait.
+    #[test]
+    fn waiting_is_not_advised_if_the_damaged_members_have_no_leader() {
+        let mut nodes = nodes(3, 3);
+        for node in &mut nodes[..2] {
+            node.status.as_mut().unwrap().errors = vec![LOG_DAMAGED.into()];
+        }
+        assert!(hint(HealthState::NoLeader, &nodes).unwrap().contains("trimaran doctor"));
+    }
+
     /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
     #[test]
     fn fault_tolerance_considers_every_combination_of_node_failures() {
@@ -470,7 +500,7 @@ mod tests {
         let mut cluster_status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
         cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));
         let (state, spare, problems) = judged(young, Some(cluster_status));
-        assert_eq!((state, spare), (HealthState::Degraded, 1));
+        assert_eq!((state, spare), (HealthState::Degraded, 0));
         assert_eq!(problems[0], "n2 has no known client URL");
     }
 

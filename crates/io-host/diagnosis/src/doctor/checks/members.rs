@@ -18,6 +18,9 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             "some or all keys cannot be written".to_owned()
         }
         (HealthState::Unknown, _) => "it is unknown whether all keys can be written".to_owned(),
+        (_, 0) if cluster.health.may_have_more_spare() => {
+            "it is unknown whether another node can be lost".to_owned()
+        }
         (_, 0) => "no other node can be lost".to_owned(),
         (_, spare) => format!("only {spare} more can be lost"),
     };

@@ -117,3 +117,23 @@ reads production
     let hosts = r"10.0.0.101 a.test\n10.0.0.2 b.test\n10.0.0.102 c.test\n";
     play(&(world("files", hosts) + ALONE + script));
 }
+
+/// An agent keeps to one server. After a restart, it stayed with the other cluster for as long as that answered.
+#[test]
+#[ignore = "needs network namespaces and curl"]
+fn an_agent_that_restarts_at_another_cluster_returns_when_most_of_its_names_lead_home() {
+    let script = r#"
+server="${server/localhost:1/10.0.0.101:2379} --listen-consul-urls http://127.0.0.1:8500"
+agent="trimaran agent --name host --data-dir $MACHINES/agent --join a.test,b.test,c.test"
+key=http://127.0.0.1:8500/v1/kv/cluster
+found() { start n1 "$server --data-dir $MACHINES/$1"; terminal n1 "until curl -sf -X PUT -d $1 $key; do sleep 0.1; done"; }
+reads() { terminal n3 "until curl -s $key?raw | grep -x $1; do sleep 0.1; done"; }
+found production; stop n1; found staging
+start n3 "$agent"; reads staging
+stop n3; start n3 "$agent"; reads staging
+start n2 "$server --data-dir $MACHINES/production"
+reads production
+"#;
+    let hosts = r"10.0.0.101 a.test\n10.0.0.2 b.test\n10.0.0.102 c.test\n";
+    play(&(world("files", hosts) + ALONE + script));
+}

@@ -31,7 +31,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(config: &Config) -> Result<Arc<Self>, ConfigError> {
-        let followed = Arc::<Followed>::default();
+        let followed = Arc::new(Followed::new(config.endpoints.len()));
         let member = |url: &String| {
             let member = Member::new(url, config.upstream_tls.clone(), &followed);
             member.ok_or_else(|| ConfigError::BadEndpoint(url.clone()))
@@ -69,7 +69,7 @@ impl Survey for Cluster {
 }
 
 async fn survey(cluster: &Cluster) {
-    let Some(former) = cluster.followed.identity.get() else { return };
+    let former = cluster.followed.identity.get();
     let mut addresses = Vec::new();
     let mut survey = IdentitySurvey::new(former, &cluster.members.lock(), &mut addresses);
     let mut asked = FuturesUnordered::new();
@@ -79,7 +79,7 @@ async fn survey(cluster: &Cluster) {
                 let connection = member.pooled(Traffic::Own).await.ok()?;
                 let shown = connection.ask_identity().await.then(|| connection.identity.get())?;
                 // The name no longer vouches for that server. The next dial looks it up again.
-                if connection.has_outdated_address && shown != Some(former) {
+                if connection.has_outdated_address && shown != former {
                     connection.is_closed.store(true, Relaxed);
                     return None;
                 }
@@ -94,16 +94,18 @@ async fn survey(cluster: &Cluster) {
         }
     }
     let next = survey.successor();
-    if next.is_none() {
+    if next.is_none() && former.is_some() {
         let asked = cluster.configured.iter().map(|it| it.serves_without_identity());
         let serves = FuturesUnordered::from_iter(asked).any(ready);
         if timeout(DIAL_TIMEOUT, serves).await != Ok(true) {
             return;
         }
     }
-    if next != Some(former) {
-        warn!(%former, ?next, "another cluster has taken the place of the servers; following it");
+    if next != former {
+        if let Some(former) = former {
+            warn!(%former, ?next, "another cluster has taken the place of the servers; following it");
+        }
         cluster.followed.identity.set(next);
     }
-    cluster.followed.on_survey(next != Some(former), survey.is_undecided());
+    cluster.followed.on_survey(next != former, survey.is_undecided());
 }

@@ -3,6 +3,7 @@
 //! A process never changes its cluster, so one question for each connection leaves no moment in which a call could reach another.
 
 use base::ClusterIdentity;
+use client_core::IdentitySurvey;
 use futures_util::future::BoxFuture;
 use ingress::task;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -38,6 +39,8 @@ pub(crate) struct Followed {
     surveying: Arc<Mutex<()>>,
     /// Whether it was chosen without most of the configured addresses, and those have not agreed since.
     is_provisional: AtomicBool,
+    /// Whether the first connection must begin surveys, because enough addresses are configured to overrule it.
+    doubts_first_choice: AtomicBool,
 }
 
 /// The owner of all addresses, as one of them sees it.
@@ -50,6 +53,19 @@ pub(super) trait Survey: Send + Sync {
 }
 
 impl Followed {
+    /// `configured` counts the configured addresses.
+    pub(super) fn new(configured: usize) -> Self {
+        let doubts_first_choice = (configured >= IdentitySurvey::VOTING_ADDRESSES_MIN).into();
+        Self { doubts_first_choice, ..Self::default() }
+    }
+
+    /// The first cluster that responds, or the one that an agent has stored, may be at an outdated address.
+    pub(super) fn on_connected(self: &Arc<Self>) {
+        if self.doubts_first_choice.swap(false, Relaxed) {
+            self.on_survey(true, true);
+        }
+    }
+
     /// Takes the result of a [`Survey`]. While another cluster serves the calls, nothing else would notice that the former
     /// one has returned, so a provisional choice is surveyed until it is decided.
     pub(super) fn on_survey(self: &Arc<Self>, has_changed: bool, is_undecided: bool) {

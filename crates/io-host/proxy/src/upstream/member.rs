@@ -176,6 +176,7 @@ impl Member {
             }
             let new = self.dial(window).await.map_err(|why| why.to_string())?;
             pool.connections.lock().push(Arc::clone(&new));
+            self.followed.on_connected();
             Ok(new)
         };
         // Boxed, so that the future of every call stays small.

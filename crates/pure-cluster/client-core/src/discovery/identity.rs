@@ -8,10 +8,11 @@ use crate::members::table::Members;
 use alloc::vec::Vec;
 use base::ClusterIdentity;
 
-/// Collects the identities that all addresses show, after a connection has shown an unexpected one.
+/// Collects the identities that all addresses show, after a connection has shown an unexpected one, or to confirm a choice.
 #[derive(Debug, Default)]
 pub struct IdentitySurvey {
-    former: ClusterIdentity,
+    /// A cluster at version 1 has none.
+    former: Option<ClusterIdentity>,
     /// Whether any address shows the identity that is followed.
     has_former: bool,
     /// How many addresses are configured, with the silent ones.
@@ -23,8 +24,15 @@ pub struct IdentitySurvey {
 }
 
 impl IdentitySurvey {
+    /// With fewer configured addresses, no majority of them overrules a cluster that responds.
+    pub const VOTING_ADDRESSES_MIN: usize = 3;
+
     /// Begins a survey, and adds the addresses to ask to `out`.
-    pub fn new<L>(former: ClusterIdentity, members: &Members<L>, out: &mut Vec<Target<L>>) -> Self {
+    pub fn new<L>(
+        former: Option<ClusterIdentity>,
+        members: &Members<L>,
+        out: &mut Vec<Target<L>>,
+    ) -> Self {
         out.extend(members.entries.iter().map(|(key, it)| it.target(*key, ChosenAs::Any)));
         Self { former, configured_count: members.configured, ..Self::default() }
     }
@@ -36,7 +44,7 @@ impl IdentitySurvey {
         response: Option<Option<ClusterIdentity>>,
         members: &mut Members<L>,
     ) -> bool {
-        if response.flatten() == Some(self.former) {
+        if self.former.is_some() && response.flatten() == self.former {
             // A server that an agent only remembers may be the only way to its cluster.
             members.verify(key);
             self.has_former = true;
@@ -46,19 +54,23 @@ impl IdentitySurvey {
         } else if members.entries.get(&key).is_some_and(|it| it.state != MemberState::Unverified) {
             self.discovered.push(response.flatten());
         }
-        !self.has_former || self.configured_count >= 3
+        !self.has_former || self.has_vote()
+    }
+
+    const fn has_vote(&self) -> bool {
+        self.configured_count >= Self::VOTING_ADDRESSES_MIN
     }
 
     /// The identity to follow from now on. `None` counts only if a configured server without an identity is ready.
     #[must_use]
     pub fn successor(&self) -> Option<ClusterIdentity> {
         let former = self.former;
-        if self.has_former && self.configured_count < 3 {
-            return Some(former);
+        if self.has_former && !self.has_vote() {
+            return former;
         }
         let of_most = majority(&self.configured, self.configured_count);
-        if of_most.is_some() || self.has_former {
-            return of_most.or(Some(former));
+        if of_most.is_some() || self.has_former || former.is_none() {
+            return of_most.or(former);
         }
         if let Some(identity) = self.configured.iter().flatten().next() {
             return Some(*identity);
@@ -68,13 +80,17 @@ impl IdentitySurvey {
             return Some(identity);
         }
         // A configured server without an identity may be of a cluster at version 1.
-        self.configured.is_empty().then_some(former)
+        former.filter(|_| self.configured.is_empty())
     }
 
     /// Whether a later survey could overrule [`Self::successor`], because no identity has most of the configured addresses.
     #[must_use]
     pub fn is_undecided(&self) -> bool {
-        self.configured_count >= 3 && majority(&self.configured, self.configured_count).is_none()
+        let without_identity = self.configured.iter().filter(|it| it.is_none()).count();
+        let is_at_version_1 = self.former.is_none() && 2 * without_identity > self.configured_count;
+        self.has_vote()
+            && !is_at_version_1
+            && majority(&self.configured, self.configured_count).is_none()
     }
 }
 
@@ -95,7 +111,7 @@ mod tests {
         let [old, new] = [1, 2].map(|it| Some(ClusterIdentity(it)));
         let next = |configured: &[_], discovered: &[_]| {
             let shown = IdentitySurvey {
-                former: ClusterIdentity(1),
+                former: old,
                 configured: configured.to_vec(),
                 discovered: discovered.to_vec(),
                 has_former: configured.contains(&old),
@@ -110,5 +126,20 @@ mod tests {
         assert_eq!(next(&[], &[new]), old);
         assert_eq!(next(&[], &[new, new, None, None]), old);
         assert_eq!(next(&[None], &[new]), None);
+    }
+
+    /// A proxy that had followed another cluster at version 1 never asked again.
+    #[test]
+    fn a_cluster_without_an_identity_is_provisional_until_most_addresses_agree() {
+        let home = Some(ClusterIdentity(1));
+        let survey = |configured: &[_]| IdentitySurvey {
+            configured: configured.to_vec(),
+            configured_count: 3,
+            ..IdentitySurvey::default()
+        };
+        assert!(survey(&[None]).is_undecided());
+        assert!(!survey(&[None, None]).is_undecided());
+        assert_eq!(survey(&[None, home]).successor(), None);
+        assert_eq!(survey(&[None, home, home]).successor(), home);
     }
 }

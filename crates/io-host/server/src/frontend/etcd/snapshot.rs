@@ -54,7 +54,7 @@ pub(crate) async fn save(
         return Err(Status::SNAPSHOT_OF_SHARDS);
     }
     let mut snapshot = take(dispatcher, &call, partial).await?;
-    if call.keyspace == DIRECTORY && cluster_version == 0 {
+    if call.keyspace == DIRECTORY && cluster_version < 2 {
         snapshot.source = Source::Metadata(Some(metadata_in(&mut snapshot)?.encode_for_v1()));
     }
     let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);

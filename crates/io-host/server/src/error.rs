@@ -92,7 +92,7 @@ pub enum ServerError {
     /// The checkpoints of a shard are gone, and its log cannot replace them.
     #[error(
         "the checkpoint files of the shard {0} (state-{number}-*) are missing, so this node must not vote\n  \
-         try: put those files back; or, if the other members have a quorum, replace this one (docs/guides/replacing.md); \
+         try: put all those files back; or, if the other members have a quorum, replace this one (docs/guides/replacing.md); \
          or restore a backup",
         number = .0.0
     )]

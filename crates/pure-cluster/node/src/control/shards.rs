@@ -65,6 +65,8 @@ struct Creation {
     founders: Vec<NodeId>,
     service: ServiceKind,
     protocol: ProtocolKind,
+    /// The incarnation that the metadata gives it. That of a repaired log differs.
+    incarnation: Incarnation,
     retained: RetainedVote,
     /// The record that must be durable before the checkpoint; `None` once the checkpoint has begun.
     waits_for: Option<Lsn>,
@@ -81,7 +83,7 @@ impl Creation {
             [] => Bytes::new(),
             founders => {
                 let voters = Voters::majority(founders.iter().copied());
-                Members::new(voters).since(self.retained.incarnation.0).encode()
+                Members::new(voters).since(self.incarnation.0).encode()
             }
         };
         Contents {
@@ -105,14 +107,16 @@ impl ShardReconciler {
         mut orphans: BTreeMap<GroupId, GroupRecovered>,
         wal: &mut Wal,
     ) -> Self {
-        for (group, log) in &mut orphans {
-            // No replica can start from a log without its beginning, or needs one that shows no entry.
-            if base_of(log) > Index::ZERO || log.entries.is_empty() {
+        orphans.retain(|group, log| {
+            if base_of(log) > Index::ZERO {
+                // No replica can start from these entries. They stay on disk, because the checkpoints may be put back.
                 log.entries.clear();
+            } else if log.entries.is_empty() {
                 wal.release_held(*group);
+                return false;
             }
-        }
-        orphans.retain(|_, log| base_of(log) > Index::ZERO || !log.entries.is_empty());
+            true
+        });
         Self { retained_votes, orphans, ..Self::default() }
     }
 
@@ -193,9 +197,8 @@ impl ShardReconciler {
     fn release_removed(&mut self, host: &mut ReplicaHost) {
         self.orphans.retain(|group, log| {
             let shard = host.metadata().and_then(|it| it.keyspaces().shard(*group));
-            let since = shard.and_then(|it| it.since(host.own.me));
-            let is_needed =
-                since == Some(Index(log.incarnation.0)) || self.creating.contains_key(group);
+            let is_needed = shard.is_some_and(|it| is_current_replica(host, it, log.incarnation))
+                || self.creating.contains_key(group);
             if !is_needed {
                 host.disk.wal.release_held(*group);
             }
@@ -212,7 +215,7 @@ impl ShardReconciler {
         };
         let missing = |shard: &Shard| {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
-            let has_log = self.orphans.contains_key(&shard.group);
+            let has_log = self.orphans.contains_key(&shard.group) && !is_damaged;
             let founds = since == shard.made && (has_log || !may_have_founded(shard, is_damaged));
             let founders = if founds { shard.founders.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
@@ -234,10 +237,13 @@ impl ShardReconciler {
                     });
                 host.disk.wal.append(first_record(group, incarnation, promise.clone()));
             }
-            let retained = RetainedVote { incarnation, promise };
+            let logged = orphan.map_or(incarnation, |log| log.incarnation);
+            let retained = RetainedVote { incarnation: logged, promise };
             let waits_for = Some(host.disk.wal.last_lsn());
-            self.creating
-                .insert(group, Creation { founders, service, protocol, retained, waits_for });
+            self.creating.insert(
+                group,
+                Creation { founders, service, protocol, incarnation, retained, waits_for },
+            );
         }
     }
 
@@ -354,6 +360,14 @@ impl ShardReconciler {
             disk.wal.release(group, Index(u64::MAX));
         }
     }
+}
+
+/// Whether log records with this incarnation are those of the replica that the metadata assigns to this node.
+fn is_current_replica(host: &ReplicaHost, shard: &Shard, incarnation: Incarnation) -> bool {
+    let Some(since) = shard.since(host.own.me) else { return false };
+    // A repaired log has the incarnation of the disk. A later replica would have replaced it before its move could settle.
+    let is_repaired = incarnation == host.own.owner.incarnation;
+    since.0 == incarnation.0 || is_repaired && since <= shard.settled
 }
 
 /// The first record of an incarnation voids those of earlier ones, so it must repeat their vote.

@@ -41,16 +41,18 @@ fn members_that_are_damaged_in_turn_are_repaired_in_every_keyspace(site: &mut Si
     site.assert_serves();
 }
 
+fn is_of_shard(file: &str) -> bool {
+    file.starts_with("state-") && !["state-0-", "state-1-"].iter().any(|it| file.starts_with(it))
+}
+
 /// Stops a node, and deletes the checkpoints of its shards, or only damages them. Its log stays intact.
 fn lose_shard_checkpoints(cluster: &mut Cluster, at: usize, are_deleted: bool) {
     cluster.kill(at);
     let disk = &mut cluster.disks[at];
     for (file, _) in disk.list().unwrap() {
-        let is_of_shard = file.starts_with("state-")
-            && !["state-0-", "state-1-"].iter().any(|it| file.starts_with(it));
-        if is_of_shard && are_deleted {
+        if is_of_shard(&file) && are_deleted {
             disk.sync(DiskOp::remove(file)).unwrap();
-        } else if is_of_shard {
+        } else if is_of_shard(&file) {
             assert!(disk.rot(&file, 20, 1));
         }
     }
@@ -84,21 +86,58 @@ fn shards_that_have_their_whole_log_need_no_checkpoint() {
 /// The replica started empty, and formed a majority with one that was behind.
 #[test]
 fn a_node_stops_if_its_log_cannot_replace_the_missing_checkpoints_of_a_shard() {
-    let site = &mut Site::founded(3);
-    let keyspace = Keyspace::ZooKeeper;
+    for was_repaired in [false, true] {
+        let site = &mut Site::founded(3);
+        if was_repaired {
+            site.wait(Duration::from_secs(1));
+            site.cluster.kill(2);
+            damage_log(&mut site.cluster.disks[2]);
+            site.cluster.start(2);
+            site.cluster.run(|it| !lane(it, 2).is_healing());
+        }
+        outgrow_log(site);
+        lose_shard_checkpoints(&mut site.cluster, 2, true);
+        for _ in 0..2 {
+            assert_stops_without_shard(&mut site.cluster, 2);
+        }
+        site.assert_serves();
+    }
+}
+
+/// Writes so much to a shard that the log drops its first entries.
+fn outgrow_log(site: &mut Site) {
     let value = "v".repeat(4000);
     for _ in 0..60 {
-        Client { keyspace, at: 0 }.write(site, KEY, &value).unwrap();
+        Client { keyspace: Keyspace::ZooKeeper, at: 0 }.write(site, KEY, &value).unwrap();
     }
     site.wait(Duration::from_secs(2));
-    lose_shard_checkpoints(&mut site.cluster, 2, true);
-    for _ in 0..2 {
-        site.cluster.start(2);
-        site.cluster.run(|it| it.nodes[2].is_none());
-        let halts = std::mem::take(&mut site.cluster.halts);
-        assert!(matches!(halts[..], [(2, Halt::LostReplica(_))]), "{halts:?}");
+}
+
+fn assert_stops_without_shard(cluster: &mut Cluster, at: usize) {
+    cluster.start(at);
+    cluster.run(|it| it.nodes[at].is_none());
+    let halts = std::mem::take(&mut cluster.halts);
+    assert!(matches!(halts[..], [(_, Halt::LostReplica(_))]), "{halts:?}");
+}
+
+/// The start that missed the files released the entries that they need.
+#[test]
+fn a_sole_voter_loses_nothing_if_its_missing_checkpoints_are_put_back() {
+    let site = &mut Site::founded(1);
+    outgrow_log(site);
+    let client = Client { keyspace: Keyspace::ZooKeeper, at: 0 };
+    client.write(site, KEY, "last").unwrap();
+    site.wait(Duration::from_secs(1));
+    let copy = site.cluster.disks[0].clone();
+    lose_shard_checkpoints(&mut site.cluster, 0, true);
+    assert_stops_without_shard(&mut site.cluster, 0);
+    for (file, content) in copy.contents().filter(|it| is_of_shard(it.0)) {
+        let content = content.to_vec().into();
+        site.cluster.disks[0].sync(DiskOp::Replace { file: file.into(), content }).unwrap();
     }
-    site.assert_serves();
+    site.cluster.start(0);
+    site.wait(Duration::from_secs(5));
+    assert_eq!(client.read(site, KEY, Consistency::LINEARIZABLE), Ok(Some("last".into())));
 }
 
 /// Whether the leader of `default` has this node as a learner. That is unknown while there is no leader.

@@ -12,8 +12,9 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-/// How often a provisional choice is surveyed again.
-const CONFIRM_INTERVAL: Duration = Duration::from_secs(2);
+/// When a provisional choice is surveyed again. The wait grows, because most configured addresses may be gone for good.
+const CONFIRM_WAIT_MIN: Duration = Duration::from_secs(2);
+const CONFIRM_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// An identity, or none, that tasks share without a lock.
 #[derive(Debug, Default)]
@@ -74,8 +75,10 @@ impl Followed {
         } else if has_changed && !self.is_provisional.swap(true, Relaxed) {
             let followed = Arc::downgrade(self);
             task::spawn(async move {
+                let mut wait = CONFIRM_WAIT_MIN;
                 loop {
-                    sleep(CONFIRM_INTERVAL).await;
+                    sleep(wait).await;
+                    wait = CONFIRM_WAIT_MAX.min(wait + wait / 4);
                     match followed.upgrade() {
                         Some(it) if it.is_provisional.load(Relaxed) => it.reconsider().await,
                         _ => return,

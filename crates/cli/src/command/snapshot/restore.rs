@@ -117,14 +117,15 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
     }
     if args.bump_revision > 0 {
         note!(
-            "Revisions continue {} higher, and all earlier ones are compacted.",
+            "Revisions continue {} higher, and all earlier ones are compacted. They repeat if the old cluster has added \
+             more since this snapshot, as any restore or recovery may have (docs/guides/backup.md).",
             args.bump_revision
         );
     } else if !path.is_dir() {
         note!(
             "If the old cluster took writes after this snapshot, their revisions will be used again: watchers such as \
              Kubernetes' then miss changes without an error, and fencing tokens repeat.\n  \
-             try: --bump-revision 1000000000 --mark-compacted"
+             try: --bump-revision N --mark-compacted, where N is a hundred million for each second of the snapshot's age"
         );
     }
     if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {

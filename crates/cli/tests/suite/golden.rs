@@ -1,4 +1,4 @@
-//! What the program of release 0.1 has written stays readable: an encrypted data directory with large values, users, a keyspace
+//! What the program of each release has written stays readable: an encrypted data directory with large values, users, a keyspace
 //! that was resharded and the files of its agent, and a backup of it. `node` has the fixtures of logs, entries and messages.
 
 use crate::as_etcd::words;
@@ -14,8 +14,14 @@ fn large_value() -> String {
     "0123456789".repeat(200)
 }
 
+/// The folder of what the program of a release has written.
+fn fixtures(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/golden/{release}/program"))
+}
+
+/// A file of release 0.1, whose cluster is at version 1.
 pub(crate) fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/0.1/program").join(name)
+    fixtures("0.1").join(name)
 }
 
 pub(crate) fn copy(from: &Path, to: &Path) {
@@ -27,10 +33,13 @@ fn cli(at: &str, line: &str) -> Output {
     run(&[&options, &words(line)[..]].concat())
 }
 
+fn key_flag(folder: &Path) -> String {
+    format!("--encryption-key-file={}", text(&folder.join("key")))
+}
+
 /// A node with the fixture's key, and its client address.
-fn start(data: &Path, more: &[&str]) -> (Running, String) {
-    let key = format!("--encryption-key-file={}", text(&fixture("key")));
-    node(data, &[&[CONSUL, "--bcrypt-cost=4", &key], more].concat())
+fn start(folder: &Path, data: &Path, more: &[&str]) -> (Running, String) {
+    node(data, &[&[CONSUL, "--bcrypt-cost=4", &key_flag(folder)], more].concat())
 }
 
 fn assert_data(at: &str) {
@@ -45,16 +54,16 @@ fn assert_data(at: &str) {
     assert_eq!(get("get last"), "in-the-log\n");
 }
 
-fn make() {
+fn make(folder: &Path) {
     let dir = directory("golden-make");
-    fs::create_dir_all(fixture("")).unwrap();
-    run(&["encryption", "keygen", text(&fixture("key"))]).ok();
+    fs::create_dir_all(folder).unwrap();
+    run(&["encryption", "keygen", text(&folder.join("key"))]).ok();
     let small = ["--segment-bytes=65536", "--checkpoint-bytes=1"];
     let stop = |mut server: Running| {
         send(server.pid(), Signal::TERM);
         assert_eq!(server.wait(), Some(0));
     };
-    let (server, at) = start(&dir, &small);
+    let (server, at) = start(folder, &dir, &small);
     for line in [
         &format!("put large {}", large_value()),
         "lease grant 9000000000",
@@ -75,29 +84,50 @@ fn make() {
         fs::read_dir(dir.join("member/snap/db")).unwrap().flatten().any(has_values)
     });
     stop(server);
-    let (server, at) = start(&dir, &small[..1]);
+    let (server, at) = start(folder, &dir, &small[..1]);
     cli(&at, "put last in-the-log").ok();
-    cli(&at, &format!("snapshot save {}", text(&fixture("backup")))).ok();
+    cli(&at, &format!("snapshot save {}", text(&folder.join("backup")))).ok();
     stop(server);
-    copy(&dir, &fixture("data"));
+    // The reserve has no content, and a start makes it again.
+    fs::remove_file(dir.join("member/snap/db/.reserve")).unwrap();
+    copy(&dir, &folder.join("data"));
 }
 
-/// With `MAKE_GOLDEN=1` and `--ignored`, it makes the fixture if there is none.
 #[test]
 #[ignore = "long"]
 fn the_encrypted_directory_and_the_backup_of_release_0_1_are_readable() {
-    if std::env::var_os("MAKE_GOLDEN").is_some() && !fixture("").exists() {
-        make();
+    assert_readable("0.1");
+}
+
+#[test]
+#[ignore = "long"]
+fn the_encrypted_directory_and_the_backup_of_release_0_2_are_readable() {
+    assert_readable("0.2");
+}
+
+/// With `MAKE_GOLDEN=1`, it makes the fixture if there is none.
+fn assert_readable(release: &str) {
+    let folder = &fixtures(release);
+    if std::env::var_os("MAKE_GOLDEN").is_some() && !folder.exists() {
+        make(folder);
     }
-    let dir = directory("golden-program");
+    let dir = directory(&format!("golden-program-{release}"));
     fs::create_dir_all(&dir).unwrap();
-    copy(&fixture("data"), &dir.join("data"));
-    let (_server, at) = start(&dir.join("data"), &[]);
+    copy(&folder.join("data"), &dir.join("data"));
+    let (_server, at) = start(folder, &dir.join("data"), &[]);
     assert!(served(&at, "GET /v1/agent/checks", "").body.contains("service:web"));
     assert_data(&at);
 
     let restored = dir.join("restored");
-    run(&["snapshot", "restore", text(&fixture("backup")), "--data-dir", text(&restored)]).ok();
-    let (_server, at) = start(&restored, &[]);
+    run(&[
+        "snapshot",
+        "restore",
+        text(&folder.join("backup")),
+        "--data-dir",
+        text(&restored),
+        &key_flag(folder),
+    ])
+    .ok();
+    let (_server, at) = start(folder, &restored, &[]);
     assert_data(&at);
 }

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The published releases that have changed a format, oldest first.
-const PUBLISHED: &[&str] = &["0.1"];
+const PUBLISHED: &[&str] = &["0.1", "0.2"];
 
 /// The next release, once it changes a format.
-const COMING: Option<&str> = Some("0.2");
+const COMING: Option<&str> = None;
 
 /// The releases whose formats this build must know.
 pub(crate) fn releases() -> impl Iterator<Item = &'static str> {

@@ -145,8 +145,8 @@ impl ShardReconciler {
             let obsolete = obsolete_replicas(host, is_current);
             self.forget_deleted(host);
             host.groups.forget_deleted();
+            self.release_removed(host, is_current, is_damaged);
             if is_current {
-                self.release_removed(host);
                 self.create_missing(host, is_damaged);
             }
             restore_incarnations(host);
@@ -194,11 +194,20 @@ impl ShardReconciler {
     }
 
     /// Releases the logs without a checkpoint whose replicas the metadata does not assign to this node any more.
-    fn release_removed(&mut self, host: &mut ReplicaHost) {
+    fn release_removed(&mut self, host: &mut ReplicaHost, is_current: bool, is_damaged: bool) {
         self.orphans.retain(|group, log| {
-            let shard = host.metadata().and_then(|it| it.keyspaces().shard(*group));
-            let is_needed = shard.is_some_and(|it| is_current_replica(host, it, log.incarnation))
-                || self.creating.contains_key(group);
+            let Some(metadata) = host.metadata() else { return true };
+            let shard = metadata.keyspaces().shard(*group);
+            let is_assigned = if log.incarnation == host.own.owner.incarnation {
+                !is_current
+                    || shard.is_some_and(|it| keeps_repaired_log(it, host.own.me, is_damaged))
+            } else {
+                // A proven removal does not wait for a leader, because the log may need the space to follow one.
+                let created = Index(log.incarnation.0);
+                shard.and_then(|it| it.since(host.own.me)) == Some(created)
+                    || !is_current && created > metadata.applied()
+            };
+            let is_needed = is_assigned || self.creating.contains_key(group);
             if !is_needed {
                 host.disk.wal.release_held(*group);
             }
@@ -362,12 +371,12 @@ impl ShardReconciler {
     }
 }
 
-/// Whether log records with this incarnation are those of the replica that the metadata assigns to this node.
-fn is_current_replica(host: &ReplicaHost, shard: &Shard, incarnation: Incarnation) -> bool {
-    let Some(since) = shard.since(host.own.me) else { return false };
-    // A repaired log has the incarnation of the disk. A later replica would have replaced it before its move could settle.
-    let is_repaired = incarnation == host.own.owner.incarnation;
-    since.0 == incarnation.0 || is_repaired && since <= shard.settled
+/// Whether a repaired log, which has the incarnation of the disk, is that of the replica that the metadata assigns to `me`.
+/// A later replica would have replaced it before its move could settle.
+fn keeps_repaired_log(shard: &Shard, me: NodeId, is_damaged: bool) -> bool {
+    // A repair may have removed the replica by outdated metadata. It repairs the next one too, if the others are a majority.
+    let is_repaired_anyway = is_damaged && shard.nodes.len() >= 3;
+    !is_repaired_anyway && shard.since(me).is_some_and(|since| since <= shard.settled)
 }
 
 /// The first record of an incarnation voids those of earlier ones, so it must repeat their vote.

@@ -125,7 +125,7 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
         note!(
             "If the old cluster took writes after this snapshot, their revisions will be used again: watchers such as \
              Kubernetes' then miss changes without an error, and fencing tokens repeat.\n  \
-             try: --bump-revision N --mark-compacted, where N is a hundred million for each second of the snapshot's age"
+             try: --bump-revision N --mark-compacted, where N is a hundred million for each second of the snapshot's age (docs/guides/backup.md)"
         );
     }
     if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {

@@ -124,7 +124,8 @@ fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
     // In the second case the endpoint is like a tunnel: no member advertises it.
     for hidden in [&["n2", "n3"][..], &["n1", "n2", "n3"]] {
         let cluster = Firewalled::start("status-firewall", hidden);
-        cluster.never_alarms(&["status"], "degraded: any one node can be lost\n");
+        // Nobody has reported the link between n2 and n3.
+        cluster.never_alarms(&["status"], "degraded: it is unknown whether a node can be lost\n");
         for verb in ["status", "doctor"] {
             cluster.never_alarms(&[verb], "n3 cannot be queried, but other members hear it");
         }

@@ -26,7 +26,9 @@ fn same_seed_produces_the_same_trace() {
 #[test]
 #[ignore = "long"]
 fn regression_seeds_pass() {
-    for line in include_str!("../../seeds.txt").lines().filter(|line| !line.starts_with('#')) {
+    let lines = include_str!("../../seeds.txt").lines().filter(|line| !line.starts_with('#'));
+    let count = crate::size::scaled(lines.clone().count() as u64);
+    for line in lines.rev().take(count as usize) {
         let (world, why) = line.split_once(' ').expect("a seed and a reason");
         let mut options = Options::default();
         for word in world.split('/') {

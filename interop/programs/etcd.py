@@ -121,7 +121,9 @@ def masked(text: str | bytes) -> Any:
 def compare_flags(real: Path) -> None:
     usage = subprocess.run([real / "etcd", "--help"], capture_output=True, text=True)
     flags = set(re.findall(r"^  --(?:experimental-)?([a-z0-9-]+)", usage.stdout + usage.stderr, re.MULTILINE))
-    known = set(re.findall(r"^\| `--([a-z0-9-]+)`", (harness.ROOT / "docs/reference/etcd-flags.md").read_text(), re.MULTILINE))
+    page = (harness.ROOT / "docs/reference/etcd-flags.md").read_text()
+    first_cells = re.findall(r"^\| ([^|]*)", page, re.MULTILINE)
+    known = set(re.findall(r"`--([a-z0-9-]+)`", " ".join(first_cells)))
     check(len(flags) > 80 and flags - known <= {"version"}, f"the table lacks {flags - known}")
 
 

@@ -374,9 +374,11 @@ impl ShardReconciler {
 /// Whether a repaired log, which has the incarnation of the disk, is that of the replica that the metadata assigns to `me`.
 /// A later replica would have replaced it before its move could settle.
 fn keeps_repaired_log(shard: &Shard, me: NodeId, is_damaged: bool) -> bool {
-    // A repair may have removed the replica by outdated metadata. It repairs the next one too, if the others are a majority.
-    let is_repaired_anyway = is_damaged && shard.nodes.len() >= 3;
-    !is_repaired_anyway && shard.since(me).is_some_and(|since| since <= shard.settled)
+    let Some(since) = shard.since(me) else { return false };
+    // A repair may have removed a returned replica by outdated metadata. It repairs the next one too, if the others are a
+    // majority. A founder has never left, and its first members may be too few for a repair.
+    let is_repaired_anyway = is_damaged && since > shard.made && shard.nodes.len() >= 3;
+    since <= shard.settled && !is_repaired_anyway
 }
 
 /// The first record of an incarnation voids those of earlier ones, so it must repeat their vote.

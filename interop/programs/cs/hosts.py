@@ -150,6 +150,9 @@ def force_leave(servers: Servers, first: Host, second: Host) -> None:
     first.agent.process.kill()
     wait_for_member(second, first, "failed")
     check(nodes_of(servers, "web") == [first.name, second.name], "the services of a failed host are gone")
+    # The kernel may still resend a heartbeat from the time when the host was cut off, which would enroll it again.
+    wait_for("the host's last packets", lambda: not run(*first.enter, "ss", "--no-header", "--tcp", "state", "fin-wait-1"))
+    wait_for_member(second, first, "failed")
     second.consul(f"force-leave {first.name}")
     wait_for_member(second, first, "left")
     check(nodes_of(servers, "web") == [second.name], "the services of the host are still there")

@@ -61,7 +61,7 @@ pub struct KeyspaceHealth {
     pub lock_delay_ms: u64,
     /// How many arbitrary nodes are known to be able to fail with all shards still writable.
     pub spare: usize,
-    /// The same if the links work that nobody has reported.
+    /// The upper bound of `spare`, which assumes that every unreported link works.
     pub spare_at_best: usize,
     /// The data size, as reported by the shard leaders.
     pub bytes: u64,
@@ -87,7 +87,7 @@ struct Replicas {
     behind: bool,
     /// How many arbitrary replicas can be lost.
     spare: usize,
-    /// The same if the links work that nobody has reported.
+    /// The upper bound of `spare`, which assumes that every unreported link works.
     spare_at_best: usize,
     /// Whether the disk of a reachable voter is full.
     full: bool,
@@ -136,7 +136,7 @@ impl Replicas {
         let reaches = |from, to| status?.reaches(group, from, to);
         let spare_at_best =
             tolerated_losses(&in_sync, &quorums, |from, to| reaches(from, to) != Some(false));
-        // A member that answers and has not reported this group yet is about to.
+        // An unreported link counts as working if one of its ends answers, because that end may still be creating its replica.
         let answers = |id| is(id, |node| node.status.is_some());
         let spare = tolerated_losses(&in_sync, &quorums, |from, to| {
             reaches(from, to).unwrap_or_else(|| answers(from) || answers(to))

@@ -7,7 +7,7 @@
 //! crash leaves a checkpoint without its log.
 //!
 //! So a log without a checkpoint is that of a removed replica, unless the current metadata still assigns its incarnation.
-//! Then the checkpoints were lost. The replica goes on if its log is whole, because its first checkpoint follows from the
+//! Then the checkpoints were lost. The replica resumes if its log starts at index 1, because its first checkpoint follows from the
 //! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
 
 use crate::disk::restore::restored;
@@ -65,7 +65,7 @@ struct Creation {
     founders: Vec<NodeId>,
     service: ServiceKind,
     protocol: ProtocolKind,
-    /// The incarnation that the metadata gives it. That of a repaired log differs.
+    /// The incarnation that the metadata assigns. The records of a repaired log carry the disk's instead.
     incarnation: Incarnation,
     retained: RetainedVote,
     /// The record that must be durable before the checkpoint; `None` once the checkpoint has begun.
@@ -202,7 +202,7 @@ impl ShardReconciler {
                 !is_current
                     || shard.is_some_and(|it| keeps_repaired_log(it, host.own.me, is_damaged))
             } else {
-                // A proven removal does not wait for a leader, because the log may need the space to follow one.
+                // Applied metadata proves a removal without a leader. The node may need the freed segments to follow one.
                 let created = Index(log.incarnation.0);
                 shard.and_then(|it| it.since(host.own.me)) == Some(created)
                     || !is_current && created > metadata.applied()
@@ -375,8 +375,9 @@ impl ShardReconciler {
 /// A later replica would have replaced it before its move could settle.
 fn keeps_repaired_log(shard: &Shard, me: NodeId, is_damaged: bool) -> bool {
     let Some(since) = shard.since(me) else { return false };
-    // A repair may have removed a returned replica by outdated metadata. It repairs the next one too, if the others are a
-    // majority. A founder has never left, and its first members may be too few for a repair.
+    // A node under repair replays old metadata, and may remove the replica of a shard that has left it and come back.
+    // With three nodes or more, it repairs the new replica before that votes, so it does not need the old log.
+    // This excludes founders: they have never left, and the initial members may be too few for a repair.
     let is_repaired_anyway = is_damaged && since > shard.made && shard.nodes.len() >= 3;
     since <= shard.settled && !is_repaired_anyway
 }

@@ -448,7 +448,8 @@ impl RunningMember {
                 let process = answer.introduction.as_ref().map_or(0, |it| it.process);
                 self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
-            // It may be a member with a certificate for a new address, so its objection holds the move, but ends nothing.
+            // The sender may be a member with a certificate for a new address, so its objection delays the move.
+            // Only a known member may stop this node.
             let is_objection = matches!(report.check, CopyCheck::Stale | CopyCheck::Running);
             check = if is_objection && !is_member { CopyCheck::Reserved } else { report.check };
             self.on_report(cx, url, report, answer, is_member);

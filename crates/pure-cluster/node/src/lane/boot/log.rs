@@ -142,7 +142,7 @@ impl LogOpener<'_> {
         let mut skipped = Vec::new();
         for (group, state) in states {
             let logged_base = recovered.groups.get(group).map_or(Index::ZERO, base_of);
-            // Only the metadata knows the data model of such a shard, so it is created again around its log.
+            // Only the metadata knows the data model of a shard without a checkpoint, so `ShardReconciler` resumes it later.
             let has_only_log = *group > GroupId::DEFAULT
                 && state.stored.newest().is_none()
                 && logged_base == Index::ZERO;

@@ -6,6 +6,9 @@
 //! before the first checkpoint is written, and a removal deletes the checkpoints before it releases the log, so no
 //! crash leaves a checkpoint without its log.
 //!
+//! A repaired log has the incarnation of the disk, which does not tell successive replicas apart. Its removal therefore begins
+//! with a tombstone, a record that voids the log and keeps the vote. A start that finds one deletes the checkpoints.
+//!
 //! So a log without a checkpoint is that of a removed replica, unless the current metadata still assigns its incarnation.
 //! Then the checkpoints were lost. The replica resumes if its log starts at index 1, because its first checkpoint follows from the
 //! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
@@ -20,7 +23,7 @@ use crate::host::storage::Storage;
 use crate::job::{JobKind, StoredCheckpoint};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
-use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::log::retained_vote::{RetainedVote, TOMBSTONE};
 use crate::state::FIRST_ERA;
 use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -38,6 +41,7 @@ use journal::record::{Record, RecordKind};
 use journal::wal::Wal;
 use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
+use metadata::version::Version;
 use model::UnknownOutcome;
 
 /// How many first checkpoints are written together, and how many replicas are removed at one time.
@@ -51,7 +55,8 @@ pub(crate) struct ShardReconciler {
     /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
     /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
-    clearing: BTreeSet<GroupId>,
+    /// The value is the record that must be durable first, or `None` once the deletion has begun.
+    clearing: BTreeMap<GroupId, Option<Lsn>>,
     /// The votes of removed replicas. They bind the node if it holds the shard again.
     retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The logs that the start has found without a checkpoint, until it is known whether their replicas were removed.
@@ -108,7 +113,10 @@ impl ShardReconciler {
         wal: &mut Wal,
     ) -> Self {
         orphans.retain(|group, log| {
-            if base_of(log) > Index::ZERO {
+            if log.incarnation == TOMBSTONE {
+                wal.release(*group, Index(u64::MAX));
+                return false;
+            } else if base_of(log) > Index::ZERO {
                 // No replica can start from these entries. They stay on disk, because the checkpoints may be put back.
                 log.entries.clear();
             } else if log.entries.is_empty() {
@@ -124,7 +132,7 @@ impl ShardReconciler {
     pub(super) fn validate(&self, host: &ReplicaHost) {
         invariant!(I243, self.in_transition().all(|group| !host.groups.has(group)));
         invariant!(I243, self.creating.keys().all(|it| !self.retained_votes.contains_key(it)));
-        invariant!(I243, self.clearing.iter().all(|it| self.retained_votes.contains_key(it)));
+        invariant!(I243, self.clearing.keys().all(|it| self.retained_votes.contains_key(it)));
         invariant!(I243, self.creating.values().filter(|it| it.is_writing()).count() <= AT_ONCE);
     }
 
@@ -145,7 +153,7 @@ impl ShardReconciler {
             let obsolete = obsolete_replicas(host, is_current);
             self.forget_deleted(host);
             host.groups.forget_deleted();
-            self.release_removed(host, is_current, is_damaged);
+            self.release_removed(host, is_current);
             if is_current {
                 self.create_missing(host, is_damaged);
             }
@@ -153,19 +161,17 @@ impl ShardReconciler {
             if is_current && obsolete.is_empty() && self.in_transition().next().is_none() {
                 self.reconciled = applied;
             }
-            let removed =
-                obsolete.into_iter().filter(|it| self.maybe_remove(host, watches, *it, out));
-            let removed: BTreeSet<GroupId> = removed.collect();
-            if !removed.is_empty() {
-                out.push(Action::job(JobKind::Clear(removed, None)));
+            for group in obsolete {
+                self.maybe_remove(host, watches, group, out);
             }
         }
+        self.delete_checkpoints(host, out);
         self.write_first_checkpoints(host, out);
     }
 
     /// The groups that have files on this node but no running replica.
     pub(super) fn in_transition(&self) -> impl Iterator<Item = GroupId> {
-        self.clearing.iter().chain(self.creating.keys()).copied()
+        self.clearing.keys().chain(self.creating.keys()).copied()
     }
 
     fn is_creating(&self, group: GroupId) -> bool {
@@ -185,7 +191,7 @@ impl ShardReconciler {
     fn forget_deleted(&mut self, host: &mut ReplicaHost) {
         self.retained_votes.retain(|group, _| {
             let deleted = host.groups.is_gone(*group);
-            let forget = deleted && !self.clearing.contains(group);
+            let forget = deleted && !self.clearing.contains_key(group);
             if forget {
                 host.disk.wal.delete(*group);
             }
@@ -194,13 +200,14 @@ impl ShardReconciler {
     }
 
     /// Releases the logs without a checkpoint whose replicas the metadata does not assign to this node any more.
-    fn release_removed(&mut self, host: &mut ReplicaHost, is_current: bool, is_damaged: bool) {
+    fn release_removed(&mut self, host: &mut ReplicaHost, is_current: bool) {
         self.orphans.retain(|group, log| {
             let Some(metadata) = host.metadata() else { return true };
             let shard = metadata.keyspaces().shard(*group);
             let is_assigned = if log.incarnation == host.own.owner.incarnation {
                 !is_current
-                    || shard.is_some_and(|it| keeps_repaired_log(it, host.own.me, is_damaged))
+                    || shard
+                        .is_some_and(|it| owns_repaired_log(it, host.own.me, metadata.version()))
             } else {
                 // Applied metadata proves a removal without a leader. The node may need the freed segments to follow one.
                 let created = Index(log.incarnation.0);
@@ -209,7 +216,12 @@ impl ShardReconciler {
             };
             let is_needed = is_assigned || self.creating.contains_key(group);
             if !is_needed {
-                host.disk.wal.release_held(*group);
+                let retained =
+                    RetainedVote { incarnation: log.incarnation, promise: log.vote.take() };
+                match maybe_write_tombstone(host, *group, &retained) {
+                    Some(_) => host.disk.wal.release(*group, Index(u64::MAX)),
+                    None => host.disk.wal.release_held(*group),
+                }
             }
             is_needed
         });
@@ -220,7 +232,7 @@ impl ShardReconciler {
     fn create_missing(&mut self, host: &mut ReplicaHost, is_damaged: bool) {
         let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
         let exists = |group| {
-            host.groups.has(group) || self.is_creating(group) || self.clearing.contains(&group)
+            host.groups.has(group) || self.is_creating(group) || self.clearing.contains_key(&group)
         };
         let missing = |shard: &Shard| {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
@@ -333,15 +345,15 @@ impl ShardReconciler {
         watches: &mut WatchTable,
         group: GroupId,
         out: &mut Vec<Action>,
-    ) -> bool {
+    ) {
         if host
             .groups
             .get(group)
             .is_none_or(|it| !it.checkpoints.is_idle() || it.checkpoints.is_being_scrubbed)
         {
-            return false;
+            return;
         }
-        let Some(mut replica) = host.groups.remove(group) else { return false };
+        let Some(mut replica) = host.groups.remove(group) else { return };
         let why = RequestError::Unknown(UnknownOutcome::LeaderChanged);
         for id in host.requests.of(group) {
             host.requests.fail(id, why);
@@ -354,32 +366,52 @@ impl ShardReconciler {
         }
         replica.checkpoints.stored.value_chunks.in_use().for_each(|it| it.mark_deleted());
         let (retained, machine) = replica.into_parts();
+        let tombstone = maybe_write_tombstone(host, group, &retained);
         self.retained_votes.insert(group, retained);
-        self.clearing.insert(group);
+        self.clearing.insert(group, Some(tombstone.unwrap_or(Lsn::ZERO)));
         out.push(Action::job(JobKind::drop_state(machine)));
-        true
+    }
+
+    /// Begins to delete the checkpoints of the removed replicas that wait for no tombstone.
+    fn delete_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
+        let mut groups = BTreeSet::new();
+        for (group, waits_for) in &mut self.clearing {
+            if waits_for.take_if(|lsn| *lsn <= host.disk.durable()).is_some() {
+                groups.insert(*group);
+            }
+        }
+        if !groups.is_empty() {
+            out.push(Action::job(JobKind::Clear(groups, None)));
+        }
     }
 
     /// The checkpoints of these groups are deleted, so their log can be released. In the opposite order a crash
     /// would leave checkpoints that seem to have lost their log.
     pub(crate) fn on_cleared(&mut self, disk: &mut Storage, groups: BTreeSet<GroupId>) {
         for group in groups {
-            invariant!(I243, self.clearing.contains(&group) && !self.is_creating(group));
+            invariant!(I243, self.clearing.get(&group) == Some(&None) && !self.is_creating(group));
             self.clearing.remove(&group);
             disk.wal.release(group, Index(u64::MAX));
         }
     }
 }
 
-/// Whether a repaired log, which has the incarnation of the disk, is that of the replica that the metadata assigns to `me`.
-/// A later replica would have replaced it before its move could settle.
-fn keeps_repaired_log(shard: &Shard, me: NodeId, is_damaged: bool) -> bool {
-    let Some(since) = shard.since(me) else { return false };
-    // A node under repair replays old metadata, and may remove the replica of a shard that has left it and come back.
-    // With three nodes or more, it repairs the new replica before that votes, so it does not need the old log.
-    // This excludes founders: they have never left, and the initial members may be too few for a repair.
-    let is_repaired_anyway = is_damaged && since > shard.made && shard.nodes.len() >= 3;
-    since <= shard.settled && !is_repaired_anyway
+/// Whether a repaired log without a tombstone is that of the replica that the metadata assigns to `me`.
+fn owns_repaired_log(shard: &Shard, me: NodeId, version: Version) -> bool {
+    // Release 0.1 writes no tombstones. But a later replica would have replaced the log before its move could settle.
+    shard.since(me).is_some_and(|since| version >= Version::V2 || since <= shard.settled)
+}
+
+/// Voids the log of a removed replica if it is a repaired one and the shard can return. Returns the record's position.
+fn maybe_write_tombstone(
+    host: &mut ReplicaHost,
+    group: GroupId,
+    retained: &RetainedVote,
+) -> Option<Lsn> {
+    if retained.incarnation != host.own.owner.incarnation || host.groups.is_gone(group) {
+        return None;
+    }
+    Some(host.disk.wal.append(first_record(group, TOMBSTONE, retained.promise.clone())))
 }
 
 /// The first record of an incarnation voids those of earlier ones, so it must repeat their vote.

@@ -12,7 +12,7 @@ use super::v1;
 use crate::disk::restore::Restored;
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
-use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::log::retained_vote::{RetainedVote, TOMBSTONE};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -141,6 +141,10 @@ impl LogOpener<'_> {
         let mut stables = BTreeMap::new();
         let mut skipped = Vec::new();
         for (group, state) in states {
+            if recovered.groups.get(group).is_some_and(|log| log.incarnation == TOMBSTONE) {
+                // The node stopped while it removed this replica.
+                continue;
+            }
             let logged_base = recovered.groups.get(group).map_or(Index::ZERO, base_of);
             // Only the metadata knows the data model of a shard without a checkpoint, so `ShardReconciler` resumes it later.
             let has_only_log = *group > GroupId::DEFAULT

@@ -5,6 +5,9 @@
 use base::{Ballot, Incarnation};
 use bytes::Bytes;
 
+/// The incarnation of a record that voids the log of a removed replica. No disk or replica has it.
+pub(crate) const TOMBSTONE: Incarnation = Incarnation(0);
+
 /// The state that the log keeps across successive replicas of one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RetainedVote {

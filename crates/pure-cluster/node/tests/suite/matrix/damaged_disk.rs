@@ -3,15 +3,16 @@
 use super::driver::KEY;
 use super::{Client, History, Keyspace, Site, WayIn, rows};
 use crate::emptied::is_ready;
-use crate::harness::{Cluster, about, get, plain, put, result, revision};
+use crate::harness::{Cluster, NAMES, about, get, options, plain, put, result, revision};
 use crate::healing::damage_log;
-use crate::scaling::{cluster_of, create, id, is_settled, lane, metadata, wait};
+use crate::scaling::{cluster_of, create, grow, id, is_settled, lane, metadata, wait};
 use base::{GroupId, NodeId};
 use etcd::OpResult;
 use journal::disk::{Disk, DiskOp};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
 use node::event::{Body, Consistency, Halt, Response};
+use node::lane::boot::{BootOptions, RepairPolicy};
 use std::time::Duration;
 
 rows!(members_that_are_damaged_in_turn_are_repaired_in_every_keyspace);
@@ -240,5 +241,120 @@ fn a_lone_founder_that_loses_its_files_during_the_first_move_serves_no_empty_sha
             let OpResult::Range(found) = result(response) else { panic!("no range") };
             assert_eq!(found.count, 1);
         }
+    }
+}
+
+const SHARD: GroupId = GroupId::DEFAULT.next();
+
+fn without_replacements(name: &str, seed: u64) -> BootOptions {
+    let usual = options(name, seed);
+    let repair = RepairPolicy { voters: Some(3), replace_after: None, ..usual.repair };
+    BootOptions { repair, ..usual }
+}
+
+/// Five members, and one shard with a key on the first three.
+fn cluster_with_one_shard() -> Cluster {
+    let mut cluster = Cluster::started(without_replacements);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, 5, false);
+    create(&mut cluster, 0, 1, 3);
+    place(&mut cluster, [0, 1, 2]);
+    cluster.run(is_settled);
+    write_to_shard(&mut cluster, "first");
+    cluster
+}
+
+/// Begins to move the shard to these nodes, which need not run.
+fn place(cluster: &mut Cluster, holders: [usize; 3]) {
+    let members = metadata(cluster).members();
+    let id_of = |at: usize| members.all().find(|it| it.name == NAMES[at]).unwrap().id;
+    let mut nodes = holders.map(id_of).to_vec();
+    nodes.sort_unstable();
+    let change = KeyspaceChange::Place { group: SHARD, nodes: nodes.clone() };
+    cluster.ask(0, plain(Body::ChangeKeyspaces(change)));
+    cluster.run(|it| metadata(it).keyspaces().shard(SHARD).unwrap().nodes == nodes);
+}
+
+fn write_to_shard(cluster: &mut Cluster, value: &str) {
+    let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap().id;
+    revision(&cluster.answer(0, about(keyspace, put(KEY, value).body)));
+}
+
+/// Writes so much to the shard that a node which loses its log gets the first entries back only as a checkpoint.
+fn outgrow_log_of_shard(cluster: &mut Cluster) {
+    for _ in 0..60 {
+        write_to_shard(cluster, &"v".repeat(4000));
+    }
+    wait(cluster, Duration::from_secs(2));
+}
+
+fn lose_and_repair_log(cluster: &mut Cluster, at: usize) {
+    cluster.kill(at);
+    damage_log(&mut cluster.disks[at]);
+    cluster.start(at);
+    cluster.run(|it| !lane(it, at).is_healing());
+    wait(cluster, Duration::from_secs(1));
+}
+
+/// Its log was taken for that of an earlier replica, so the replica started empty and voted.
+#[test]
+fn a_node_stops_if_it_repairs_its_log_and_loses_a_shards_checkpoints_during_one_move() {
+    let cluster = &mut cluster_with_one_shard();
+    outgrow_log_of_shard(cluster);
+    place(cluster, [0, 3, 4]);
+    cluster.kill(4);
+    cluster.run(|it| lane(it, 3).holds(SHARD));
+    outgrow_log_of_shard(cluster);
+    lose_and_repair_log(cluster, 3);
+    assert!(metadata(cluster).keyspaces().shard(SHARD).unwrap().moving);
+    lose_shard_checkpoints(cluster, 3, true);
+    assert_stops_without_shard(cluster, 3);
+}
+
+/// The step of a replica's removal at which its node is killed.
+#[derive(Clone, Copy, Debug)]
+enum RemovalStep {
+    BeforeItsRecordIsDurable,
+    BeforeCheckpointsAreDeleted,
+    AfterCheckpointsAreDeleted,
+}
+
+#[test]
+#[ignore = "long"]
+fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_repaired_log() {
+    for step in [
+        RemovalStep::BeforeItsRecordIsDurable,
+        RemovalStep::BeforeCheckpointsAreDeleted,
+        RemovalStep::AfterCheckpointsAreDeleted,
+    ] {
+        let cluster = &mut cluster_with_one_shard();
+        outgrow_log_of_shard(cluster);
+        lose_and_repair_log(cluster, 2);
+        place(cluster, [0, 1, 3]);
+        cluster.run(|it| metadata(it).keyspaces().shard(SHARD).unwrap().holders.len() == 3);
+        match step {
+            RemovalStep::BeforeItsRecordIsDurable => _ = cluster.stalled.insert(2),
+            RemovalStep::BeforeCheckpointsAreDeleted => {
+                cluster.pauses_job_at = Some(|op| format!("{op:?}").contains("\"state-2-"));
+            }
+            RemovalStep::AfterCheckpointsAreDeleted => {}
+        }
+        cluster.run(|it| !lane(it, 2).holds(SHARD));
+        wait(cluster, Duration::from_millis(200));
+        // The shard moves only to a node that seems to run.
+        cluster.kill_unheard(2);
+        cluster.stalled.clear();
+        let has_checkpoints = cluster.disks[2].contents().any(|(file, _)| is_of_shard(file));
+        assert_eq!(has_checkpoints, !matches!(step, RemovalStep::AfterCheckpointsAreDeleted));
+
+        place(cluster, [0, 1, 2]);
+        write_to_shard(cluster, "last");
+        cluster.start(2);
+        cluster.run(|it| !it.halts.is_empty() || is_settled(it));
+        assert_eq!(cluster.halts, [], "{step:?}");
+        // Only the returned replica can complete the majority.
+        cluster.kill(1);
+        wait(cluster, Duration::from_secs(3));
+        write_to_shard(cluster, "after");
     }
 }

@@ -19,6 +19,9 @@ const fn when(keys: &'static str, values: &'static str, treatment: Treatment) ->
 }
 
 /// The key for options that come from a file or from a command.
+pub(super) const EXTERNAL: &str = "@FILE";
+
+/// The key for options that only a shell could compute from variables.
 pub(super) const COMPUTED: &str = "@OPTIONS";
 
 /// The keys that select the level and the file of the log.
@@ -97,9 +100,12 @@ const RULES: &[Rule] = &[
         why: "Java's own settings for TLS are not read",
         remedy: "use the keys ssl.* and ssl.quorum.*" }),
     rule(COMPUTED, Warned {
-        why: "options of Java that come from a file or from a command are not read",
+        why: "options of Java that only a shell could compute from variables are not read",
         remedy: "write ZooKeeper's properties out" }),
 
+    rule(EXTERNAL, Refused {
+        why: "options of Java that come from a file or from a command, such as $(cat FILE), are not read, and may require a login",
+        remedy: "write ZooKeeper's properties out, and remove it" }),
     rule("quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl", Refused {
         why: "the nodes of an ensemble do not log in to each other with SASL",
         remedy: "replace it with sslQuorum=true and certificates" }),

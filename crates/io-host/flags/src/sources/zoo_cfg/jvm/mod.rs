@@ -12,7 +12,7 @@ use super::table;
 use crate::env::Environment;
 use crate::program::Program;
 use crate::sources::args::JvmArgs;
-use script::{Shell, UNKNOWN};
+use script::{OUTPUT, Shell, UNKNOWN};
 use std::path::Path;
 use treatment::Notices;
 
@@ -175,7 +175,14 @@ fn report_unread(
     notices: &mut Notices,
     is_settled: impl Fn(&str, &str) -> bool,
 ) {
-    let unsettled = |text: &str| parse(text).into_iter().filter(|it| !is_settled(&it.0, &it.1));
+    let unsettled = |text: &str| {
+        let mut keys = parse(text);
+        // Outside the variables for Java's options, a computed word may be anything.
+        keys.remove(table::COMPUTED);
+        keys.remove(table::EXTERNAL);
+        keys.retain(|key, value| !is_settled(key, value));
+        keys
+    };
     for (path, words) in &shell.unfollowed {
         for (key, value) in unsettled(words) {
             report_unfollowed(&key, &value, &path.to_string_lossy(), notices);
@@ -211,7 +218,7 @@ fn report_unfollowed(key: &str, value: &str, place: &str, notices: &mut Notices)
         notices.warn(format!("{key} in {place}"), why, REMEDY);
     } else if table::is_binding(key, value) {
         notices.refuse(format!("{key} in {place}"), why, REMEDY);
-    } else if key != table::COMPUTED {
+    } else {
         notices.add(key, table::treatment(key, value));
     }
 }
@@ -233,9 +240,13 @@ fn property(option: &str) -> Option<(String, String)> {
             name.strip_prefix("-D").filter(|it| UNPREFIXED.contains(it)).unwrap_or(name)
         }
         None if name.starts_with("-javaagent:") => return Some(("-javaagent".into(), name.into())),
-        None if name.starts_with([UNKNOWN, '@']) || name == "-XX:VMOptionsFile" => {
-            return Some((table::COMPUTED.into(), "true".into()));
+        None if name.starts_with(OUTPUT)
+            || name.starts_with('@')
+            || name == "-XX:VMOptionsFile" =>
+        {
+            return Some((table::EXTERNAL.into(), "true".into()));
         }
+        None if name.starts_with(UNKNOWN) => return Some((table::COMPUTED.into(), "true".into())),
         None => return None,
     };
     Some((key.into(), value.trim_matches(['"', '\'']).into()))

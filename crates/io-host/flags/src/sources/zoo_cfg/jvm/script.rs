@@ -11,6 +11,9 @@ use std::str::Chars;
 /// Stands for the part of a value that only a shell could compute. No real variable can hold it.
 pub(super) const UNKNOWN: char = '\0';
 
+/// Stands for the output of a command. It begins with [`UNKNOWN`].
+pub(super) const OUTPUT: &str = "\0@";
+
 /// Bounds the scripts that are read, and the levels of quotes and expansions.
 const NESTING_MAX: usize = 32;
 
@@ -206,7 +209,8 @@ impl Shell {
             let is_options = |text: &str| text.split_whitespace().any(|it| it.starts_with('-'));
             let has_options = is_options(value) || self.get(name).is_some_and(is_options);
             if !has_options && !self.inherited.contains_key(name) {
-                self.variables.insert(name.into(), UNKNOWN.into());
+                let unknown = if value.contains(OUTPUT) { OUTPUT.into() } else { UNKNOWN.into() };
+                self.variables.insert(name.into(), unknown);
             } else if name == target {
                 self.mark_dropped(name, value);
             }
@@ -248,7 +252,7 @@ impl Shell {
                 },
                 '\'' if !is_quoted => word.extend(text.take_while(|it| *it != '\'')),
                 '"' => word += &self.enclosed(text, "\"", depth),
-                '`' => word += &computed(&self.enclosed(text, "`", depth)),
+                '`' => word += &computed(OUTPUT, &self.enclosed(text, "`", depth)),
                 '(' if ends == ")" => word += &self.enclosed(text, ")", depth),
                 '$' => word += &self.expansion(text, depth),
                 _ => word.push(next),
@@ -266,7 +270,7 @@ impl Shell {
     /// Reads what follows a `$`.
     fn expansion(&self, text: &mut Text<'_>, depth: usize) -> String {
         if text.next_if_eq(&'(').is_some() {
-            return computed(&self.enclosed(text, ")", depth));
+            return computed(OUTPUT, &self.enclosed(text, ")", depth));
         }
         let has_braces = text.next_if_eq(&'{').is_some();
         let mut name = String::new();
@@ -278,14 +282,14 @@ impl Shell {
         if let Some(alternative) = operation.trim_start_matches(':').strip_prefix('+') {
             return match value {
                 "" => String::new(),
-                _ if value.starts_with(UNKNOWN) => computed(alternative),
+                _ if value.starts_with(UNKNOWN) => computed(UNKNOWN, alternative),
                 _ => alternative.into(),
             };
         }
         match operation.trim_start_matches(':').strip_prefix(['-', '=']) {
             Some(default) => self.get(&name).unwrap_or(default).into(),
             // An edit such as `${NAME/A/B}` may keep the properties of the value.
-            None if !operation.is_empty() => computed(&format!("{value} {operation}")),
+            None if !operation.is_empty() => computed(UNKNOWN, &format!("{value} {operation}")),
             None if name.is_empty() => "$".into(),
             None => value.into(),
         }
@@ -316,8 +320,8 @@ fn skip_here_document(text: &mut Text<'_>, delimiter: &str) {
 }
 
 /// What `code` expands to. The properties in it stay with an unknown value, so that they are noticed, but not used.
-fn computed(code: &str) -> String {
-    let mut result = String::from(UNKNOWN);
+fn computed(unknown: impl Into<String>, code: &str) -> String {
+    let mut result = unknown.into();
     for word in code.split_whitespace().filter(|it| it.starts_with("-D")) {
         result += &format!(" {word}{UNKNOWN}");
     }

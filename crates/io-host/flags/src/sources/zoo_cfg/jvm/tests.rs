@@ -114,17 +114,36 @@ fn a_property_that_a_script_names_and_the_result_lacks_is_refused() {
     }
 }
 
+/// They caused only a warning, although they may require a login.
+#[test]
+fn options_from_a_file_or_a_command_are_refused() {
+    let nested = format!("JVMFLAGS={}", "$(".repeat(100_000));
+    for script in [
+        "JVMFLAGS=@f",
+        "JVMFLAGS=-XX:VMOptionsFile=f",
+        "JVMFLAGS=\"-Xmx1g $(cat f)\"",
+        "JVMFLAGS=`cat f`",
+        "A=$(cat f); JVMFLAGS=$A",
+        "if [ -r f ]; then JVMFLAGS=$(cat f); fi",
+        &nested,
+    ] {
+        let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
+        assert!(cfg.notices.check().is_err_and(|it| it.contains("@FILE")), "{script}");
+    }
+    for script in ["JVMFLAGS=-Xloggc:gc-$(date).log", "if true; then A=$(date); fi; echo $A @b"] {
+        let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
+        assert!(cfg.notices.check().is_ok(), "{script}");
+    }
+}
+
 #[test]
 fn options_that_are_lost_get_a_warning() {
-    let nested = "$(".repeat(100_000);
     for option in [
-        "$(cat f)",
-        "@f",
+        "${A/a/b}",
         "-javaagent:a.jar=1",
         "-DskipACL=yes",
         "-Dzookeeper.dynamicConfigFile=f",
         "-Dlog4j.configuration=f",
-        &nested,
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", &format!("JVMFLAGS={option}"))]);
         assert_eq!(cfg.notices.warnings.len(), 1, "{option}");

@@ -74,17 +74,24 @@ impl BestCopies {
         if let Some(other) = survivors.iter().find(|it| it.cluster != first.cluster) {
             return Err(RescueError::DifferentClusters(first.cluster, other.cluster));
         }
-        let mut copies: BTreeMap<GroupId, Vec<(&str, &GroupCopy)>> = BTreeMap::new();
+        let mut copies: BTreeMap<GroupId, Vec<(&str, GroupCopy)>> = BTreeMap::new();
         for survivor in survivors {
             for (group, copy) in &survivor.copies {
-                copies.entry(*group).or_default().push((&survivor.name, copy));
+                copies.entry(*group).or_default().push((&survivor.name, copy.clone()));
             }
         }
-        let mut groups = BTreeMap::new();
-        for (group, copies) in copies {
-            groups.extend(copy::best(&copies)?.map(|best| (group, best)));
+        let mut best = Self { protocol: first.protocol, groups: BTreeMap::new() };
+        // The metadata is the first group.
+        for (group, mut copies) in copies {
+            if let Some(keyspace) =
+                best.metadata().ok().and_then(|it| it.keyspaces().of_shard(group))
+            {
+                for (_, copy) in &mut copies {
+                    copy.adopt(group, keyspace.service, keyspace.protocol);
+                }
+            }
+            best.groups.extend(copy::best(&copies)?.map(|best| (group, best)));
         }
-        let best = Self { protocol: first.protocol, groups };
         match survivors.iter().find_map(Survivor::damage) {
             Some(damage) if best.metadata().is_err() => Err(RescueError::Damaged(damage.into())),
             _ => Ok(best),

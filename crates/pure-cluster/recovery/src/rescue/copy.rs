@@ -89,6 +89,14 @@ impl GroupCopy {
         }
     }
 
+    /// Sets the data model and the protocol, unless a checkpoint has entries. A damaged checkpoint names neither.
+    pub(super) fn adopt(&mut self, group: GroupId, service: ServiceKind, protocol: ProtocolKind) {
+        if self.is_untouched() {
+            self.machine = GroupMachine::new(group, service);
+            self.protocol = protocol;
+        }
+    }
+
     /// The last log position, ordered as in elections.
     fn last(&self) -> Place {
         let last = self.entries.last();
@@ -202,26 +210,26 @@ impl GroupCopy {
 /// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
 /// ballot.
 pub(super) fn best(
-    copies: &[(&str, &GroupCopy)],
+    copies: &[(&str, GroupCopy)],
 ) -> Result<Option<(String, GroupCopy)>, RescueError> {
     let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
         return Ok(None);
     };
-    let others: Vec<_> = copies.iter().map(|(_, copy)| (*copy).clone()).collect();
+    let others: Vec<_> = copies.iter().map(|(_, copy)| copy.clone()).collect();
     if !longest.protocol.has_gaps() {
-        let best = GroupCopy { others: others.clone(), ..(*longest).clone() }.apply()?;
+        let best = GroupCopy { others: others.clone(), ..longest.clone() }.apply()?;
         // Otherwise a later checkpoint may have the result of a write that needs a lost value.
         if best.skipped_writes == 0 {
             return Ok(Some(((*node).into(), best)));
         }
     }
-    let base = copies.iter().map(|(_, copy)| *copy).max_by_key(|copy| copy.place.index);
+    let base = copies.iter().map(|(_, copy)| copy).max_by_key(|copy| copy.place.index);
     let mut best = GroupCopy { others, ..base.unwrap_or(longest).clone() };
     let mut entries: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
     let has_entries =
-        |copy: &&GroupCopy| longest.protocol.has_gaps() || core::ptr::eq(*copy, *longest);
+        |copy: &&GroupCopy| longest.protocol.has_gaps() || core::ptr::eq(*copy, longest);
     for (ballot, entry) in
-        copies.iter().map(|(_, copy)| *copy).filter(has_entries).flat_map(|copy| &copy.entries)
+        copies.iter().map(|(_, copy)| copy).filter(has_entries).flat_map(|copy| &copy.entries)
     {
         let known = entries.get(&entry.index).map(|(known, _)| *known);
         if entry.index > best.place.index && known < Some(*ballot) {

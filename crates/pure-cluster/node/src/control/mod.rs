@@ -255,8 +255,7 @@ impl ControlPlane {
         for kept in all {
             let group = kept.contents.group;
             host.disk.space.on_checkpoint(group);
-            // A node that may have lost a disk does not know how it has voted.
-            self.shards.start_replica(host, now, kept, !self.repair.may_vote(), out);
+            self.shards.start_replica(host, now, kept, &self.repair, out);
             self.repair.on_new_replica(host, now, group, out);
         }
         self.membership.on_new_replica();

@@ -13,6 +13,7 @@
 //! Then the checkpoints were lost. The replica resumes if its log starts at index 1, because its first checkpoint follows from the
 //! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
 
+use super::repair::Repair;
 use crate::disk::restore::restored;
 use crate::disk::stable::{base_of, with_log};
 use crate::event::{Action, Halt, RequestError};
@@ -61,6 +62,8 @@ pub(crate) struct ShardReconciler {
     retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The logs that the start has found without a checkpoint, until it is known whether their replicas were removed.
     orphans: BTreeMap<GroupId, GroupRecovered>,
+    /// The replicas that have lost their checkpoints and their log. Each is created again as one under repair.
+    lost: BTreeSet<GroupId>,
 }
 
 /// A replica that is being created: first a log record, then an empty checkpoint.
@@ -110,6 +113,7 @@ impl ShardReconciler {
     pub(crate) fn new(
         retained_votes: BTreeMap<GroupId, RetainedVote>,
         mut orphans: BTreeMap<GroupId, GroupRecovered>,
+        lost: BTreeSet<GroupId>,
         wal: &mut Wal,
     ) -> Self {
         orphans.retain(|group, log| {
@@ -125,7 +129,7 @@ impl ShardReconciler {
             }
             true
         });
-        Self { retained_votes, orphans, ..Self::default() }
+        Self { retained_votes, orphans, lost, ..Self::default() }
     }
 
     /// Stops the process on a violation.
@@ -302,7 +306,7 @@ impl ShardReconciler {
         host: &mut ReplicaHost,
         now: Time,
         kept: StoredCheckpoint,
-        non_voting: bool,
+        repair: &Repair,
         out: &mut Vec<Action>,
     ) {
         let group = kept.contents.group;
@@ -325,7 +329,10 @@ impl ShardReconciler {
             };
             stable = resumed;
         }
-        let new = NewReplica { group, state, stable, first, non_voting, healing: false, retained };
+        // A node that may have lost a disk does not know how it has voted.
+        let non_voting = !repair.may_vote();
+        let healing = self.lost.remove(&group) && repair.damage().is_some();
+        let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
             Err(why) => invariant!(I148, false, "{group} is new and cannot begin: {why}"),

@@ -86,7 +86,7 @@ pub(crate) fn restore(
             }
         }
     }
-    // Only `default` begins without a checkpoint. Any other shard is damaged, and the one that it fetches names its service.
+    // Only `default` begins without a checkpoint. Any other shard is damaged, and the caller must take its service from the metadata.
     let machine = GroupMachine::new(group, ServiceKind::default());
     let place = Place { ballot: Ballot::ZERO, index: Index::ZERO };
     let stored = StoredCheckpoints::default();

@@ -13,7 +13,7 @@ use crate::disk::restore::Restored;
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
 use crate::replica::log::retained_vote::{RetainedVote, TOMBSTONE};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -57,6 +57,8 @@ pub(super) struct OpenedLog {
     pub(super) owner: Owner,
     /// The groups that can start. The logs of all others stay in `recovered`.
     pub(super) stables: BTreeMap<GroupId, Stable>,
+    /// The shards whose checkpoints are all damaged, while the log is under repair too.
+    pub(super) lost_shards: BTreeSet<GroupId>,
     /// The incarnation and vote of every group that appears in the log.
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The corruption of an earlier log, which stays quarantined until the node is repaired.
@@ -139,6 +141,7 @@ impl LogOpener<'_> {
         let retained_votes =
             recovered.groups.iter().map(|(group, found)| (*group, retained(found))).collect();
         let mut stables = BTreeMap::new();
+        let mut lost_shards = BTreeSet::new();
         let mut skipped = Vec::new();
         for (group, state) in states {
             if recovered.groups.get(group).is_some_and(|log| log.incarnation == TOMBSTONE) {
@@ -150,7 +153,10 @@ impl LogOpener<'_> {
             let has_only_log = *group > GroupId::DEFAULT
                 && state.stored.newest().is_none()
                 && logged_base == Index::ZERO;
-            if has_only_log && healing.is_none() && matches!(self.on_damage, OnDamage::Repair(_)) {
+            if has_only_log && matches!(self.on_damage, OnDamage::Repair(_)) {
+                if healing.is_some() {
+                    lost_shards.insert(*group);
+                }
                 continue;
             }
             let found = recovered.groups.remove(group);
@@ -173,6 +179,7 @@ impl LogOpener<'_> {
             recovered,
             owner,
             stables,
+            lost_shards,
             retained_votes,
             healing,
             last_peers: Vec::new(),

@@ -231,7 +231,9 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers =
         if last_peers.is_empty() { addresses::first(&bootstrap, me) } else { last_peers.clone() };
-    let OpenedLog { recovered, stables, .. } = &mut log;
+    let OpenedLog { recovered, stables, lost_shards, .. } = &mut log;
+    // Their files stay, to tell a later start that these replicas have existed.
+    states.retain(|group, _| !lost_shards.contains(group));
     let unusable: BTreeSet<GroupId> =
         states.keys().copied().filter(|it| !stables.contains_key(it)).collect();
     if !unusable.is_empty() {
@@ -406,7 +408,9 @@ fn assemble(
     options: &BootOptions,
     now: Time,
 ) -> Result<Lane, BootError> {
-    let OpenedLog { recovered, owner, healing, mut stables, mut retained_votes, .. } = log;
+    let OpenedLog {
+        recovered, owner, healing, mut stables, mut retained_votes, lost_shards, ..
+    } = log;
     let mut wal = recovered.wal;
     let non_voting = !repair.may_vote();
     let mut prng = base::prng::Prng::new(options.seed);
@@ -462,7 +466,7 @@ fn assemble(
     let groups = Groups::new(groups);
     let files = ValueFiles::new(owner, &keys);
     let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
-    let shards = ShardReconciler::new(retained_votes, recovered.groups, &mut wal);
+    let shards = ShardReconciler::new(retained_votes, recovered.groups, lost_shards, &mut wal);
     let disk =
         Storage::new(owner.node, wal, values, options.reserve_bytes, options.timing.election);
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);

@@ -13,6 +13,7 @@ use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
 use node::event::{Body, Consistency, Halt, Response};
 use node::lane::boot::{BootOptions, RepairPolicy};
+use recovery::rescue;
 use std::time::Duration;
 
 rows!(members_that_are_damaged_in_turn_are_repaired_in_every_keyspace);
@@ -82,6 +83,65 @@ fn shards_that_have_their_whole_log_need_no_checkpoint() {
             }
         }
     }
+}
+
+/// The replicas took etcd's data model, and the node stopped at the first entry of another one.
+#[test]
+fn young_shards_are_repaired_if_their_checkpoints_and_the_log_are_damaged() {
+    for members in [3, 4] {
+        let site = &mut Site::founded(members);
+        site.wait(Duration::from_secs(1));
+        lose_shard_checkpoints(&mut site.cluster, 0, false);
+        damage_log(&mut site.cluster.disks[0]);
+        site.cluster.start(0);
+        site.cluster.kill(0);
+        site.cluster.start(0);
+        site.cluster.run(|it| !lane(it, 0).is_healing());
+        for keyspace in Keyspace::ALL {
+            let read = Client { keyspace, at: 0 }.read(site, KEY, Consistency::LINEARIZABLE);
+            assert_eq!(read, Ok(Some("first".into())), "{keyspace:?} of {members}");
+        }
+        site.assert_serves();
+    }
+}
+
+#[test]
+fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_damaged() {
+    let cluster = &mut Cluster::new();
+    cluster.run(Cluster::led);
+    create(cluster, 0, 1, 1);
+    let holder = |it: &Cluster| (0..3).find(|at| lane(it, *at).leads(SHARD));
+    cluster.run(|it| holder(it).is_some());
+    let at = holder(cluster).unwrap();
+    write_to_shard(cluster, "first");
+    wait(cluster, Duration::from_secs(1));
+    lose_shard_checkpoints(cluster, at, false);
+    damage_log(&mut cluster.disks[at]);
+    // The first start ends before it has created the replica, and the second after that.
+    for runs_for in [0, 5, 5] {
+        cluster.start(at);
+        wait(cluster, Duration::from_secs(runs_for));
+        assert!(lane(cluster, at).is_healing() && holder(cluster).is_none());
+        cluster.kill(at);
+    }
+}
+
+/// Their logs were applied to etcd's data model, and the directory counted as that of a newer version.
+#[test]
+fn a_rescue_builds_young_shards_from_their_logs() {
+    let site = &mut Site::founded(1);
+    site.wait(Duration::from_secs(1));
+    site.cluster.kill(0);
+    let chosen = |cluster: &Cluster| {
+        let survivor = rescue::look(Box::new(cluster.disks[0].clone()), None, 1 << 15).unwrap();
+        let all = rescue::choose(&[survivor]).unwrap();
+        let keys = |it: rescue::Chosen| it.held.map_or(0, |held| held.keys);
+        all.into_iter().map(keys).collect::<Vec<_>>()
+    };
+    let intact = chosen(&site.cluster);
+    site.cluster.start(0);
+    lose_shard_checkpoints(&mut site.cluster, 0, false);
+    assert_eq!(chosen(&site.cluster), intact);
 }
 
 /// The replica started empty, and formed a majority with one that was behind.

@@ -53,6 +53,8 @@ const AT_ONCE: usize = 32;
 pub(crate) struct ShardReconciler {
     /// The applied index of the metadata at which the local replicas last matched it.
     reconciled: Index,
+    /// The applied index at which the metadata was first current since the start. No later shard has had a replica here.
+    first_current: Option<Index>,
     /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
     /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
@@ -159,6 +161,7 @@ impl ShardReconciler {
             host.groups.forget_deleted();
             self.release_removed(host, is_current);
             if is_current {
+                self.first_current.get_or_insert(applied);
                 self.create_missing(host, is_damaged);
             }
             restore_incarnations(host);
@@ -241,7 +244,8 @@ impl ShardReconciler {
         let missing = |shard: &Shard| {
             let since = shard.since(host.own.me).filter(|_| !exists(shard.group))?;
             let has_log = self.orphans.contains_key(&shard.group) && !is_damaged;
-            let founds = since == shard.made && (has_log || !may_have_founded(shard, is_damaged));
+            let may_be_lost = is_damaged && Some(shard.made) <= self.first_current;
+            let founds = since == shard.made && (has_log || !may_have_founded(shard, may_be_lost));
             let founders = if founds { shard.founders.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
             Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
@@ -436,11 +440,10 @@ fn first_record(
 }
 
 /// Whether a founder without a replica must assume that it has lost one, and would found a second, empty shard.
-fn may_have_founded(shard: &Shard, is_damaged: bool) -> bool {
+fn may_have_founded(shard: &Shard, may_be_lost: bool) -> bool {
     let has_moved_with_all = shard.founders.len() <= 2 && shard.settled > shard.made;
-    // Other nodes get the data before the metadata confirms the move, and a lone founder would ask none of them.
-    let may_have_shared = shard.founders.len() == 1 && shard.assigned > shard.made;
-    has_moved_with_all || is_damaged && may_have_shared
+    // A lone founder would ask no other node, and serve the empty shard at once.
+    has_moved_with_all || may_be_lost && shard.founders.len() == 1
 }
 
 /// The next local replicas of shards that have moved away or were deleted.

@@ -105,24 +105,27 @@ fn young_shards_are_repaired_if_their_checkpoints_and_the_log_are_damaged() {
     }
 }
 
+/// Without the files the node founded the shard again, and served it empty.
 #[test]
-fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_damaged() {
-    let cluster = &mut Cluster::new();
-    cluster.run(Cluster::led);
-    create(cluster, 0, 1, 1);
-    let holder = |it: &Cluster| (0..3).find(|at| lane(it, *at).leads(SHARD));
-    cluster.run(|it| holder(it).is_some());
-    let at = holder(cluster).unwrap();
-    write_to_shard(cluster, "first");
-    wait(cluster, Duration::from_secs(1));
-    lose_shard_checkpoints(cluster, at, false);
-    damage_log(&mut cluster.disks[at]);
-    // The first start ends before it has created the replica, and the second after that.
-    for runs_for in [0, 5, 5] {
-        cluster.start(at);
-        wait(cluster, Duration::from_secs(runs_for));
-        assert!(lane(cluster, at).is_healing() && holder(cluster).is_none());
-        cluster.kill(at);
+fn the_only_replica_of_a_shard_serves_nothing_if_its_checkpoint_and_the_log_are_lost() {
+    for are_deleted in [false, true] {
+        let cluster = &mut Cluster::new();
+        cluster.run(Cluster::led);
+        create(cluster, 0, 1, 1);
+        let holder = |it: &Cluster| (0..3).find(|at| lane(it, *at).leads(SHARD));
+        cluster.run(|it| holder(it).is_some());
+        let at = holder(cluster).unwrap();
+        write_to_shard(cluster, "first");
+        wait(cluster, Duration::from_secs(1));
+        lose_shard_checkpoints(cluster, at, are_deleted);
+        damage_log(&mut cluster.disks[at]);
+        // The first start ends before it has created the replica, and the second after that.
+        for runs_for in [0, 5, 5] {
+            cluster.start(at);
+            wait(cluster, Duration::from_secs(runs_for));
+            assert_eq!(holder(cluster), None, "deleted: {are_deleted}");
+            cluster.kill(at);
+        }
     }
 }
 

@@ -105,7 +105,7 @@ const RULES: &[Rule] = &[
 
     rule(EXTERNAL, Refused {
         why: "options of Java that come from a file or from a command, such as $(cat FILE), are not read, and may require a login",
-        remedy: "write ZooKeeper's properties out, and remove it" }),
+        remedy: "replace each @FILE and $(…) among Java's options with the options that it stands for" }),
     rule("quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl", Refused {
         why: "the nodes of an ensemble do not log in to each other with SASL",
         remedy: "replace it with sslQuorum=true and certificates" }),

@@ -12,7 +12,7 @@ use super::table;
 use crate::env::Environment;
 use crate::program::Program;
 use crate::sources::args::JvmArgs;
-use script::{OUTPUT, Shell, UNKNOWN};
+use script::{Shell, UNKNOWN, is_external};
 use std::path::Path;
 use treatment::Notices;
 
@@ -240,12 +240,7 @@ fn property(option: &str) -> Option<(String, String)> {
             name.strip_prefix("-D").filter(|it| UNPREFIXED.contains(it)).unwrap_or(name)
         }
         None if name.starts_with("-javaagent:") => return Some(("-javaagent".into(), name.into())),
-        None if name.starts_with(OUTPUT)
-            || name.starts_with('@')
-            || name == "-XX:VMOptionsFile" =>
-        {
-            return Some((table::EXTERNAL.into(), "true".into()));
-        }
+        None if is_external(name) => return Some((table::EXTERNAL.into(), "true".into())),
         None if name.starts_with(UNKNOWN) => return Some((table::COMPUTED.into(), "true".into())),
         None => return None,
     };

@@ -12,7 +12,7 @@ use std::str::Chars;
 pub(super) const UNKNOWN: char = '\0';
 
 /// Stands for the output of a command. It begins with [`UNKNOWN`].
-pub(super) const OUTPUT: &str = "\0@";
+const OUTPUT: &str = "\0@";
 
 /// Bounds the scripts that are read, and the levels of quotes and expansions.
 const NESTING_MAX: usize = 32;
@@ -208,11 +208,16 @@ impl Shell {
             // Options are judged one by one. An inherited variable stays, because the usual condition is that it is not set.
             let is_options = |text: &str| text.split_whitespace().any(|it| it.starts_with('-'));
             let has_options = is_options(value) || self.get(name).is_some_and(is_options);
+            let has_external = value.split_whitespace().any(is_external);
             if !has_options && !self.inherited.contains_key(name) {
-                let unknown = if value.contains(OUTPUT) { OUTPUT.into() } else { UNKNOWN.into() };
+                let unknown = if has_external { OUTPUT.into() } else { UNKNOWN.into() };
                 self.variables.insert(name.into(), unknown);
             } else if name == target {
                 self.mark_dropped(name, value);
+            }
+            if has_options && has_external {
+                let kept = self.variables.entry(name.into()).or_default();
+                *kept = format!("{kept} {OUTPUT}");
             }
         }
     }
@@ -317,6 +322,11 @@ fn skip_here_document(text: &mut Text<'_>, delimiter: &str) {
             break;
         }
     }
+}
+
+/// Whether an option of Java stands for the content of a file, or for the output of a command.
+pub(super) fn is_external(option: &str) -> bool {
+    [OUTPUT, "@", "-XX:VMOptionsFile"].iter().any(|start| option.starts_with(start))
 }
 
 /// What `code` expands to. The properties in it stay with an unknown value, so that they are noticed, but not used.

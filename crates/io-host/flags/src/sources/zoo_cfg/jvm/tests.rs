@@ -125,12 +125,19 @@ fn options_from_a_file_or_a_command_are_refused() {
         "JVMFLAGS=`cat f`",
         "A=$(cat f); JVMFLAGS=$A",
         "if [ -r f ]; then JVMFLAGS=$(cat f); fi",
+        "JVMFLAGS=-Xmx1g; if [ -r f ]; then JVMFLAGS=\"$JVMFLAGS $(cat f)\"; fi",
+        "[ -r f ] && JVMFLAGS=\"-Xmx1g @f\"",
+        "if [ -r f ]; then JVMFLAGS=@f; fi",
         &nested,
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_err_and(|it| it.contains("@FILE")), "{script}");
     }
-    for script in ["JVMFLAGS=-Xloggc:gc-$(date).log", "if true; then A=$(date); fi; echo $A @b"] {
+    for script in [
+        "JVMFLAGS=-Xloggc:gc-$(date).log",
+        "if true; then A=$(size); fi; JVMFLAGS=-Xmx$A",
+        "if true; then A=$(date); fi; echo $A @b",
+    ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_ok(), "{script}");
     }

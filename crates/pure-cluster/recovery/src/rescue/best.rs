@@ -83,9 +83,10 @@ impl BestCopies {
         let mut best = Self { protocol: first.protocol, groups: BTreeMap::new() };
         // The metadata is the first group.
         for (group, mut copies) in copies {
-            if let Some(keyspace) =
-                best.metadata().ok().and_then(|it| it.keyspaces().of_shard(group))
-            {
+            if group > GroupId::DEFAULT {
+                let keyspace = best.metadata().ok().and_then(|it| it.keyspaces().of_shard(group));
+                // The shard was deleted, or is newer than the surviving metadata.
+                let Some(keyspace) = keyspace else { continue };
                 for (_, copy) in &mut copies {
                     copy.adopt(group, keyspace.service, keyspace.protocol);
                 }

@@ -149,11 +149,11 @@ impl LogOpener<'_> {
                 continue;
             }
             let logged_base = recovered.groups.get(group).map_or(Index::ZERO, base_of);
-            // Only the metadata knows the data model of a shard without a checkpoint, so `ShardReconciler` resumes it later.
+            // Only the metadata knows the data model of a shard without a checkpoint, so its log stays in `recovered`.
             let has_only_log = *group > GroupId::DEFAULT
                 && state.stored.newest().is_none()
                 && logged_base == Index::ZERO;
-            if has_only_log && matches!(self.on_damage, OnDamage::Repair(_)) {
+            if has_only_log {
                 if healing.is_some() {
                     lost_shards.insert(*group);
                 }

@@ -19,6 +19,7 @@ use crate::control::shards::ShardReconciler;
 use crate::control::{ControlPlane, Repair};
 use crate::disk::restore::{Restored, restore};
 pub use crate::disk::stable::EntryFault;
+use crate::disk::stable::{BadEntry, base_of, with_log};
 use crate::disk::values::ValueLoader;
 use crate::event::Member;
 pub use crate::event::{Joining, Peer};
@@ -363,11 +364,26 @@ pub fn read_groups(
         on_damage: OnDamage::Skip,
     };
     let mut log = opener.open(disk, owner, &mut states)?;
-    let with_log =
+    for (group, found) in core::mem::take(&mut log.recovered.groups) {
+        if base_of(&found) > Index::ZERO || found.entries.is_empty() {
+            continue;
+        }
+        // Without a checkpoint the protocol is unknown. Multi-Paxos keeps all that any of them needs.
+        let stable = with_log(Stable::default(), ProtocolKind::Paxos, found);
+        let unknown = |it: BadEntry| BootError::Log {
+            group,
+            index: it.index,
+            why: it.why,
+            damaged: Vec::new(),
+        };
+        log.stables.insert(group, stable.map_err(unknown)?);
+        states.insert(group, restore(disk, &owner, group, Vec::new())?);
+    }
+    let with_stable =
         |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
     let damage =
         log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"));
-    let groups = states.into_iter().map(with_log).collect();
+    let groups = states.into_iter().map(with_stable).collect();
     Ok(StoredGroups { groups, value_files: ValueFiles::new(owner, &keys), damage })
 }
 

@@ -164,7 +164,10 @@ impl ShardReconciler {
                 self.first_current.get_or_insert(applied);
                 self.create_missing(host, is_damaged);
             }
-            restore_incarnations(host);
+            // A node under repair replays old metadata, which may name an earlier replica of a shard that has returned.
+            if is_current || !is_damaged {
+                restore_incarnations(host);
+            }
             if is_current && obsolete.is_empty() && self.in_transition().next().is_none() {
                 self.reconciled = applied;
             }
@@ -226,7 +229,7 @@ impl ShardReconciler {
                 let retained =
                     RetainedVote { incarnation: log.incarnation, promise: log.vote.take() };
                 match maybe_write_tombstone(host, *group, &retained) {
-                    Some(_) => host.disk.wal.release(*group, Index(u64::MAX)),
+                    Some(lsn) => _ = self.clearing.insert(*group, Some(lsn)),
                     None => host.disk.wal.release_held(*group),
                 }
             }

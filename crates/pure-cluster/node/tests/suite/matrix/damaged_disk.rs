@@ -142,9 +142,13 @@ fn a_rescue_builds_young_shards_from_their_logs() {
         all.into_iter().map(keys).collect::<Vec<_>>()
     };
     let intact = chosen(&site.cluster);
-    site.cluster.start(0);
-    lose_shard_checkpoints(&mut site.cluster, 0, false);
-    assert_eq!(chosen(&site.cluster), intact);
+    let disk = site.cluster.disks[0].clone();
+    for are_deleted in [false, true] {
+        site.cluster.disks[0] = disk.clone();
+        site.cluster.start(0);
+        lose_shard_checkpoints(&mut site.cluster, 0, are_deleted);
+        assert_eq!(chosen(&site.cluster), intact, "deleted: {are_deleted}");
+    }
 }
 
 /// The replica started empty, and formed a majority with one that was behind.
@@ -420,4 +424,42 @@ fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_r
         wait(cluster, Duration::from_secs(3));
         write_to_shard(cluster, "after");
     }
+}
+
+/// The checkpoint of the metadata gave the replica its predecessor's incarnation, and the later entries removed it.
+#[test]
+fn a_repair_keeps_the_replica_of_a_shard_that_has_left_and_returned() {
+    let cluster = &mut cluster_with_one_shard();
+    outgrow_log_of_shard(cluster);
+    for holders in [[0, 1, 3], [0, 1, 2]] {
+        place(cluster, holders);
+        cluster.run(is_settled);
+        wait(cluster, Duration::from_secs(1));
+    }
+    cluster.kill(2);
+    damage_log(&mut cluster.disks[2]);
+    cluster.start(2);
+    cluster.run(|it| {
+        assert!(lane(it, 2).holds(SHARD));
+        !lane(it, 2).is_healing()
+    });
+}
+
+/// The node finds a repaired log without checkpoints, of a shard that has left it. That log must not stop its next start.
+#[test]
+#[ignore = "long"]
+fn a_shard_returns_to_a_node_that_lost_its_checkpoints_while_it_was_leaving() {
+    let cluster = &mut cluster_with_one_shard();
+    outgrow_log_of_shard(cluster);
+    lose_and_repair_log(cluster, 2);
+    lose_shard_checkpoints(cluster, 2, true);
+    place(cluster, [0, 1, 3]);
+    cluster.run(|it| !metadata(it).keyspaces().shard(SHARD).unwrap().moving);
+    cluster.start(2);
+    wait(cluster, Duration::from_secs(3));
+    cluster.kill_unheard(2);
+    place(cluster, [0, 1, 2]);
+    cluster.start(2);
+    cluster.run(|it| !it.halts.is_empty() || is_settled(it));
+    assert_eq!(cluster.halts, []);
 }

@@ -208,8 +208,14 @@ impl Shell {
             // Options are judged one by one. An inherited variable stays, because the usual condition is that it is not set.
             let is_options = |text: &str| text.split_whitespace().any(|it| it.starts_with('-'));
             let has_options = is_options(value) || self.get(name).is_some_and(is_options);
-            let has_external = value.split_whitespace().any(is_external);
-            if !has_options && !self.inherited.contains_key(name) {
+            let is_unread = |text: &str| text.split_whitespace().any(is_external);
+            let has_external = is_unread(value) || self.get(name).is_some_and(is_unread);
+            let is_inherited = match self.inherited.get(name) {
+                // An empty variable meets the usual condition too.
+                Some(inherited) if inherited.is_empty() => !has_external,
+                inherited => inherited.is_some(),
+            };
+            if !has_options && !is_inherited {
                 let unknown = if has_external { OUTPUT.into() } else { UNKNOWN.into() };
                 self.variables.insert(name.into(), unknown);
             } else if name == target {

@@ -128,11 +128,15 @@ fn options_from_a_file_or_a_command_are_refused() {
         "JVMFLAGS=-Xmx1g; if [ -r f ]; then JVMFLAGS=\"$JVMFLAGS $(cat f)\"; fi",
         "[ -r f ] && JVMFLAGS=\"-Xmx1g @f\"",
         "if [ -r f ]; then JVMFLAGS=@f; fi",
+        "if [ -r f ]; then JVMFLAGS=$(cat f); else JVMFLAGS=; fi",
         &nested,
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_err_and(|it| it.contains("@FILE")), "{script}");
     }
+    let script = "if [ -r f ]; then JVMFLAGS=$(cat f); fi";
+    let cfg = started(Program::ZkServer, &[("JVMFLAGS", "")], &[("java.env", script)]);
+    assert!(cfg.notices.check().is_err());
     for script in [
         "JVMFLAGS=-Xloggc:gc-$(date).log",
         "if true; then A=$(size); fi; JVMFLAGS=-Xmx$A",

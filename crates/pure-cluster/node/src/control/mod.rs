@@ -255,7 +255,10 @@ impl ControlPlane {
         for kept in all {
             let group = kept.contents.group;
             host.disk.space.on_checkpoint(group);
-            self.shards.start_replica(host, now, kept, &self.repair, out);
+            // A node that may have lost a disk does not know how it has voted.
+            let non_voting = !self.repair.may_vote();
+            let is_damaged = self.repair.damage().is_some();
+            self.shards.start_replica(host, now, kept, non_voting, is_damaged, out);
             self.repair.on_new_replica(host, now, group, out);
         }
         self.membership.on_new_replica();

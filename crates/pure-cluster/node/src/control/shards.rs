@@ -13,7 +13,6 @@
 //! Then the checkpoints were lost. The replica resumes if its log starts at index 1, because its first checkpoint follows from the
 //! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
 
-use super::repair::Repair;
 use crate::disk::restore::restored;
 use crate::disk::stable::{base_of, with_log};
 use crate::event::{Action, Halt, RequestError};
@@ -313,7 +312,8 @@ impl ShardReconciler {
         host: &mut ReplicaHost,
         now: Time,
         kept: StoredCheckpoint,
-        repair: &Repair,
+        non_voting: bool,
+        is_damaged: bool,
         out: &mut Vec<Action>,
     ) {
         let group = kept.contents.group;
@@ -336,9 +336,7 @@ impl ShardReconciler {
             };
             stable = resumed;
         }
-        // A node that may have lost a disk does not know how it has voted.
-        let non_voting = !repair.may_vote();
-        let healing = self.lost.remove(&group) && repair.damage().is_some();
+        let healing = self.lost.remove(&group) && is_damaged;
         let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),

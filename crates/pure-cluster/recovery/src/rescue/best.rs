@@ -74,23 +74,28 @@ impl BestCopies {
         if let Some(other) = survivors.iter().find(|it| it.cluster != first.cluster) {
             return Err(RescueError::DifferentClusters(first.cluster, other.cluster));
         }
-        let mut copies: BTreeMap<GroupId, Vec<(&str, GroupCopy)>> = BTreeMap::new();
+        let mut copies: BTreeMap<GroupId, Vec<(&Survivor, GroupCopy)>> = BTreeMap::new();
         for survivor in survivors {
             for (group, copy) in &survivor.copies {
-                copies.entry(*group).or_default().push((&survivor.name, copy.clone()));
+                copies.entry(*group).or_default().push((survivor, copy.clone()));
             }
         }
         let mut best = Self { protocol: first.protocol, groups: BTreeMap::new() };
         // The metadata is the first group.
         for (group, mut copies) in copies {
             if group > GroupId::DEFAULT {
-                let keyspace = best.metadata().ok().and_then(|it| it.keyspaces().of_shard(group));
-                // The shard was deleted, or is newer than the surviving metadata.
-                let Some(keyspace) = keyspace else { continue };
+                let Ok(keyspaces) = best.metadata().map(Metadata::keyspaces) else { break };
+                // The shard may have been deleted, or be newer than the surviving metadata.
+                let Some(keyspace) = keyspaces.of_shard(group) else { continue };
+                if let Some(shard) = keyspaces.shard(group) {
+                    copies.retain(|(survivor, _)| !survivor.has_removed(shard));
+                }
                 for (_, copy) in &mut copies {
                     copy.adopt(group, keyspace.service, keyspace.protocol);
                 }
             }
+            let copies: Vec<_> =
+                copies.into_iter().map(|(survivor, copy)| (survivor.name(), copy)).collect();
             best.groups.extend(copy::best(&copies)?.map(|best| (group, best)));
         }
         match survivors.iter().find_map(Survivor::damage) {

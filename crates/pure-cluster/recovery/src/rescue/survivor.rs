@@ -9,12 +9,13 @@ use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use base::cipher::MasterKeys;
-use base::{ClusterId, GroupId, NodeId};
+use base::{ClusterId, GroupId, Incarnation, Index, NodeId};
 use consensus::kind::ProtocolKind;
 use core::cell::RefCell;
 use journal::disk::Disk;
 use journal::disk_view::DiskView;
 use journal::identity;
+use metadata::keyspace::Shard;
 use node::lane::boot::{BootError, StoredGroups, read_groups};
 
 /// The contents of a surviving data directory.
@@ -25,6 +26,8 @@ pub struct Survivor {
     pub(super) cluster: ClusterId,
     pub(super) protocol: ProtocolKind,
     pub(super) copies: BTreeMap<GroupId, GroupCopy>,
+    /// The incarnations of the copies that have only a log.
+    orphans: BTreeMap<GroupId, Incarnation>,
     damage: Option<String>,
 }
 
@@ -46,6 +49,12 @@ impl Survivor {
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
+
+    /// Whether all that it has of a shard is the log of a replica that was removed.
+    pub(super) fn has_removed(&self, shard: &Shard) -> bool {
+        let orphan = self.orphans.get(&shard.group);
+        orphan.is_some_and(|it| shard.since(self.node) != Some(Index(it.0)))
+    }
 }
 
 /// Reads the data directory of a stopped node without modifying it.
@@ -60,7 +69,7 @@ pub fn look(
     let number = known.bootstrap.protocol;
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
-    let StoredGroups { groups, value_files, damage } =
+    let StoredGroups { groups, orphans, value_files, damage } =
         read_groups(&mut disk, known.owner, master_keys, protocol, segment_bytes)
             .map_err(unreadable)?;
     let values = Rc::new(SurvivingValues {
@@ -73,5 +82,13 @@ pub fn look(
     };
     let cluster = known.owner.cluster;
     let copies = groups.into_iter().map(copy).collect();
-    Ok(Survivor { node: known.owner.node, name: known.name, cluster, protocol, copies, damage })
+    Ok(Survivor {
+        node: known.owner.node,
+        name: known.name,
+        cluster,
+        protocol,
+        copies,
+        orphans,
+        damage,
+    })
 }

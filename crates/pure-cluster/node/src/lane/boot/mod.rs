@@ -340,6 +340,8 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
 pub struct StoredGroups {
     /// Each group's checkpointed state, and its log after that.
     pub groups: BTreeMap<GroupId, (Restored, Stable)>,
+    /// The incarnations of those that have only a log, unless that is a repaired one. Their replicas may have been removed.
+    pub orphans: BTreeMap<GroupId, Incarnation>,
     /// Where their large values are: see [`crate::job::read_values`].
     pub value_files: ValueFiles,
     /// What is damaged, if anything. A group whose log is affected has only its checkpoint.
@@ -364,9 +366,13 @@ pub fn read_groups(
         on_damage: OnDamage::Skip,
     };
     let mut log = opener.open(disk, owner, &mut states)?;
+    let mut orphans = BTreeMap::new();
     for (group, found) in core::mem::take(&mut log.recovered.groups) {
         if base_of(&found) > Index::ZERO || found.entries.is_empty() {
             continue;
+        }
+        if found.incarnation != owner.incarnation {
+            orphans.insert(group, found.incarnation);
         }
         // Without a checkpoint the protocol is unknown. Multi-Paxos keeps all that any of them needs.
         let stable = with_log(Stable::default(), ProtocolKind::Paxos, found);
@@ -384,7 +390,7 @@ pub fn read_groups(
     let damage =
         log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"));
     let groups = states.into_iter().map(with_stable).collect();
-    Ok(StoredGroups { groups, value_files: ValueFiles::new(owner, &keys), damage })
+    Ok(StoredGroups { groups, orphans, value_files: ValueFiles::new(owner, &keys), damage })
 }
 
 /// The content of the identity file of a new data directory.

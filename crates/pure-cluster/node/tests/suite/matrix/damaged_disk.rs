@@ -463,3 +463,19 @@ fn a_shard_returns_to_a_node_that_lost_its_checkpoints_while_it_was_leaving() {
     cluster.run(|it| !it.halts.is_empty() || is_settled(it));
     assert_eq!(cluster.halts, []);
 }
+
+/// A removed replica leaves its log on the disk for a while.
+#[test]
+fn a_rescue_does_not_take_the_log_of_a_removed_replica_for_that_of_its_successor() {
+    let cluster = &mut cluster_with_one_shard();
+    place(cluster, [0, 1, 3]);
+    cluster.run(|it| is_settled(it) && !lane(it, 2).holds(SHARD));
+    wait(cluster, Duration::from_secs(1));
+    cluster.kill_unheard(2);
+    place(cluster, [0, 1, 2]);
+    wait(cluster, Duration::from_secs(1));
+    let look =
+        |at: usize| rescue::look(Box::new(cluster.disks[at].clone()), None, 1 << 15).unwrap();
+    let chosen = rescue::choose(&[look(2), look(4)]).unwrap();
+    assert_eq!(chosen.iter().find(|it| it.group == SHARD).unwrap().held, None);
+}

@@ -221,7 +221,7 @@ impl Shell {
             } else if name == target {
                 self.mark_dropped(name, value);
             }
-            if has_options && has_external {
+            if has_options && is_unread(value) {
                 let kept = self.variables.entry(name.into()).or_default();
                 *kept = format!("{kept} {OUTPUT}");
             }

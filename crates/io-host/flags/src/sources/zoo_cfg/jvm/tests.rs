@@ -139,6 +139,7 @@ fn options_from_a_file_or_a_command_are_refused() {
     assert!(cfg.notices.check().is_err());
     for script in [
         "JVMFLAGS=-Xloggc:gc-$(date).log",
+        "A=$(hostname); if true; then A=-$A; fi; JVMFLAGS=-Xloggc:gc$A.log",
         "if true; then A=$(size); fi; JVMFLAGS=-Xmx$A",
         "if true; then A=$(date); fi; echo $A @b",
     ] {

@@ -340,7 +340,7 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
 pub struct StoredGroups {
     /// Each group's checkpointed state, and its log after that.
     pub groups: BTreeMap<GroupId, (Restored, Stable)>,
-    /// The incarnations of those that have only a log, unless that is a repaired one. Their replicas may have been removed.
+    /// The incarnations of those that have no checkpoint files, unless their log is a repaired one. Their replicas may have been removed.
     pub orphans: BTreeMap<GroupId, Incarnation>,
     /// Where their large values are: see [`crate::job::read_values`].
     pub value_files: ValueFiles,
@@ -371,7 +371,7 @@ pub fn read_groups(
         if base_of(&found) > Index::ZERO || found.entries.is_empty() {
             continue;
         }
-        if found.incarnation != owner.incarnation {
+        if found.incarnation != owner.incarnation && !states.contains_key(&group) {
             orphans.insert(group, found.incarnation);
         }
         // Without a checkpoint the protocol is unknown. Multi-Paxos keeps all that any of them needs.

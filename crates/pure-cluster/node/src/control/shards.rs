@@ -41,7 +41,6 @@ use journal::record::{Record, RecordKind};
 use journal::wal::Wal;
 use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
-use metadata::version::Version;
 use model::UnknownOutcome;
 
 /// How many first checkpoints are written together, and how many replicas are removed at one time.
@@ -54,6 +53,8 @@ pub(crate) struct ShardReconciler {
     reconciled: Index,
     /// The applied index at which the metadata was first current since the start. No later shard has had a replica here.
     first_current: Option<Index>,
+    /// No entry of the metadata after this one was on the disk before the start.
+    known_at_start: Index,
     /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
     /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
@@ -115,6 +116,7 @@ impl ShardReconciler {
         retained_votes: BTreeMap<GroupId, RetainedVote>,
         mut orphans: BTreeMap<GroupId, GroupRecovered>,
         lost: BTreeSet<GroupId>,
+        known_at_start: Index,
         wal: &mut Wal,
     ) -> Self {
         orphans.retain(|group, log| {
@@ -130,7 +132,7 @@ impl ShardReconciler {
             }
             true
         });
-        Self { retained_votes, orphans, lost, ..Self::default() }
+        Self { known_at_start, retained_votes, orphans, lost, ..Self::default() }
     }
 
     /// Stops the process on a violation.
@@ -214,9 +216,9 @@ impl ShardReconciler {
             let Some(metadata) = host.metadata() else { return true };
             let shard = metadata.keyspaces().shard(*group);
             let is_assigned = if log.incarnation == host.own.owner.incarnation {
-                !is_current
-                    || shard
-                        .is_some_and(|it| owns_repaired_log(it, host.own.me, metadata.version()))
+                // Release 0.1 wrote no tombstones. But no replica can have run for an assignment that this disk has never seen.
+                let since = shard.and_then(|it| it.since(host.own.me));
+                !is_current || since.is_some_and(|it| it <= self.known_at_start)
             } else {
                 // Applied metadata proves a removal without a leader. The node may need the freed segments to follow one.
                 let created = Index(log.incarnation.0);
@@ -406,12 +408,6 @@ impl ShardReconciler {
             disk.wal.release(group, Index(u64::MAX));
         }
     }
-}
-
-/// Whether a repaired log without a tombstone is that of the replica that the metadata assigns to `me`.
-fn owns_repaired_log(shard: &Shard, me: NodeId, version: Version) -> bool {
-    // Release 0.1 writes no tombstones. But a later replica would have replaced the log before its move could settle.
-    shard.since(me).is_some_and(|since| version >= Version::V2 || since <= shard.settled)
 }
 
 /// Voids the log of a removed replica if it is a repaired one and the shard can return. Returns the record's position.

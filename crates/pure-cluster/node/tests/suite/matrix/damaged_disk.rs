@@ -11,7 +11,7 @@ use etcd::OpResult;
 use journal::disk::{Disk, DiskOp};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
-use node::event::{Body, Consistency, Halt, Response};
+use node::event::{Body, Consistency, Halt, Response, Supported, Version};
 use node::lane::boot::{BootOptions, RepairPolicy};
 use recovery::rescue;
 use std::time::Duration;
@@ -321,7 +321,11 @@ fn without_replacements(name: &str, seed: u64) -> BootOptions {
 
 /// Five members, and one shard with a key on the first three.
 fn cluster_with_one_shard() -> Cluster {
-    let mut cluster = Cluster::started(without_replacements);
+    cluster_with_one_shard_and(without_replacements)
+}
+
+fn cluster_with_one_shard_and(options: fn(&str, u64) -> BootOptions) -> Cluster {
+    let mut cluster = Cluster::started(options);
     cluster.run(Cluster::led);
     grow(&mut cluster, 5, false);
     create(&mut cluster, 0, 1, 3);
@@ -366,7 +370,20 @@ fn lose_and_repair_log(cluster: &mut Cluster, at: usize) {
 /// Its log was taken for that of an earlier replica, so the replica started empty and voted.
 #[test]
 fn a_node_stops_if_it_repairs_its_log_and_loses_a_shards_checkpoints_during_one_move() {
-    let cluster = &mut cluster_with_one_shard();
+    assert_stops_after_both_losses_in_one_move(&mut cluster_with_one_shard());
+}
+
+#[test]
+fn a_node_stops_after_both_losses_in_one_move_also_at_cluster_version_1() {
+    let cluster = &mut cluster_with_one_shard_and(|name, seed| BootOptions {
+        supported: Supported { oldest: Version::V1, newest: Version::V1 },
+        ..without_replacements(name, seed)
+    });
+    assert_eq!(metadata(cluster).version(), Version::V1);
+    assert_stops_after_both_losses_in_one_move(cluster);
+}
+
+fn assert_stops_after_both_losses_in_one_move(cluster: &mut Cluster) {
     outgrow_log_of_shard(cluster);
     place(cluster, [0, 3, 4]);
     cluster.kill(4);
@@ -384,6 +401,8 @@ enum RemovalStep {
     BeforeItsRecordIsDurable,
     BeforeCheckpointsAreDeleted,
     AfterCheckpointsAreDeleted,
+    /// Release 0.1 deletes the checkpoints, and writes no record.
+    AfterDeletionWithoutRecord,
 }
 
 #[test]
@@ -393,6 +412,7 @@ fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_r
         RemovalStep::BeforeItsRecordIsDurable,
         RemovalStep::BeforeCheckpointsAreDeleted,
         RemovalStep::AfterCheckpointsAreDeleted,
+        RemovalStep::AfterDeletionWithoutRecord,
     ] {
         let cluster = &mut cluster_with_one_shard();
         outgrow_log_of_shard(cluster);
@@ -400,7 +420,9 @@ fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_r
         place(cluster, [0, 1, 3]);
         cluster.run(|it| metadata(it).keyspaces().shard(SHARD).unwrap().holders.len() == 3);
         match step {
-            RemovalStep::BeforeItsRecordIsDurable => _ = cluster.stalled.insert(2),
+            RemovalStep::BeforeItsRecordIsDurable | RemovalStep::AfterDeletionWithoutRecord => {
+                cluster.stalled.insert(2);
+            }
             RemovalStep::BeforeCheckpointsAreDeleted => {
                 cluster.pauses_job_at = Some(|op| format!("{op:?}").contains("\"state-2-"));
             }
@@ -413,6 +435,14 @@ fn a_shard_returns_to_a_node_that_was_killed_while_it_removed_a_replica_with_a_r
         cluster.stalled.clear();
         let has_checkpoints = cluster.disks[2].contents().any(|(file, _)| is_of_shard(file));
         assert_eq!(has_checkpoints, !matches!(step, RemovalStep::AfterCheckpointsAreDeleted));
+        if matches!(step, RemovalStep::AfterDeletionWithoutRecord) {
+            let disk = &mut cluster.disks[2];
+            for (file, _) in disk.list().unwrap() {
+                if is_of_shard(&file) {
+                    disk.sync(DiskOp::remove(file)).unwrap();
+                }
+            }
+        }
 
         place(cluster, [0, 1, 2]);
         write_to_shard(cluster, "last");

@@ -243,8 +243,6 @@ fn many_callers_at_once_are_all_served() {
 fn disk_error_fails_the_write_and_stops_the_server() {
     let mut world = World::new("failing", 1);
     world.ready();
-    // The next file of the log cannot be made in a directory that is gone, or,
-    // if it was made ahead of time, not be opened.
     while let Err(why) = std::fs::remove_dir_all(&world.nodes[0].config.data_dir) {
         assert_eq!(why.kind(), ErrorKind::DirectoryNotEmpty, "one was made in this moment");
     }
@@ -260,10 +258,9 @@ fn disk_error_fails_the_write_and_stops_the_server() {
     assert_eq!(refused.code(), Code::Unavailable);
     let server = world.nodes[0].server.take().unwrap();
     let why = world.run(server.ended());
-    assert!(
-        matches!(&why, ServerError::Disk(error) if error.why.starts_with("No such file")),
-        "{why}"
-    );
+    // The error depends on whether the log's file was open at the deletion.
+    let is_missing = |it: &str| it.starts_with("No such file") || it.contains("was deleted");
+    assert!(matches!(&why, ServerError::Disk(error) if is_missing(&error.why)), "{why}");
     server.stop();
 }
 

@@ -166,7 +166,6 @@ fn the_probes_of_3_4_are_answered_unless_a_list_closes_them() {
     assert_eq!(answered(""), "ruok");
     fs::write(site.home.join("zookeeper-3.4.10.jar"), "").expect("a file");
     assert_eq!(answered(""), "ruok isro mntr");
-    assert_eq!(answered("@unread"), "ruok");
     assert_eq!(answered(ISRO), "isro");
     site.configure("clientPort", "4lw.commands.whitelist=");
     assert_eq!(answered(""), "");

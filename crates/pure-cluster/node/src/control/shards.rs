@@ -53,8 +53,8 @@ pub(crate) struct ShardReconciler {
     reconciled: Index,
     /// The applied index at which the metadata was first current since the start. No later shard has had a replica here.
     first_current: Option<Index>,
-    /// No entry of the metadata after this one was on the disk before the start.
-    known_at_start: Index,
+    /// The last entry of the metadata that was on the disk before the start; `None` if that is unknown.
+    last_stored_metadata: Option<Index>,
     /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
     /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
@@ -116,7 +116,7 @@ impl ShardReconciler {
         retained_votes: BTreeMap<GroupId, RetainedVote>,
         mut orphans: BTreeMap<GroupId, GroupRecovered>,
         lost: BTreeSet<GroupId>,
-        known_at_start: Index,
+        last_stored_metadata: Option<Index>,
         wal: &mut Wal,
     ) -> Self {
         orphans.retain(|group, log| {
@@ -132,7 +132,7 @@ impl ShardReconciler {
             }
             true
         });
-        Self { known_at_start, retained_votes, orphans, lost, ..Self::default() }
+        Self { last_stored_metadata, retained_votes, orphans, lost, ..Self::default() }
     }
 
     /// Stops the process on a violation.
@@ -218,7 +218,8 @@ impl ShardReconciler {
             let is_assigned = if log.incarnation == host.own.owner.incarnation {
                 // Release 0.1 wrote no tombstones. But no replica can have run for an assignment that this disk has never seen.
                 let since = shard.and_then(|it| it.since(host.own.me));
-                !is_current || since.is_some_and(|it| it <= self.known_at_start)
+                let may_have_seen = |index| self.last_stored_metadata.is_none_or(|it| index <= it);
+                !is_current || since.is_some_and(may_have_seen)
             } else {
                 // Applied metadata proves a removal without a leader. The node may need the freed segments to follow one.
                 let created = Index(log.incarnation.0);

@@ -434,11 +434,9 @@ fn assemble(
         recovered, owner, healing, mut stables, mut retained_votes, lost_shards, ..
     } = log;
     let mut wal = recovered.wal;
-    let known = match stables.get(&GroupId::METADATA) {
-        Some(it) if healing.is_none() => it.entries.last().map_or(it.base.index, |it| it.index),
-        // A log under repair may have had any entry.
-        _ => Index(u64::MAX),
-    };
+    // A log under repair may have had any entry.
+    let intact = stables.get(&GroupId::METADATA).filter(|_| healing.is_none());
+    let last_stored = intact.map(|it| it.entries.last().map_or(it.base.index, |it| it.index));
     let non_voting = !repair.may_vote();
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
@@ -494,7 +492,7 @@ fn assemble(
     let files = ValueFiles::new(owner, &keys);
     let values = ValueLoader::new(files, options.cache_bytes, options.data_bytes_max);
     let shards =
-        ShardReconciler::new(retained_votes, recovered.groups, lost_shards, known, &mut wal);
+        ShardReconciler::new(retained_votes, recovered.groups, lost_shards, last_stored, &mut wal);
     let disk =
         Storage::new(owner.node, wal, values, options.reserve_bytes, options.timing.election);
     let host = ReplicaHost::new(own, groups, factory, disk, options.request_timeout, prng, now);

@@ -93,7 +93,7 @@ pub enum ServerError {
     #[error(
         "the checkpoint files of the shard {0} (state-{number}-*) are missing, so this node must not vote\n  \
          try: put all those files back; or, if the other members have a quorum, replace this one (docs/guides/replacing.md); \
-         or restore a backup",
+         or restore a backup; if no file was lost and this is an upgrade from 0.1, see docs/reference/disk-failures.md",
         number = .0.0
     )]
     LostReplica(base::GroupId),

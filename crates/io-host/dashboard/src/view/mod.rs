@@ -99,9 +99,9 @@ impl Survey {
         if self.reports.len() < self.members.len() {
             let certain = self.health(|id| self.reports.contains_key(id));
             health.spare = certain.spare;
+            health.spare_at_best = certain.spare_at_best;
             for (keyspace, certain) in health.keyspaces.iter_mut().zip(certain.keyspaces) {
                 keyspace.spare = certain.spare;
-                keyspace.spare_at_best = certain.spare_at_best;
             }
         }
         ClusterFacts {

@@ -113,6 +113,8 @@ impl Replicas {
         let voters = reported.map_or(planned, |held| &held.voters);
         let quorums = held.and_then(|held| held.quorums.clone());
         let quorums = quorums.unwrap_or_else(|| majorities(voters));
+        let joint = held.map(|held| held.joint.as_slice()).filter(|it| !it.is_empty());
+        let voter_sets = joint.unwrap_or(std::slice::from_ref(&quorums));
         let is = |id: u64, has: fn(&NodeHealth) -> bool| {
             nodes.iter().any(|node| node.member.id == id && has(node))
         };
@@ -135,10 +137,10 @@ impl Replicas {
         in_sync.retain(|id| !is(*id, NodeHealth::has_no_leader));
         let reaches = |from, to| status?.reaches(group, from, to);
         let spare_at_best =
-            tolerated_losses(&in_sync, &quorums, |from, to| reaches(from, to) != Some(false));
+            tolerated_losses(&in_sync, voter_sets, |from, to| reaches(from, to) != Some(false));
         // An unreported link counts as working if one of its ends answers, because that end may still be creating its replica.
         let answers = |id| is(id, |node| node.status.is_some());
-        let spare = tolerated_losses(&in_sync, &quorums, |from, to| {
+        let spare = tolerated_losses(&in_sync, voter_sets, |from, to| {
             reaches(from, to).unwrap_or_else(|| answers(from) || answers(to))
         });
         let leader = match held {
@@ -171,7 +173,7 @@ impl Replicas {
             spare,
             spare_at_best,
             full: !full.is_empty(),
-            divided: spare_at_best < tolerated_losses(&in_sync, &quorums, |_, _| true),
+            divided: spare_at_best < tolerated_losses(&in_sync, voter_sets, |_, _| true),
             led,
             read_only: held.is_some_and(|held| held.read_only),
         }
@@ -292,13 +294,12 @@ pub(super) fn default(
     health
 }
 
-/// The health of the metadata group, if it is known to have no leader. Its lesser problems are those of `default`,
-/// which has the same voters except during a change.
-pub(super) fn leaderless_metadata(
+/// The health of the metadata group, if its voters are reported. They are those of `default`, except during a change.
+pub(super) fn metadata(
     cluster_status: &ClusterStatus,
     nodes: &[NodeHealth],
 ) -> Option<KeyspaceHealth> {
-    cluster_status.of(METADATA).filter(|held| held.leader == 0 && !held.voters.is_empty())?;
+    cluster_status.of(METADATA).filter(|held| !held.voters.is_empty())?;
     let mut health = KeyspaceHealth::new("the metadata", "");
     health.add(&Replicas::of(METADATA, &[], Some(cluster_status), nodes));
     Some(health)

@@ -12,10 +12,11 @@ use crate::upgrade::Upgrade;
 pub use clusters::Responder;
 use exposure::{AwaitedBootstrap, ClusterExposure};
 pub use keyspace::{HealthState, KeyspaceHealth, lock_delay};
-use keyspace::{default, leaderless_metadata, sharded};
+use keyspace::{default, metadata, sharded};
 use node::leader;
 pub use node::{NodeHealth, newest_with_leader};
 use proto::cause::condition::{MemberCondition, StatusError};
+use proto::trimaranpb::Held;
 pub use quorum::FLEXIBLE_PROTOCOL;
 use std::collections::BTreeMap;
 
@@ -30,8 +31,10 @@ pub const INCOMPLETE_REMEDY: &str = "repeat the command with --endpoints of anot
 pub struct ClusterHealth {
     /// The overall state.
     pub state: HealthState,
-    /// How many arbitrary nodes can fail with all shards still writable.
+    /// How many arbitrary nodes can fail with the metadata and all shards still writable.
     pub spare: usize,
+    /// The upper bound of `spare`, which assumes that every unreported link works.
+    pub spare_at_best: usize,
     /// The problems, the worst first.
     pub problems: Vec<String>,
     /// The suggested remedy.
@@ -65,7 +68,13 @@ impl ClusterHealth {
         if let Some(status) = &cluster_status {
             keyspaces.extend(status.keyspaces.iter().map(|it| sharded(it, status, &nodes)));
         }
-        let metadata = cluster_status.as_ref().and_then(|it| leaderless_metadata(it, &nodes));
+        let metadata = cluster_status.as_ref().and_then(|it| metadata(it, &nodes));
+        let groups = || keyspaces.iter().chain(&metadata);
+        let spare = groups().map(|it| it.spare).min().unwrap_or_default();
+        let spare_at_best = groups().map(|it| it.spare_at_best).min().unwrap_or_default();
+        // With a leader, the metadata would only repeat the problems of `default`.
+        let is_led = cluster_status.as_ref().is_some_and(|it| it.is_led(METADATA));
+        let metadata = metadata.filter(|_| !is_led);
         let mut problems: Vec<String> =
             keyspaces.iter().chain(&metadata).flat_map(KeyspaceHealth::problems).collect();
         problems.extend(lost_zones(&nodes).map(|zone| format!("no member in zone {zone} answers")));
@@ -94,7 +103,6 @@ impl ClusterHealth {
             HealthState::Degraded
         };
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
-        let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
         let hint = match locked {
             Some(locked) if state == HealthState::Degraded => Some(locked.remedy),
             _ => hint(state, &nodes),
@@ -102,6 +110,7 @@ impl ClusterHealth {
         Self {
             state,
             spare,
+            spare_at_best,
             problems,
             hint,
             has_users: Default::default(),
@@ -167,9 +176,11 @@ impl ClusterHealth {
         let groups = || [METADATA, DEFAULT].into_iter().filter_map(|group| status.of(group));
         let awaits = |node: &&NodeHealth| {
             let id = node.member.id;
-            !status.has_its_votes(id)
-                || node.votes()
-                    && groups().any(|it| !it.voters.is_empty() && !it.voters.contains(&id))
+            let lacks_vote = |held: &Held| {
+                !held.voters.is_empty() && !held.voters.contains(&id)
+                    || held.joint.iter().any(|it| !it.members.contains(&id))
+            };
+            !status.has_its_votes(id) || node.votes() && groups().any(lacks_vote)
         };
         let mut removed = std::collections::BTreeSet::from_iter(groups().flat_map(|it| &it.voters));
         removed.retain(|id| self.nodes.iter().all(|node| node.member.id != **id));
@@ -178,8 +189,8 @@ impl ClusterHealth {
     }
 
     /// Whether [`Self::spare`] could be higher, because neither end of some link can be queried.
-    pub fn may_have_more_spare(&self) -> bool {
-        self.keyspaces.iter().all(|it| it.spare_at_best > self.spare)
+    pub const fn may_have_more_spare(&self) -> bool {
+        self.spare_at_best > self.spare
     }
 
     /// The leader of `default`, if it answers or other members hear it.
@@ -261,7 +272,7 @@ mod tests {
     use proto::cause::condition::LOG_DAMAGED;
     use proto::etcdserverpb::Member;
     use proto::etcdserverpb::StatusResponse;
-    use proto::trimaranpb::{Held, Keyspace, KeyspacesResponse, Quorums, Shard};
+    use proto::trimaranpb::{Keyspace, KeyspacesResponse, Quorums, Shard};
 
     /// `count` members, of which the first `up` respond; n1 leads.
     fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
@@ -390,6 +401,51 @@ mod tests {
         }
         // Each shard counts, not only `default`.
         assert_eq!(judged(nodes(5, 5), Some(cluster_status(&[1, 2, 3]))).1, 1);
+    }
+
+    /// A report of a group that changes from the `outgoing` to the `incoming` voters, which all run.
+    fn changing(group: u64, outgoing: &[u64], incoming: &[u64]) -> Held {
+        let mut voters = [outgoing, incoming].concat();
+        voters.sort_unstable();
+        voters.dedup();
+        let joint = vec![quorum::majorities(outgoing), quorum::majorities(incoming)];
+        Held { joint, ..led(group, &voters, &voters) }
+    }
+
+    /// While a shard grew from two voters to three, "any one node can be lost" was said, and that loss stopped it.
+    #[test]
+    fn a_change_of_voters_tolerates_only_what_the_old_and_the_new_ones_do() {
+        let spare = |outgoing: &[u64], incoming: &[u64]| {
+            let mut status = planned(incoming);
+            status.add(vec![changing(2, outgoing, incoming)], Some(1));
+            judged(nodes(5, 5), Some(status)).1
+        };
+        assert_eq!(spare(&[1, 2], &[1, 2, 3]), 0);
+        assert_eq!(spare(&[1, 2, 3], &[1, 2]), 0);
+        assert_eq!(spare(&[1, 2], &[1, 3]), 0);
+        assert_eq!(spare(&[1, 2, 3], &[1, 2, 4]), 1);
+        assert_eq!(spare(&[1, 2, 3, 4], &[1, 2, 3, 4, 5]), 1);
+    }
+
+    /// The third member voted in all keyspaces, but not yet in the metadata, which the loss of the first one stopped.
+    #[test]
+    fn the_metadata_counts_towards_fault_tolerance() {
+        let all = [1, 2, 3];
+        let with = |metadata: Held| {
+            let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+            for id in all {
+                let metadata = Some(metadata.clone());
+                let held = vec![led(DEFAULT, &all, &all)];
+                status.add_report(id, KeyspacesResponse { metadata, held, ..Default::default() });
+            }
+            ClusterHealth::new(nodes(3, 3), "raft", Some(status))
+        };
+        assert_eq!(with(led(METADATA, &all, &all)).sentence(), "healthy: any one node can be lost");
+        for metadata in [led(METADATA, &[1, 2], &all), changing(METADATA, &[1, 2], &all)] {
+            let health = with(metadata);
+            assert_eq!(health.sentence(), "healthy: no node can be lost");
+            assert_eq!(health.awaiting_vote(), ["n3"]);
+        }
     }
 
     /// The leader heard both others, which refused each other's certificates: "any one node can be lost".

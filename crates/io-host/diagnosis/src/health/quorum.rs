@@ -22,11 +22,11 @@ pub(super) fn weight(quorums: &Quorums, ids: &[u64]) -> u32 {
     votes.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
 }
 
-/// How many arbitrary `replicas` can be lost while one remains that reaches both quorums among the remaining ones. The
-/// leader alone cannot tell: it reaches all of them, but does not know whether they reach each other.
+/// How many arbitrary `replicas` can be lost while one remains that reaches both quorums of each set of voters among the
+/// remaining ones. The leader alone cannot tell: it reaches all of them, but does not know whether they reach each other.
 pub(super) fn tolerated_losses(
     replicas: &[u64],
-    quorums: &Quorums,
+    voter_sets: &[Quorums],
     reaches: impl Fn(u64, u64) -> bool,
 ) -> usize {
     // A group has few voters, so every set of losses is tried, as a bit mask over `replicas`.
@@ -37,7 +37,7 @@ pub(super) fn tolerated_losses(
         !remaining.iter().any(|from| {
             let mut reached = remaining.clone();
             reached.retain(|to| from == to || reaches(*from, *to));
-            weight(quorums, &reached) >= quorums.elect.max(quorums.commit)
+            voter_sets.iter().all(|it| weight(it, &reached) >= it.elect.max(it.commit))
         })
     };
     let fewest = (0..1_u32 << replicas.len()).filter(stops).map(u32::count_ones).min();

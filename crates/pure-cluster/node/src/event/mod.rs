@@ -20,6 +20,7 @@ use bytes::Bytes;
 pub use client::{ClientInput, ClientOutput, CloseReason};
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
+pub use consensus::members::quorum::{Quorum, Voters};
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use metadata::member::{Member, MemberError};

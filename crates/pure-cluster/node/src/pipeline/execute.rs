@@ -442,8 +442,12 @@ fn shard_status(
 ) -> ShardStatus {
     let group = replica.log.sender.group;
     let Summary { revision, keys, bytes, .. } = replica.machine().summary();
-    let members = replica.log.members();
-    let voters = members.quorums();
+    let protocol = replica.log.protocol();
+    // Without a leader, a replica may not know what is committed, and it campaigns with its newest membership.
+    let members = match replica.log.leader() {
+        Some(_) => protocol.roster().needed_after_failover(protocol.status().commit),
+        None => replica.log.members(),
+    };
     let mut reached = members.voters();
     if group == GroupId::METADATA {
         reached.extend(host.net.peers.ids().filter(|id| !members.votes(*id)));
@@ -471,7 +475,7 @@ fn shard_status(
         voters: members.voters(),
         reached,
         reaches_quorum,
-        non_voting: replica.log.protocol().status().non_voting,
+        non_voting: protocol.status().non_voting,
         read_only: alarm(&host.disk.space, replica).is_some(),
         quota: host.quotas.quota_of(&host.groups, group),
         live: replica.machine().live_size(),
@@ -482,8 +486,7 @@ fn shard_status(
         stalled,
         behind: replica.lagging_voters(now),
         full: host.disk.space.full_of(host.own.me, group, members),
-        weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
-        quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
+        voter_sets: members.voter_sets().cloned().collect(),
         load: host.meter.per_second(now, group),
         stalled_move: replica
             .move_wait

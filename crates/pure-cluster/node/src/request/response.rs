@@ -14,6 +14,7 @@ use base::{ClusterIdentity, GroupId, Index, NodeId, Revision, WatchKey};
 use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
+use consensus::members::quorum::Voters;
 use core::time::Duration;
 use metadata::keyspace::{Keyspace, KeyspaceError};
 use metadata::member::{Member, MemberError};
@@ -266,7 +267,7 @@ pub struct ShardStatus {
     pub keys: u64,
     /// Bytes that its state holds.
     pub bytes: u64,
-    /// The voters.
+    /// The voters. With a leader, these are the old and the new ones until a change is committed.
     pub voters: Vec<NodeId>,
     /// The voters that this node reaches, including itself. For the metadata, also the other peers that it reaches.
     pub reached: Vec<NodeId>,
@@ -294,10 +295,8 @@ pub struct ShardStatus {
     pub behind: Vec<NodeId>,
     /// The voters whose disks are full.
     pub full: Vec<NodeId>,
-    /// The weight of each voter, if the group does not decide by majorities of equal votes.
-    pub weights: Vec<(NodeId, u32)>,
-    /// The total weight that elects a leader, and the one that commits a write.
-    pub quorums: (u32, u32),
+    /// The weights and thresholds of `voters`. During a change there are two sets, and a quorum of each is needed.
+    pub voter_sets: Vec<Voters>,
     /// What this replica has lately served, per second.
     pub load: Load,
     /// Set if the shard's move has taken no step for long.

@@ -111,6 +111,14 @@ impl Roster {
         &self.view_at(index).logged
     }
 
+    /// The membership whose quorums the next leader may need. That is a joint one until the entry that ends it is
+    /// committed, because only the present leader may have that entry.
+    #[must_use]
+    pub fn needed_after_failover(&self, commit: Index) -> &Members {
+        let earlier = self.later.iter().rev().nth(1).map_or(&self.first, |(_, view)| view);
+        if commit < self.since() && earlier.seen.is_joint() { &earlier.seen } else { self.newest() }
+    }
+
     fn view_at(&self, index: Index) -> &MembersView {
         let named = self.later.iter().rev().find(|(at, _)| *at <= index);
         named.map_or(&self.first, |(_, view)| view)

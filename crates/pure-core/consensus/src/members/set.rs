@@ -78,6 +78,11 @@ impl Members {
         &self.voters
     }
 
+    /// Each set of voters whose quorum is needed: one, or the outgoing and the incoming one.
+    pub fn voter_sets(&self) -> impl Iterator<Item = &Voters> {
+        [&self.voters].into_iter().chain(&self.next)
+    }
+
     /// Whether the voters are changing.
     #[must_use]
     pub const fn is_joint(&self) -> bool {

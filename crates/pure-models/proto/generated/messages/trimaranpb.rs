@@ -597,7 +597,7 @@ pub struct Shard {
     #[prost(bool, tag = "4")]
     pub moving: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Held {
     #[prost(uint64, tag = "1")]
     pub group: u64,
@@ -678,6 +678,10 @@ pub struct Held {
     /// The voters in `reached` can elect and commit. During a joint change, their number does not show that.
     #[prost(bool, tag = "28")]
     pub reaches_quorum: bool,
+    /// Until a change of the voters is committed: the outgoing and the incoming ones. A quorum of each is needed, and
+    /// `voters` is their union. Release 0.1 does not tell this.
+    #[prost(message, repeated, tag = "43")]
+    pub joint: ::prost::alloc::vec::Vec<Quorums>,
     /// Its data without the history.
     #[prost(message, optional, tag = "31")]
     pub live: ::core::option::Option<DataSize>,
@@ -715,7 +719,7 @@ pub struct Load {
     #[prost(uint64, tag = "3")]
     pub written_bytes: u64,
 }
-/// The quorums of a Multi-Paxos group that was created with `--quorums` or `--votes`.
+/// A set of voters and its quorums. They are majorities of equal votes, unless `--quorums` or `--votes` was given.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorums {
     /// The total weight that elects a leader.

@@ -11,7 +11,7 @@ use config::CONSUL_KEYSPACE;
 use config::service_named;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::users::UsersChange;
-use node::event::{self, Body, Consistency, MemberChange, ShardStatus, StateQuery};
+use node::event::{self, Body, Consistency, MemberChange, Quorum, ShardStatus, StateQuery, Voters};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
 use recovery::messages::{from_wire, log_end, to_wire};
@@ -212,15 +212,23 @@ fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
     }
 }
 
+fn quorums_to_wire(voters: &Voters) -> wire::Quorums {
+    let (members, weights) = voters.votes().iter().map(|(node, weight)| (node.0, *weight)).unzip();
+    let elect = voters.least(Quorum::Claim);
+    let commit = voters.least(Quorum::Commit);
+    wire::Quorums { elect, commit, members, weights }
+}
+
 fn held_to_wire(held: ShardStatus) -> wire::Held {
     let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
         held;
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
-    let (elect, commit) = held.quorums;
     let event::Load { reads, writes, written_bytes } = held.load;
-    let (members, weights) = held.weights.iter().map(|(node, weight)| (node.0, *weight)).unzip();
-    let quorums =
-        (!held.weights.is_empty()).then_some(wire::Quorums { elect, commit, members, weights });
+    let quorums = held.voter_sets.first().filter(|it| !it.is_majority()).map(quorums_to_wire);
+    let joint = match held.voter_sets.as_slice() {
+        [_] => Vec::new(),
+        sets => sets.iter().map(quorums_to_wire).collect(),
+    };
     wire::Held {
         group: group.0,
         leader: leader.map_or(0, |leader| leader.0),
@@ -250,6 +258,7 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         behind: ids(held.behind),
         full: ids(held.full),
         quorums,
+        joint,
         load: (reads + writes > 0).then_some(wire::Load { reads, writes, written_bytes }),
         stalled_move: held.stalled_move.map(|it| wire::StalledMove {
             seconds: it.waited.as_secs(),

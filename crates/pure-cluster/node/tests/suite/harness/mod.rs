@@ -587,6 +587,12 @@ impl Cluster {
         }
     }
 
+    /// Delivers one event, or else advances to the next deadline.
+    pub(crate) fn advance(&mut self) {
+        let mut is_done = false;
+        self.run(|_| std::mem::replace(&mut is_done, true));
+    }
+
     pub(crate) fn summary(&self) -> String {
         let of = |(at, node): (usize, &Option<Booted>)| {
             let Some(node) = node else { return format!("\n{at} is off") };

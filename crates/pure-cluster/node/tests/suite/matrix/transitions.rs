@@ -1,14 +1,15 @@
 //! A reply or a ready member means that every group has followed, and a newcomer takes the place of a missing voter.
 
-use super::site::REPLACE_AFTER;
+use super::site::{REPLACE_AFTER, site_options};
 use super::{Keyspace, Site, rows};
 use crate::emptied::is_ready;
-use crate::harness::{NAMES, plain};
-use crate::scaling::{id, metadata, voters};
+use crate::harness::{Cluster, NAMES, plain};
+use crate::scaling::{id, lane, metadata, voters};
 use base::{GroupId, NodeId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
-use node::event::{Body, Member, MemberChange, MemberError, Response, StateQuery};
+use node::event::{Body, Member, MemberChange, MemberError, Quorum, Response, StateQuery};
+use std::time::Duration;
 
 rows!(
     no_group_counts_on_a_member_whose_removal_has_succeeded,
@@ -83,6 +84,48 @@ fn newcomer_takes_the_votes_of_a_stopped_member(site: &mut Site) {
     assert_eq!(Keyspace::ALL.map(|keyspace| site.voters(keyspace)), before);
     assert_eq!(listed(site, 1, stopped).unwrap().role, Role::Standby, "only its vote has moved");
     site.assert_serves();
+}
+
+/// Whether the leader of a group reports quorums that need none of the `lost` nodes. `status` counts with these.
+fn is_reported_to_tolerate(site: &mut Site, group: GroupId, lost: &[NodeId]) -> bool {
+    let Some(leader) = site.running().into_iter().find(|at| lane(&site.cluster, *at).leads(group))
+    else {
+        return false;
+    };
+    let response = site.cluster.answer(leader, plain(Body::Shards { scans_sessions: false }));
+    let Response::Shards(shards) = response else { panic!("{response:?}") };
+    let shard = shards.iter().find(|it| it.group == group).expect("its leader holds it");
+    shard.voter_sets.iter().all(|it| it.are_enough(Quorum::Lead, |node| !lost.contains(&node)))
+}
+
+/// The leader reported the new voters while the others still needed the quorum of the old ones.
+#[test]
+fn a_growing_group_survives_a_loss_as_soon_as_its_leader_reports_that_it_would() {
+    for founders in [2, 4] {
+        for group in [GroupId::METADATA, GroupId::DEFAULT] {
+            let mut site = Site { cluster: Cluster::founded(founders, site_options) };
+            site.cluster.run(Cluster::led);
+            site.settle();
+            let mut victims = site.running();
+            victims.sort_by_key(|at| !lane(&site.cluster, *at).leads(group));
+            victims.truncate(founders / 2);
+            let lost: Vec<NodeId> = victims.iter().map(|at| id(&site.cluster, *at)).collect();
+            let peer_urls = vec![format!("http://{}:2380", NAMES[founders])];
+            let addition = MemberChange::Add { peer_urls, learner: false };
+            let Response::Joined { node, members } = ask(&mut site, 0, addition) else {
+                panic!("it was not added")
+            };
+            site.cluster.join(node, members);
+            let deadline = site.cluster.now + Duration::from_secs(60);
+            while !is_reported_to_tolerate(&mut site, group, &lost) {
+                assert!(site.cluster.now < deadline, "{}", site.cluster.summary());
+                site.cluster.advance();
+            }
+            victims.iter().for_each(|at| site.cluster.kill(*at));
+            let survivors = site.running();
+            site.cluster.run(|it| survivors.iter().any(|at| lane(it, *at).leads(group)));
+        }
+    }
 }
 
 /// The replaced members soon outnumber the others, which must not look like an outage.

@@ -13,14 +13,15 @@ const CHECKED: &str = "--locked --workspace --features cli/jemalloc";
 
 const HELP: &str = "\
 Usage: cargo xtask test [FILTER | FLAG OF NEXTEST]...
-       cargo xtask test --long
+       cargo xtask test --long | --build
 
   Runs every test, also the long ones and those that need a tool, in the profile `checked`.
   Then repeats the tests of `node` under Multi-Paxos and Zab, and compares traces.
   CONTRIBUTING.md lists the tools. Only `cargo xtask mutants` runs the search for mutants.
 
-  --long  leaves out the tests that `cargo test --workspace` runs
-  FILTER  runs only the tests whose names contain it
+  --long   leaves out the tests that `cargo test --workspace` runs
+  --build  only builds the integration tests and the programs that they run
+  FILTER   runs only the tests whose names contain it
 
   TRIMARAN_FULL_SIZE=1 runs all of the simulator's seeds, as `cargo xtask prove` does.
   TRIMARAN_SOAK_PROTOCOL=paxos or zab selects the protocol of test clusters.
@@ -45,6 +46,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
             nextest.run(&[], ALL)?;
             run_doc_tests()?;
         }
+        ["--build"] => return Ok(()),
         ["--long"] => nextest.run_long()?,
         filters => return nextest.run(&[], &[ALL, filters].concat()),
     }

@@ -125,7 +125,9 @@ impl Survey {
             ClusterStatus::new(self.keyspaces.clone(), self.members.clone(), self.drained.clone());
         for (id, (_, report)) in &self.reports {
             let mut report = report.keyspaces.clone();
-            report.held.iter_mut().for_each(|held| held.reached.retain(&counts));
+            for held in report.held.iter_mut().chain(&mut report.metadata) {
+                held.reached.retain(&counts);
+            }
             shards.add_report(*id, report);
         }
         let node = |member: &Member| NodeHealth {

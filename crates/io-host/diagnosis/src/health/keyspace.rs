@@ -294,12 +294,17 @@ pub(super) fn default(
     health
 }
 
-/// The health of the metadata group, if its voters are reported. They are those of `default`, except during a change.
+/// The health of the metadata group, if it is known to have no leader, or other voters than `default`. Otherwise the
+/// health of `default` stands for it: a standby may have reported the metadata, and it monitors only some of the voters.
 pub(super) fn metadata(
     cluster_status: &ClusterStatus,
     nodes: &[NodeHealth],
 ) -> Option<KeyspaceHealth> {
-    cluster_status.of(METADATA).filter(|held| !held.voters.is_empty())?;
+    let held = cluster_status.of(METADATA).filter(|held| !held.voters.is_empty())?;
+    let has_same_voters = cluster_status.of(DEFAULT).is_some_and(|it| it.voters == held.voters);
+    if held.leader != 0 && held.joint.is_empty() && has_same_voters {
+        return None;
+    }
     let mut health = KeyspaceHealth::new("the metadata", "");
     health.add(&Replicas::of(METADATA, &[], Some(cluster_status), nodes));
     Some(health)

@@ -72,7 +72,7 @@ impl ClusterHealth {
         let groups = || keyspaces.iter().chain(&metadata);
         let spare = groups().map(|it| it.spare).min().unwrap_or_default();
         let spare_at_best = groups().map(|it| it.spare_at_best).min().unwrap_or_default();
-        // With a leader, the metadata would only repeat the problems of `default`.
+        // A change of the metadata's voters is no problem while it has a leader.
         let is_led = cluster_status.as_ref().is_some_and(|it| it.is_led(METADATA));
         let metadata = metadata.filter(|_| !is_led);
         let mut problems: Vec<String> =
@@ -441,6 +441,8 @@ mod tests {
             ClusterHealth::new(nodes(3, 3), "raft", Some(status))
         };
         assert_eq!(with(led(METADATA, &all, &all)).sentence(), "healthy: any one node can be lost");
+        let seen_by_standby = led(METADATA, &all, &[1]);
+        assert_eq!(with(seen_by_standby).spare, 1);
         for metadata in [led(METADATA, &[1, 2], &all), changing(METADATA, &[1, 2], &all)] {
             let health = with(metadata);
             assert_eq!(health.sentence(), "healthy: no node can be lost");

@@ -442,18 +442,13 @@ fn shard_status(
 ) -> ShardStatus {
     let group = replica.log.sender.group;
     let Summary { revision, keys, bytes, .. } = replica.machine().summary();
-    let protocol = replica.log.protocol();
-    // Without a leader, a replica may not know what is committed, and it campaigns with its newest membership.
-    let members = match replica.log.leader() {
-        Some(_) => protocol.roster().needed_after_failover(protocol.status().commit),
-        None => replica.log.members(),
-    };
+    let members = replica.log.members_after_failover();
     let mut reached = members.voters();
     if group == GroupId::METADATA {
         reached.extend(host.net.peers.ids().filter(|id| !members.votes(*id)));
     }
     reached.retain(|id| host.net.reaches(now, *id));
-    let reaches = |quorum| members.are_enough(quorum, |id| reached.contains(&id));
+    let reaches = |quorum| replica.log.members().are_enough(quorum, |id| reached.contains(&id));
     let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
     let RebuildState { phase, lock_delay_ms, .. } = replica.machine().rebuild_state();
     let scanned = replica.machine().service().filter(|_| scans_sessions);
@@ -475,7 +470,7 @@ fn shard_status(
         voters: members.voters(),
         reached,
         reaches_quorum,
-        non_voting: protocol.status().non_voting,
+        non_voting: replica.log.protocol().status().non_voting,
         read_only: alarm(&host.disk.space, replica).is_some(),
         quota: host.quotas.quota_of(&host.groups, group),
         live: replica.machine().live_size(),

@@ -112,7 +112,7 @@ impl Roster {
     }
 
     /// The membership whose quorums the next leader may need. That is a joint one until the entry that ends it is
-    /// committed, because only the present leader may have that entry.
+    /// committed, because only the present leader may have that entry. The log of Multi-Paxos has only committed entries.
     #[must_use]
     pub fn needed_after_failover(&self, commit: Index) -> &Members {
         let earlier = self.later.iter().rev().nth(1).map_or(&self.first, |(_, view)| view);
@@ -191,6 +191,20 @@ mod tests {
         assert!(roster.newest().learns(one) && roster.newest().is_alone(two));
         roster.view_as(Viewer { node: one, incarnation: 5 });
         assert!(!roster.newest().learns(one), "this is the one that left");
+    }
+
+    #[test]
+    fn a_joint_membership_is_needed_until_its_end_is_committed() {
+        let joint = members(&[1, 2], &[1, 2, 3], &[]);
+        let grown = members(&[1, 2, 3], &[], &[]);
+        let mut roster = Roster::new(members(&[1, 2], &[], &[3]));
+        roster.name(Index(5), joint.clone());
+        assert_eq!(roster.needed_after_failover(Index(4)), &joint);
+        roster.name(Index(7), grown.clone());
+        assert_eq!(roster.needed_after_failover(Index(6)), &joint);
+        roster.advance_base(Index(6));
+        assert_eq!(roster.needed_after_failover(Index(6)), &joint);
+        assert_eq!(roster.needed_after_failover(Index(7)), &grown);
     }
 
     #[test]

@@ -335,6 +335,15 @@ impl ReplicatedLog {
         self.protocol.roster().newest()
     }
 
+    /// The configuration from which to report fault tolerance: a change lasts until its end is committed. Without a leader,
+    /// a replica may not know what is committed, and it campaigns with its newest configuration.
+    pub(crate) fn members_after_failover(&self) -> &Members {
+        match self.leader() {
+            Some(_) => self.protocol.roster().needed_after_failover(self.protocol.status().commit),
+            None => self.members(),
+        }
+    }
+
     /// The members of the committed configuration and of all later ones.
     pub(crate) fn participants(&self) -> Vec<NodeId> {
         self.protocol.roster().all_since(self.protocol.status().commit)

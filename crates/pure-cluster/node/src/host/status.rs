@@ -11,6 +11,7 @@ use crate::host::groups::Groups;
 use crate::host::space::alarm;
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
+use crate::replica::log::ReplicatedLog;
 use crate::request::Request;
 use crate::request::response::{FollowerCounts, KeyspaceStatus};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -223,6 +224,11 @@ pub(crate) fn shard_status(
     })
 }
 
+/// The voters without those that a change is adding. Clients derive the fault tolerance from their number.
+fn established_voters(log: &ReplicatedLog) -> Vec<NodeId> {
+    log.members_after_failover().quorums().ids().collect()
+}
+
 fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> FollowerCounts {
     let log = &replica.log;
     let mut reached = log.members().voters();
@@ -231,6 +237,8 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
     unable.extend(host.disk.stall.of(log.me, log.members()));
     unable.extend(log.protocol().non_voting_peers());
     unable.extend(unready_members(host));
+    let established = established_voters(log);
+    unable.extend(reached.iter().filter(|node| !established.contains(node)));
     let is_member = |node| host.metadata().is_some_and(|it| it.members().has(node));
     let synced = reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
     FollowerCounts { reached: reached.len(), synced }
@@ -290,7 +298,7 @@ fn leader_report(host: &ReplicaHost, now: Time, group: GroupId) -> LeaderReport 
         last_contact: now.since(contact),
         alarm: alarm(&host.disk.space, replica),
         has_acls: replica.protection().map(|it| it.has_acls),
-        voters: if is_only_shard { log.members().voters() } else { Vec::new() },
+        voters: if is_only_shard { established_voters(log) } else { Vec::new() },
     }
 }
 

@@ -267,11 +267,11 @@ pub struct ShardStatus {
     pub keys: u64,
     /// Bytes that its state holds.
     pub bytes: u64,
-    /// The voters. With a leader, these are the old and the new ones until a change is committed.
+    /// The voters: during a change, the old and the new ones.
     pub voters: Vec<NodeId>,
     /// The voters that this node reaches, including itself. For the metadata, also the other peers that it reaches.
     pub reached: Vec<NodeId>,
-    /// Whether those can elect and commit, in both halves of a joint configuration.
+    /// Whether those can elect and commit in the newest configuration, and in both halves of a joint one.
     pub reaches_quorum: bool,
     /// This replica has forgotten what it promised: no quorum counts it.
     pub non_voting: bool,
@@ -352,7 +352,7 @@ pub struct KeyspaceStatus {
     pub leader: Option<NodeId>,
     /// The longest time since this node heard of the leader of a shard; zero for the leader itself.
     pub last_contact: Duration,
-    /// The voters of its only shard. Empty if it has several, or no replica answers.
+    /// The voters of its only shard; during a change, the old ones. Empty if it has several, or no replica answers.
     pub voters: Vec<NodeId>,
     /// Those of them that this node does not reach. Empty if it has no replica.
     pub unreached: Vec<NodeId>,
@@ -376,7 +376,7 @@ pub struct KeyspaceStatus {
 pub struct FollowerCounts {
     /// Those that it reaches.
     pub reached: usize,
-    /// Those of them that vote, keep up, and have a disk that answers.
+    /// Those of them whose vote is committed, that keep up, and that have a disk that answers.
     pub synced: usize,
 }
 

@@ -1,7 +1,7 @@
 //! A reply or a ready member means that every group has followed, and a newcomer takes the place of a missing voter.
 
 use super::site::{REPLACE_AFTER, site_options};
-use super::{Keyspace, Site, rows};
+use super::{Client, Keyspace, Site, rows};
 use crate::emptied::is_ready;
 use crate::harness::{Cluster, NAMES, plain};
 use crate::scaling::{id, lane, metadata, voters};
@@ -86,19 +86,34 @@ fn newcomer_takes_the_votes_of_a_stopped_member(site: &mut Site) {
     site.assert_serves();
 }
 
-/// Whether the leader of a group reports quorums that need none of the `lost` nodes. `status` counts with these.
-fn is_reported_to_tolerate(site: &mut Site, group: GroupId, lost: &[NodeId]) -> bool {
-    let Some(leader) = site.running().into_iter().find(|at| lane(&site.cluster, *at).leads(group))
-    else {
-        return false;
+/// Kills the leader of a group and `count - 1` other voters, at the first event after which `permits` accepts the loss of
+/// these at the leader. Then the group must elect another one.
+fn lose_at_once(
+    site: &mut Site,
+    group: GroupId,
+    count: usize,
+    permits: impl Fn(&mut Site, usize, &[NodeId]) -> bool,
+) {
+    let first = voters(&site.cluster, group).expect("it has a leader");
+    let deadline = site.cluster.now + Duration::from_secs(60);
+    let victims = loop {
+        assert!(site.cluster.now < deadline, "{}", site.cluster.summary());
+        site.cluster.advance();
+        let mut victims = site.running();
+        victims.retain(|at| first.contains(&id(&site.cluster, *at)));
+        victims.sort_by_key(|at| !lane(&site.cluster, *at).leads(group));
+        victims.truncate(count);
+        let lost: Vec<NodeId> = victims.iter().map(|at| id(&site.cluster, *at)).collect();
+        if lane(&site.cluster, victims[0]).leads(group) && permits(site, victims[0], &lost) {
+            break victims;
+        }
     };
-    let response = site.cluster.answer(leader, plain(Body::Shards { scans_sessions: false }));
-    let Response::Shards(shards) = response else { panic!("{response:?}") };
-    let shard = shards.iter().find(|it| it.group == group).expect("its leader holds it");
-    shard.voter_sets.iter().all(|it| it.are_enough(Quorum::Lead, |node| !lost.contains(&node)))
+    victims.iter().for_each(|at| site.cluster.kill(*at));
+    let survivors = site.running();
+    site.cluster.run(|it| survivors.iter().any(|at| lane(it, *at).leads(group)));
 }
 
-/// The leader reported the new voters while the others still needed the quorum of the old ones.
+/// `status` counts with these sets of voters. The leader reported the new ones while the others still needed the old ones.
 #[test]
 fn a_growing_group_survives_a_loss_as_soon_as_its_leader_reports_that_it_would() {
     for founders in [2, 4] {
@@ -106,26 +121,44 @@ fn a_growing_group_survives_a_loss_as_soon_as_its_leader_reports_that_it_would()
             let mut site = Site { cluster: Cluster::founded(founders, site_options) };
             site.cluster.run(Cluster::led);
             site.settle();
-            let mut victims = site.running();
-            victims.sort_by_key(|at| !lane(&site.cluster, *at).leads(group));
-            victims.truncate(founders / 2);
-            let lost: Vec<NodeId> = victims.iter().map(|at| id(&site.cluster, *at)).collect();
             let peer_urls = vec![format!("http://{}:2380", NAMES[founders])];
             let addition = MemberChange::Add { peer_urls, learner: false };
             let Response::Joined { node, members } = ask(&mut site, 0, addition) else {
                 panic!("it was not added")
             };
             site.cluster.join(node, members);
-            let deadline = site.cluster.now + Duration::from_secs(60);
-            while !is_reported_to_tolerate(&mut site, group, &lost) {
-                assert!(site.cluster.now < deadline, "{}", site.cluster.summary());
-                site.cluster.advance();
-            }
-            victims.iter().for_each(|at| site.cluster.kill(*at));
-            let survivors = site.running();
-            site.cluster.run(|it| survivors.iter().any(|at| lane(it, *at).leads(group)));
+            lose_at_once(&mut site, group, founders / 2, |site, at, lost| {
+                let request = plain(Body::Shards { scans_sessions: false });
+                let response = site.cluster.answer(at, request);
+                let Response::Shards(shards) = response else { panic!("{response:?}") };
+                let shard = shards.iter().find(|it| it.group == group).expect("it leads");
+                let remains = |node| !lost.contains(&node);
+                shard.voter_sets.iter().all(|it| it.are_enough(Quorum::Lead, remains))
+            });
         }
     }
+}
+
+/// Consul's `FailureTolerance` and ZooKeeper's `synced_followers` counted a voter as soon as its change had begun.
+#[test]
+fn a_keyspace_survives_a_loss_as_soon_as_its_status_counts_a_third_replica() {
+    let mut site = Site::founded(3);
+    let keyspace = Keyspace::OneShard;
+    let replicate = |site: &mut Site, replicas| {
+        let change = KeyspaceChange::Replicate { keyspace: keyspace.id(), replicas };
+        let response = site.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+        assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
+    };
+    replicate(&mut site, 2);
+    site.settle();
+    let group = site.group(keyspace);
+    replicate(&mut site, 3);
+    lose_at_once(&mut site, group, 1, |site, at, _| {
+        let request = Client { keyspace, at }.request(Body::KeyspaceStatus);
+        let response = site.cluster.answer(at, request);
+        let Response::KeyspaceStatus(status) = response else { panic!("{response:?}") };
+        status.voters.len() == 3 || status.followers.is_some_and(|it| it.synced == 2)
+    });
 }
 
 /// The replaced members soon outnumber the others, which must not look like an outage.

@@ -441,8 +441,7 @@ mod tests {
             ClusterHealth::new(nodes(3, 3), "raft", Some(status))
         };
         assert_eq!(with(led(METADATA, &all, &all)).sentence(), "healthy: any one node can be lost");
-        let seen_by_standby = led(METADATA, &all, &[1]);
-        assert_eq!(with(seen_by_standby).spare, 1);
+        assert_eq!(with(led(METADATA, &all, &[1])).spare, 1, "`default` has the same voters");
         for metadata in [led(METADATA, &[1, 2], &all), changing(METADATA, &[1, 2], &all)] {
             let health = with(metadata);
             assert_eq!(health.sentence(), "healthy: no node can be lost");

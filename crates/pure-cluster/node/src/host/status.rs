@@ -215,7 +215,7 @@ pub(crate) fn shard_status(
         };
     };
     let log = &replica.log;
-    let mut unreached = log.members().voters();
+    let mut unreached = log.members_after_failover().voters();
     unreached.retain(|node| *node != log.me && !host.net.reaches(now, *node));
     Some(KeyspaceStatus {
         unreached,
@@ -241,6 +241,8 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
     unable.extend(reached.iter().filter(|node| !established.contains(node)));
     let is_member = |node| host.metadata().is_some_and(|it| it.members().has(node));
     let synced = reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
+    // Clients add the leader to this count, but its own vote may not be committed yet.
+    let synced = synced.saturating_sub(usize::from(!established.contains(&log.me)));
     FollowerCounts { reached: reached.len(), synced }
 }
 

@@ -354,7 +354,7 @@ pub struct KeyspaceStatus {
     pub last_contact: Duration,
     /// The voters of its only shard; during a change, the old ones. Empty if it has several, or no replica answers.
     pub voters: Vec<NodeId>,
-    /// Those of them that this node does not reach. Empty if it has no replica.
+    /// The old and the new voters that this node does not reach. Empty if it has no replica.
     pub unreached: Vec<NodeId>,
     /// Set if this node leads its first shard.
     pub followers: Option<FollowerCounts>,

@@ -20,11 +20,11 @@ pub(crate) struct LeaderReport {
     pub(crate) alarm: Option<AlarmKind>,
     /// Whether the ACLs of its data model are in use; `None` if the sender cannot tell.
     pub(crate) has_acls: Option<bool>,
-    /// Empty if the keyspace has several shards.
+    /// During a change, the old voters. Empty if the keyspace has several shards.
     pub(crate) voters: Vec<NodeId>,
 }
 
-/// A joint configuration has two sets of voters.
+/// The format has room for both sets of a joint configuration.
 type VoterList = List<Fixed, { 2 * VOTERS_MAX }>;
 
 impl Codec for LeaderReport {

@@ -151,6 +151,7 @@ fn a_keyspace_survives_a_loss_as_soon_as_its_status_counts_a_third_replica() {
     };
     replicate(&mut site, 2);
     site.settle();
+    assert_eq!(site.voters(keyspace), 2);
     let group = site.group(keyspace);
     replicate(&mut site, 3);
     lose_at_once(&mut site, group, 1, |site, at, _| {

@@ -96,7 +96,7 @@ pub(crate) fn run(files: &[&str]) -> Result {
     Err(format!("\n{}\n\n{summary}, {count} failed; see {logs}", failures.join("\n\n")).into())
 }
 
-/// The pages that have commands, the longest first.
+/// The pages that have commands, the slowest first: those that run the simulator, and then the longest.
 fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
     let mut names: Vec<String> = files.iter().map(ToString::to_string).collect();
     if names.is_empty() {
@@ -113,7 +113,7 @@ fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
     if pages.is_empty() {
         return Err("no page has a `console` block".into());
     }
-    pages.sort_by_key(|page| std::cmp::Reverse(page.examples.len()));
+    pages.sort_by_key(|page| std::cmp::Reverse((page.uses("sim"), page.examples.len())));
     Ok(pages)
 }
 

@@ -18,11 +18,8 @@ const fn when(keys: &'static str, values: &'static str, treatment: Treatment) ->
     Rule { keys, values, treatment }
 }
 
-/// The key for options that come from a file or from a command.
-pub(super) const EXTERNAL: &str = "@FILE";
-
-/// The key for options that only a shell could compute from variables.
-pub(super) const COMPUTED: &str = "@OPTIONS";
+/// The key for options that come from a file, or that only a shell could compute.
+pub(super) const UNREAD: &str = "@FILE";
 
 /// The keys that select the level and the file of the log.
 pub(super) const OF_LOG: &str = "root.logger console.threshold log.threshold log.dir log.file";
@@ -99,13 +96,10 @@ const RULES: &[Rule] = &[
     rule("-Djavax.net.ssl.* -Djdk.tls.* -Dcom.sun.net.ssl.* -Djava.security.properties", Warned {
         why: "Java's own settings for TLS are not read",
         remedy: "use the keys ssl.* and ssl.quorum.*" }),
-    rule(COMPUTED, Warned {
-        why: "options of Java that only a shell could compute from variables are not read",
-        remedy: "write ZooKeeper's properties out" }),
 
-    rule(EXTERNAL, Refused {
-        why: "options of Java that come from a file or from a command, such as $(cat FILE), are not read, and may require a login",
-        remedy: "replace each @FILE and $(…) among Java's options with the options that it stands for" }),
+    rule(UNREAD, Refused {
+        why: "options of Java that come from a file, a command such as $(cat FILE), a loop, an array or an edited variable are not read, and may require a login",
+        remedy: "write those options out in the variable that passes them to Java" }),
     rule("quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl", Refused {
         why: "the nodes of an ensemble do not log in to each other with SASL",
         remedy: "replace it with sslQuorum=true and certificates" }),

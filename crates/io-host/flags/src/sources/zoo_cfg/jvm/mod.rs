@@ -12,7 +12,7 @@ use super::table;
 use crate::env::Environment;
 use crate::program::Program;
 use crate::sources::args::JvmArgs;
-use script::{Shell, UNKNOWN, is_external};
+use script::{Shell, UNKNOWN, is_unread};
 use std::path::Path;
 use treatment::Notices;
 
@@ -135,8 +135,8 @@ impl Launch<'_> {
         report_unread(&shell, &names, &mut notices, |key, value| {
             explicit.contains_key(key) || keys.get(key).is_some_and(|it| it == value)
         });
-        // Code or options that were not read may have a list.
-        let is_complete = shell.incomplete.is_empty() && !keys.contains_key(table::COMPUTED);
+        // A script that was not found may have a list.
+        let is_complete = shell.incomplete.is_empty();
         let is_old = self.args.zookeeper_bin_dir.as_deref().is_some_and(is_of_version_3_4);
         let words = if is_old && is_complete { WORDS_OF_3_4 } else { WORDS_WITHOUT_LIST };
         keys.entry(WORDS.into()).or_insert_with(|| words.into());
@@ -178,8 +178,7 @@ fn report_unread(
     let unsettled = |text: &str| {
         let mut keys = parse(text);
         // Outside the variables for Java's options, a computed word may be anything.
-        keys.remove(table::COMPUTED);
-        keys.remove(table::EXTERNAL);
+        keys.remove(table::UNREAD);
         keys.retain(|key, value| !is_settled(key, value));
         keys
     };
@@ -189,8 +188,13 @@ fn report_unread(
         }
     }
     for path in &shell.incomplete {
-        let why = "it includes code that is absent or computed, so properties may be missing";
+        let why = "it includes a script that is absent, so properties may be missing";
         notices.warn(path.to_string_lossy(), why, "include it as `. /FULL/PATH`");
+    }
+    for path in &shell.with_computed_code {
+        let why = "it runs computed code, as `eval` or `export $(…)` do, which is not read and may require a login";
+        let remedy = "write the assignments out, or include them as `. /FULL/PATH`";
+        notices.refuse(path.to_string_lossy(), why, remedy);
     }
     for (name, words) in &shell.variables {
         if name.starts_with("TRIMARAN_") && !shell.inherited.contains_key(name) {
@@ -240,8 +244,7 @@ fn property(option: &str) -> Option<(String, String)> {
             name.strip_prefix("-D").filter(|it| UNPREFIXED.contains(it)).unwrap_or(name)
         }
         None if name.starts_with("-javaagent:") => return Some(("-javaagent".into(), name.into())),
-        None if is_external(name) => return Some((table::EXTERNAL.into(), "true".into())),
-        None if name.starts_with(UNKNOWN) => return Some((table::COMPUTED.into(), "true".into())),
+        None if is_unread(name) => return Some((table::UNREAD.into(), "true".into())),
         None => return None,
     };
     Some((key.into(), value.trim_matches(['"', '\'']).into()))

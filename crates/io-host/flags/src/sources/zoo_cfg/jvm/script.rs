@@ -11,8 +11,11 @@ use std::str::Chars;
 /// Stands for the part of a value that only a shell could compute. No real variable can hold it.
 pub(super) const UNKNOWN: char = '\0';
 
-/// Stands for the output of a command. It begins with [`UNKNOWN`].
-const OUTPUT: &str = "\0@";
+/// The commands that take assignments as their arguments.
+const DECLARATIONS: [&str; 5] = ["declare", "export", "local", "readonly", "typeset"];
+
+/// The commands that assign input or formatted text to the variables that they name.
+const READERS: [&str; 4] = ["mapfile", "printf", "read", "readarray"];
 
 /// Bounds the scripts that are read, and the levels of quotes and expansions.
 const NESTING_MAX: usize = 32;
@@ -27,8 +30,10 @@ pub(super) struct Shell {
     pub(super) variables: BTreeMap<String, String>,
     /// The words of commands and of conditional assignments, by their script.
     pub(super) unfollowed: BTreeMap<PathBuf, String>,
-    /// The scripts that include code that cannot be found.
+    /// The scripts that include one that cannot be found.
     pub(super) incomplete: BTreeSet<PathBuf>,
+    /// The scripts that evaluate code, or include it by a computed name.
+    pub(super) with_computed_code: BTreeSet<PathBuf>,
     /// The properties in the text of each script, whatever the syntax around them.
     named: BTreeMap<PathBuf, BTreeSet<String>>,
     /// All that was assigned to the variables of clients.
@@ -151,21 +156,14 @@ impl Shell {
         let mut outer_blocks = self.blocks;
         self.blocks += usize::from(is_guarded);
         match rest.as_slice() {
-            ["." | "source", name, ..]
-                if name.contains(UNKNOWN) || self.blocks == 0 && !Path::new(name).exists() =>
-            {
+            _ if is_computed_code(words, &rest) => {
+                self.with_computed_code.insert(path.into());
+            }
+            ["." | "source", name, ..] if self.blocks == 0 && !Path::new(name).exists() => {
                 self.incomplete.insert(path.into());
             }
             ["." | "source", name, ..] => self.source(Path::new(name))?,
-            // Such as `export $(cat FILE)`, but not `if $cygwin`.
-            ["eval", code, ..] | [code]
-                if code.starts_with(UNKNOWN)
-                    && !matches!(words, [.., it, _] if ["if", "while", "until"].contains(&it.as_str())) =>
-            {
-                self.incomplete.insert(path.into());
-                self.skip(&rest.join(" "), path);
-            }
-            [name, "in", ..] if words.iter().any(|it| it == "for") => {
+            [name, "in", ..] | [name] if words.iter().any(|it| it == "for") => {
                 self.variables.insert((*name).into(), UNKNOWN.into());
                 self.skip(&rest.join(" "), path);
             }
@@ -188,10 +186,28 @@ impl Shell {
                     self.assign(name, value, path);
                 }
             }
-            _ => self.skip(&rest.join(" ").replace("=-D", " -D"), path),
+            _ => self.skip_command(&rest, path),
         }
         self.blocks = outer_blocks;
         Ok(())
+    }
+
+    /// Records a command that is not followed, and makes the variables unknown that it may fill with unread text.
+    fn skip_command(&mut self, words: &[&str], path: &Path) {
+        self.skip(&words.join(" ").replace("=-D", " -D"), path);
+        let mut names = Vec::new();
+        if let Some(reader) = words.iter().position(|it| READERS.contains(it)) {
+            names.extend(["REPLY", "MAPFILE"]);
+            names.extend(&words[reader + 1..]);
+        }
+        for (name, value) in words.iter().filter_map(|it| it.split_once('=')) {
+            if has_unread_options(value) {
+                names.push(name.trim_end_matches('+'));
+            }
+        }
+        for name in names {
+            self.variables.insert(name.into(), UNKNOWN.into());
+        }
     }
 
     fn assign(&mut self, target: &str, value: &str, path: &Path) {
@@ -208,22 +224,19 @@ impl Shell {
             // Options are judged one by one. An inherited variable stays, because the usual condition is that it is not set.
             let is_options = |text: &str| text.split_whitespace().any(|it| it.starts_with('-'));
             let has_options = is_options(value) || self.get(name).is_some_and(is_options);
-            let is_unread = |text: &str| text.split_whitespace().any(is_external);
-            let has_external = is_unread(value) || self.get(name).is_some_and(is_unread);
             let is_inherited = match self.inherited.get(name) {
                 // An empty variable meets the usual condition too.
-                Some(inherited) if inherited.is_empty() => !has_external,
+                Some(inherited) if inherited.trim().is_empty() => !has_unread_options(value),
                 inherited => inherited.is_some(),
             };
-            if !has_options && !is_inherited {
-                let unknown = if has_external { OUTPUT.into() } else { UNKNOWN.into() };
-                self.variables.insert(name.into(), unknown);
+            let stays_empty = value.trim().is_empty() && self.get(name).is_none();
+            if !has_options && !is_inherited && !stays_empty {
+                self.variables.insert(name.into(), UNKNOWN.into());
             } else if name == target {
                 self.mark_dropped(name, value);
             }
-            if has_options && is_unread(value) {
-                let kept = self.variables.entry(name.into()).or_default();
-                *kept = format!("{kept} {OUTPUT}");
+            if has_options && has_unread_options(value) {
+                self.variables.entry(name.into()).or_default().extend([' ', UNKNOWN]);
             }
         }
     }
@@ -250,7 +263,7 @@ impl Shell {
     }
 
     /// Reads up to one of `ends`, which it leaves. It removes quotes, and expands variables.
-    fn word(&self, text: &mut Text<'_>, ends: &str, depth: usize) -> String {
+    fn word(&mut self, text: &mut Text<'_>, ends: &str, depth: usize) -> String {
         let is_quoted = ends == "\"";
         let mut word = String::new();
         while let Some(next) = text.next_if(|it| !ends.contains(*it)) {
@@ -263,7 +276,7 @@ impl Shell {
                 },
                 '\'' if !is_quoted => word.extend(text.take_while(|it| *it != '\'')),
                 '"' => word += &self.enclosed(text, "\"", depth),
-                '`' => word += &computed(OUTPUT, &self.enclosed(text, "`", depth)),
+                '`' => word += &computed(&self.enclosed(text, "`", depth)),
                 '(' if ends == ")" => word += &self.enclosed(text, ")", depth),
                 '$' => word += &self.expansion(text, depth),
                 _ => word.push(next),
@@ -272,16 +285,16 @@ impl Shell {
         word
     }
 
-    fn enclosed(&self, text: &mut Text<'_>, end: &str, depth: usize) -> String {
+    fn enclosed(&mut self, text: &mut Text<'_>, end: &str, depth: usize) -> String {
         let inner = self.word(text, end, depth + 1);
         text.next();
         inner
     }
 
     /// Reads what follows a `$`.
-    fn expansion(&self, text: &mut Text<'_>, depth: usize) -> String {
+    fn expansion(&mut self, text: &mut Text<'_>, depth: usize) -> String {
         if text.next_if_eq(&'(').is_some() {
-            return computed(OUTPUT, &self.enclosed(text, ")", depth));
+            return computed(&self.enclosed(text, ")", depth));
         }
         let has_braces = text.next_if_eq(&'{').is_some();
         let mut name = String::new();
@@ -289,18 +302,31 @@ impl Shell {
             name.push(letter);
         }
         let operation = if has_braces { self.enclosed(text, "}", depth) } else { String::new() };
+        let is_argument = name.starts_with(|it: char| it.is_ascii_digit())
+            || name.is_empty() && !has_braces && text.next_if(|it| "@*".contains(*it)).is_some();
+        if is_argument {
+            return computed(&operation);
+        }
+        let assigned = operation.trim_start_matches(':').strip_prefix('=');
+        if self.get(&name).is_none() && assigned.is_some_and(has_unread_options) {
+            self.variables.insert(name.clone(), UNKNOWN.into());
+        }
         let value = self.get(&name).unwrap_or_default();
         if let Some(alternative) = operation.trim_start_matches(':').strip_prefix('+') {
             return match value {
                 "" => String::new(),
-                _ if value.starts_with(UNKNOWN) => computed(UNKNOWN, alternative),
-                _ => alternative.into(),
+                _ if !value.starts_with(UNKNOWN) => alternative.into(),
+                // A space in it may begin a new option.
+                _ if alternative.contains(char::is_whitespace) => {
+                    format!(" {}", computed(alternative))
+                }
+                _ => computed(alternative),
             };
         }
         match operation.trim_start_matches(':').strip_prefix(['-', '=']) {
             Some(default) => self.get(&name).unwrap_or(default).into(),
             // An edit such as `${NAME/A/B}` may keep the properties of the value.
-            None if !operation.is_empty() => computed(UNKNOWN, &format!("{value} {operation}")),
+            None if !operation.is_empty() => computed(&format!("{value} {operation}")),
             None if name.is_empty() => "$".into(),
             None => value.into(),
         }
@@ -330,14 +356,32 @@ fn skip_here_document(text: &mut Text<'_>, delimiter: &str) {
     }
 }
 
-/// Whether an option of Java stands for the content of a file, or for the output of a command.
-pub(super) fn is_external(option: &str) -> bool {
-    [OUTPUT, "@", "-XX:VMOptionsFile"].iter().any(|start| option.starts_with(start))
+/// Whether a command runs text that may set any variable. `rest` is its `words` without the leading keywords.
+fn is_computed_code(words: &[String], rest: &[&str]) -> bool {
+    let is_declaration = words.iter().any(|it| DECLARATIONS.contains(&it.as_str()));
+    // ZooKeeper's own script has `if $cygwin`.
+    let is_condition =
+        matches!(words, [.., it, _] if ["if", "while", "until"].contains(&it.as_str()));
+    match rest {
+        ["eval", ..] => true,
+        ["." | "source", name, ..] => name.contains(UNKNOWN),
+        [code] => code.starts_with(UNKNOWN) && !is_condition,
+        _ => is_declaration && rest.iter().any(|it| it.starts_with(UNKNOWN)),
+    }
+}
+
+/// Whether an option of Java stands for the content of a file, or for text that only a shell could compute.
+pub(super) fn is_unread(option: &str) -> bool {
+    option.starts_with([UNKNOWN, '@']) || option.starts_with("-XX:VMOptionsFile")
+}
+
+fn has_unread_options(options: &str) -> bool {
+    options.split_whitespace().any(is_unread)
 }
 
 /// What `code` expands to. The properties in it stay with an unknown value, so that they are noticed, but not used.
-fn computed(unknown: impl Into<String>, code: &str) -> String {
-    let mut result = unknown.into();
+fn computed(code: &str) -> String {
+    let mut result = String::from(UNKNOWN);
     for word in code.split_whitespace().filter(|it| it.starts_with("-D")) {
         result += &format!(" {word}{UNKNOWN}");
     }

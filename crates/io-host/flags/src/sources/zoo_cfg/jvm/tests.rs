@@ -129,6 +129,23 @@ fn options_from_a_file_or_a_command_are_refused() {
         "[ -r f ] && JVMFLAGS=\"-Xmx1g @f\"",
         "if [ -r f ]; then JVMFLAGS=@f; fi",
         "if [ -r f ]; then JVMFLAGS=$(cat f); else JVMFLAGS=; fi",
+        "JVMFLAGS=-Xmx1g; for o in $(cat f); do JVMFLAGS=\"$JVMFLAGS $o\"; done",
+        "JVMFLAGS=-Xmx1g; while IFS= read -r o; do JVMFLAGS+=\" $o\"; done < f",
+        "while read; do JVMFLAGS=\"$JVMFLAGS $REPLY\"; done < f",
+        "read JVMFLAGS < f",
+        "mapfile -t A < f; JVMFLAGS=${A[*]}",
+        "A=(-Xmx1g $(cat f)); JVMFLAGS=${A[*]}",
+        "printf -v JVMFLAGS %s \"$(cat f)\"",
+        "declare -x JVMFLAGS=$(cat f)",
+        "export A JVMFLAGS=@f",
+        "JVMFLAGS=$(cat f) 2>/dev/null",
+        ": ${JVMFLAGS:=$(cat f)}",
+        "A=$(cat f); JVMFLAGS=${A//x/y}",
+        "A=$(cat f); JVMFLAGS=\"-Xmx1g${A:+ $A}\"",
+        "A=$(cat f); B=A; JVMFLAGS=${!B}",
+        "if true; then JVMFLAGS=; fi; JVMFLAGS=${JVMFLAGS:-$(cat f)}",
+        "add() { JVMFLAGS=\"$JVMFLAGS $1\"; }; add \"$(cat f)\"",
+        "set -- $(cat f); JVMFLAGS=\"-Xmx1g $*\"",
         &nested,
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
@@ -142,6 +159,9 @@ fn options_from_a_file_or_a_command_are_refused() {
         "A=$(hostname); if true; then A=-$A; fi; JVMFLAGS=-Xloggc:gc$A.log",
         "if true; then A=$(size); fi; JVMFLAGS=-Xmx$A",
         "if true; then A=$(date); fi; echo $A @b",
+        "if true; then A=-verbose:gc; else A=; fi; JVMFLAGS=\"-Xmx1g $A\"",
+        "if true; then JVMFLAGS=\"$JVMFLAGS $UNSET\"; fi",
+        "read SIZE < f; JVMFLAGS=-Xmx$SIZE; export JVMFLAGS; echo \"JVMFLAGS=$JVMFLAGS\"",
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_ok(), "{script}");
@@ -151,7 +171,6 @@ fn options_from_a_file_or_a_command_are_refused() {
 #[test]
 fn options_that_are_lost_get_a_warning() {
     for option in [
-        "${A/a/b}",
         "-javaagent:a.jar=1",
         "-DskipACL=yes",
         "-Dzookeeper.dynamicConfigFile=f",
@@ -201,18 +220,28 @@ fn only_a_line_for_java_is_changed() {
     assert_eq!(with_jvm_options(&of_etcd), of_etcd);
 }
 
+/// It caused only a warning, although it may require a login.
 #[test]
-fn included_code_that_is_not_read_gets_a_warning() {
+fn computed_code_is_refused() {
     for script in [
         "for f in /a/*; do . $f; done",
         "export $(cat f)",
         "$(print-exports)",
         "if export $(cat f); then :; fi",
+        "export A=1 $(cat f)",
         "eval \"$(cat f)\"",
+        "eval JVMFLAGS=\\$$NAME",
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
-        assert_eq!(cfg.notices.warnings.len(), 1, "{script}");
+        assert!(cfg.notices.check().is_err_and(|it| it.contains("computed code")), "{script}");
     }
+}
+
+#[test]
+fn an_included_script_that_is_absent_gets_a_warning() {
+    let cfg = started(Program::ZkServer, &[], &[("java.env", ". /no/such/script")]);
+    assert_eq!(cfg.notices.warnings.len(), 1);
+    assert!(cfg.notices.refusals.is_empty());
 }
 
 #[test]
@@ -232,5 +261,5 @@ fn the_logging_configuration_of_druid_gets_a_warning() {
 fn a_computed_condition_is_no_included_code() {
     let script = "is_old=$(probe)\nif $is_old; then LIBS=a; fi";
     let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
-    assert!(cfg.notices.warnings.is_empty());
+    assert!(cfg.notices.warnings.is_empty() && cfg.notices.refusals.is_empty());
 }

@@ -112,7 +112,8 @@ impl Repair {
     }
 
     /// A replica that is created during a repair may replace one that an older copy of the directory lacks. It is then
-    /// repaired too, if the shard's other holders are a majority.
+    /// repaired too, if the shard's other holders can be a majority. During a move the group may have more voters
+    /// than its founders or its assigned nodes, so neither of those decides.
     pub(super) fn on_new_replica(
         &mut self,
         host: &mut ReplicaHost,
@@ -122,12 +123,10 @@ impl Repair {
     ) {
         let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
         if matches!(self.damage, Some((_, RepairStage::CatchingUp)))
-            && shard.is_some_and(|shard| shard.nodes.len() >= 3)
+            && shard.is_some_and(|shard| shard.holders.len() >= 3)
         {
             let ctx = host.prng.next();
-            host.with_replica(now, out, group, |it, turn| {
-                it.lose_vote(turn, ctx, GroupId::METADATA)
-            });
+            host.with_replica(now, out, group, |it, turn| it.lose_vote(turn, ctx, group));
         }
     }
 

@@ -87,7 +87,7 @@ impl Replica {
     }
 
     /// Begins a repair from peers. The log is kept: it is a state that this replica was once in. In the group
-    /// `reminded` the leader has judged that a repair is possible; this replica's own membership may be outdated.
+    /// `reminded` the leader or the metadata shows that a repair is possible; this replica's own membership may be outdated.
     pub(crate) fn lose_vote(&mut self, turn: &mut TurnContext<'_>, ctx: u64, reminded: GroupId) {
         let is_repairable = self.log.sender.group == reminded || self.can_repair(self.log.me);
         if self.healing.is_none() && is_repairable {

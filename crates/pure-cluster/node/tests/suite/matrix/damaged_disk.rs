@@ -509,3 +509,33 @@ fn a_rescue_does_not_take_the_log_of_a_removed_replica_for_that_of_its_successor
     let chosen = rescue::choose(&[look(2), look(4)]).unwrap();
     assert_eq!(chosen.iter().find(|it| it.group == SHARD).unwrap().held, None);
 }
+
+/// The empty replica voted, because only two nodes were assigned, and it elected one that lacked a write.
+#[test]
+fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
+    let cluster = &mut cluster_with_one_shard();
+    place(cluster, [2, 3, 4]);
+    cluster.run(is_settled);
+    cluster.kill(4);
+    wait(cluster, Duration::from_secs(2));
+    write_to_shard(cluster, "last");
+    // The stalled disks keep the group from changing its voters.
+    cluster.stalled.extend([2, 3]);
+    let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap().id;
+    let change = KeyspaceChange::Replicate { keyspace, replicas: 2 };
+    cluster.ask(0, plain(Body::ChangeKeyspaces(change)));
+    cluster.run(|it| metadata(it).keyspaces().shard(SHARD).unwrap().nodes.len() == 2);
+    cluster.kill(2);
+    lose_shard_checkpoints(cluster, 3, true);
+    damage_log(&mut cluster.disks[3]);
+    cluster.stalled.clear();
+
+    cluster.start(3);
+    cluster.start(4);
+    cluster.run(|it| lane(it, 3).holds(SHARD));
+    wait(cluster, Duration::from_secs(5));
+    assert!(!lane(cluster, 3).leads(SHARD) && !lane(cluster, 4).leads(SHARD));
+    cluster.start(2);
+    cluster.run(|it| !lane(it, 3).is_healing() && is_settled(it));
+    write_to_shard(cluster, "after");
+}

@@ -40,13 +40,16 @@ pub(crate) fn run(args: &[&str]) -> Result {
         print!("{HELP}");
         return Ok(());
     }
+    if let ["--build"] = args {
+        // It installs nothing, because `.ci/run` may kill it at any moment.
+        return build_suites();
+    }
     let nextest = Nextest::prepare()?;
     match args {
         [] => {
             nextest.run(&[], ALL)?;
             run_doc_tests()?;
         }
-        ["--build"] => return Ok(()),
         ["--long"] => nextest.run_long()?,
         filters => return nextest.run(&[], &[ALL, filters].concat()),
     }
@@ -61,6 +64,11 @@ pub(crate) fn run_full_size() -> Result {
     run_doc_tests()?;
     nextest.run_other_protocols(&[FULL_SIZE], "package(node) | package(server) | package(cli)")?;
     traces::compare(traces::Size::Full)
+}
+
+/// Builds the integration tests, and the programs that they run.
+fn build_suites() -> Result {
+    shell::run(&[], &format!("cargo build --profile checked {CHECKED} --examples --test suite"))
 }
 
 /// nextest cannot run them.
@@ -82,10 +90,7 @@ impl Nextest {
             Ok(path) => path,
             Err(_) => etcd::install()?.display().to_string(),
         };
-        shell::run(
-            &[],
-            &format!("cargo build --profile checked {CHECKED} --examples --test suite"),
-        )?;
+        build_suites()?;
         Ok(Self { etcd })
     }
 

@@ -234,6 +234,9 @@ fn parse(options: &str) -> Keys {
 
 /// The key and the value of an option. The key keeps its dash unless it means the same as one in a `zoo.cfg`.
 fn property(option: &str) -> Option<(String, String)> {
+    if is_unread(option) {
+        return Some((table::UNREAD.into(), "true".into()));
+    }
     let (name, value) = option.split_once('=').unwrap_or((option, ""));
     let key = match name.strip_prefix("-Dzookeeper.") {
         // ZooKeeper reads these only from its file.
@@ -244,7 +247,6 @@ fn property(option: &str) -> Option<(String, String)> {
             name.strip_prefix("-D").filter(|it| UNPREFIXED.contains(it)).unwrap_or(name)
         }
         None if name.starts_with("-javaagent:") => return Some(("-javaagent".into(), name.into())),
-        None if is_unread(name) => return Some((table::UNREAD.into(), "true".into())),
         None => return None,
     };
     Some((key.into(), value.trim_matches(['"', '\'']).into()))

@@ -231,7 +231,12 @@ impl Shell {
             };
             let stays_empty = value.trim().is_empty() && self.get(name).is_none();
             if !has_options && !is_inherited && !stays_empty {
-                self.variables.insert(name.into(), UNKNOWN.into());
+                let mut unknown = String::from(UNKNOWN);
+                // A space in it may begin a new option.
+                if value.contains(char::is_whitespace) && has_unread_options(value) {
+                    unknown.extend([' ', UNKNOWN]);
+                }
+                self.variables.insert(name.into(), unknown);
             } else if name == target {
                 self.mark_dropped(name, value);
             }
@@ -320,6 +325,7 @@ impl Shell {
                 _ if alternative.contains(char::is_whitespace) => {
                     format!(" {}", computed(alternative))
                 }
+                _ if alternative.starts_with("-X") => alternative.into(),
                 _ => computed(alternative),
             };
         }
@@ -364,15 +370,22 @@ fn is_computed_code(words: &[String], rest: &[&str]) -> bool {
         matches!(words, [.., it, _] if ["if", "while", "until"].contains(&it.as_str()));
     match rest {
         ["eval", ..] => true,
-        ["." | "source", name, ..] => name.contains(UNKNOWN),
+        ["." | "source", name, ..] => name.contains(UNKNOWN) || is_pipe(name),
         [code] => code.starts_with(UNKNOWN) && !is_condition,
         _ => is_declaration && rest.iter().any(|it| it.starts_with(UNKNOWN)),
     }
 }
 
+/// Whether a file name stands for the output of a command. The reader has dropped the `<` of `<(…)`.
+fn is_pipe(name: &str) -> bool {
+    name.starts_with('(') || name == "/dev/stdin" || name.starts_with("/dev/fd/")
+}
+
 /// Whether an option of Java stands for the content of a file, or for text that only a shell could compute.
 pub(super) fn is_unread(option: &str) -> bool {
-    option.starts_with([UNKNOWN, '@']) || option.starts_with("-XX:VMOptionsFile")
+    let name = option.split_once('=').map_or(option, |(name, _)| name);
+    let has_computed_name = name.starts_with("-D") && name.contains(UNKNOWN);
+    has_computed_name || name.starts_with([UNKNOWN, '@']) || name.starts_with("-XX:VMOptionsFile")
 }
 
 fn has_unread_options(options: &str) -> bool {

@@ -146,6 +146,10 @@ fn options_from_a_file_or_a_command_are_refused() {
         "if true; then JVMFLAGS=; fi; JVMFLAGS=${JVMFLAGS:-$(cat f)}",
         "add() { JVMFLAGS=\"$JVMFLAGS $1\"; }; add \"$(cat f)\"",
         "set -- $(cat f); JVMFLAGS=\"-Xmx1g $*\"",
+        "for p in $(cat f); do JVMFLAGS=\"$JVMFLAGS -D$p\"; done",
+        "while IFS== read k v; do JVMFLAGS=\"$JVMFLAGS -Dzookeeper.$k=$v\"; done < f",
+        "JVMFLAGS=-D$(cat f)",
+        "for o in $(cat f); do A=\"$A $o\"; done; JVMFLAGS=-Xmx1g$A",
         &nested,
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
@@ -159,6 +163,7 @@ fn options_from_a_file_or_a_command_are_refused() {
         "A=$(hostname); if true; then A=-$A; fi; JVMFLAGS=-Xloggc:gc$A.log",
         "if true; then A=$(size); fi; JVMFLAGS=-Xmx$A",
         "if true; then A=$(date); fi; echo $A @b",
+        "A=$(size); JVMFLAGS=\"$JVMFLAGS ${A:+-Xmx$A}\"",
         "if true; then A=-verbose:gc; else A=; fi; JVMFLAGS=\"-Xmx1g $A\"",
         "if true; then JVMFLAGS=\"$JVMFLAGS $UNSET\"; fi",
         "read SIZE < f; JVMFLAGS=-Xmx$SIZE; export JVMFLAGS; echo \"JVMFLAGS=$JVMFLAGS\"",
@@ -231,6 +236,8 @@ fn computed_code_is_refused() {
         "export A=1 $(cat f)",
         "eval \"$(cat f)\"",
         "eval JVMFLAGS=\\$$NAME",
+        "if [ -r f ]; then source <(decrypt f); fi",
+        "decrypt f | . /dev/stdin",
     ] {
         let cfg = started(Program::ZkServer, &[], &[("java.env", script)]);
         assert!(cfg.notices.check().is_err_and(|it| it.contains("computed code")), "{script}");

@@ -325,7 +325,6 @@ impl Shell {
                 _ if alternative.contains(char::is_whitespace) => {
                     format!(" {}", computed(alternative))
                 }
-                _ if alternative.starts_with("-X") => alternative.into(),
                 _ => computed(alternative),
             };
         }

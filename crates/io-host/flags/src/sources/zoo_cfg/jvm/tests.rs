@@ -149,6 +149,7 @@ fn options_from_a_file_or_a_command_are_refused() {
         "for p in $(cat f); do JVMFLAGS=\"$JVMFLAGS -D$p\"; done",
         "while IFS== read k v; do JVMFLAGS=\"$JVMFLAGS -Dzookeeper.$k=$v\"; done < f",
         "JVMFLAGS=-D$(cat f)",
+        "A=$(size); JVMFLAGS=${A:+-Xmx$A}; JVMFLAGS=${JVMFLAGS:-@f}",
         "for o in $(cat f); do A=\"$A $o\"; done; JVMFLAGS=-Xmx1g$A",
         &nested,
     ] {
@@ -163,7 +164,6 @@ fn options_from_a_file_or_a_command_are_refused() {
         "A=$(hostname); if true; then A=-$A; fi; JVMFLAGS=-Xloggc:gc$A.log",
         "if true; then A=$(size); fi; JVMFLAGS=-Xmx$A",
         "if true; then A=$(date); fi; echo $A @b",
-        "A=$(size); JVMFLAGS=\"$JVMFLAGS ${A:+-Xmx$A}\"",
         "if true; then A=-verbose:gc; else A=; fi; JVMFLAGS=\"-Xmx1g $A\"",
         "if true; then JVMFLAGS=\"$JVMFLAGS $UNSET\"; fi",
         "read SIZE < f; JVMFLAGS=-Xmx$SIZE; export JVMFLAGS; echo \"JVMFLAGS=$JVMFLAGS\"",

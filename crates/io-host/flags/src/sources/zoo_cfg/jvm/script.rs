@@ -198,7 +198,7 @@ impl Shell {
         let mut names = Vec::new();
         if let Some(reader) = words.iter().position(|it| READERS.contains(it)) {
             names.extend(["REPLY", "MAPFILE"]);
-            names.extend(&words[reader + 1..]);
+            names.extend(words.iter().skip(reader + 1));
         }
         for (name, value) in words.iter().filter_map(|it| it.split_once('=')) {
             if has_unread_options(value) {

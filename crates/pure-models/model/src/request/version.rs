@@ -11,10 +11,12 @@ impl Version {
     pub const V1: Self = Self(1);
     /// The formats of release 0.2.
     pub const V2: Self = Self(2);
+    /// The formats of release 0.3.
+    pub const V3: Self = Self(3);
     /// The oldest version at which this build runs: the newest one of the previous release.
     pub const OLDEST: Self = Self::V1;
     /// The newest version that this build knows.
-    pub const NEWEST: Self = Self::V2;
+    pub const NEWEST: Self = Self::V3;
     /// The version after that, which only the tests of upgrades reach.
     pub const NEXT: Self = Self(Self::NEWEST.0 + 1);
 }

@@ -1,15 +1,15 @@
 //! Creates and removes local replicas until this node holds the shards that the metadata assigns to it.
 //!
 //! A shard can leave a node and come back, and the node can crash at any step. The new replica must neither use the
-//! entries of the old one nor forget its vote. So each replica has an incarnation, the metadata index at which the node
-//! became a holder. Its first log record voids the earlier records and repeats their vote. That record is durable
-//! before the first checkpoint is written, and a removal deletes the checkpoints before it releases the log, so no
-//! crash leaves a checkpoint without its log.
+//! entries of the old one nor forget its vote. So each replica belongs to one assignment, identified by the metadata
+//! index at which the node became a holder. Its first log record voids the earlier records and repeats their vote. That
+//! record is durable before the first checkpoint is written, and a removal deletes the checkpoints before it releases
+//! the log, so no crash leaves a checkpoint without its log.
 //!
-//! A repaired log has the incarnation of the disk, which does not tell successive replicas apart. Its removal therefore begins
-//! with a tombstone, a record that voids the log and keeps the vote. A start that finds one deletes the checkpoints.
+//! A repaired log does not record its assignment (see [`LogState`]). Its removal therefore begins with a tombstone, a
+//! record that voids the log and keeps the vote. A node that finds one at startup deletes the checkpoints.
 //!
-//! So a log without a checkpoint is that of a removed replica, unless the current metadata still assigns its incarnation.
+//! So a log without a checkpoint belongs to a removed replica, unless its assignment is still in the current metadata.
 //! Then the checkpoints were lost. The replica resumes if its log starts at index 1, because its first checkpoint follows from the
 //! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
 
@@ -23,7 +23,7 @@ use crate::host::storage::Storage;
 use crate::job::{JobKind, StoredCheckpoint};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
-use crate::replica::log::retained_vote::{RetainedVote, TOMBSTONE};
+use crate::replica::log::state::{LogState, RetainedVote};
 use crate::state::FIRST_ERA;
 use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -58,14 +58,75 @@ pub(crate) struct ShardReconciler {
     /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
     /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
-    /// The value is the record that must be durable first, or `None` once the deletion has begun.
-    clearing: BTreeMap<GroupId, Option<Lsn>>,
+    clearing: BTreeMap<GroupId, RemovalStep>,
     /// The votes of removed replicas. They bind the node if it holds the shard again.
     retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The logs that the start has found without a checkpoint, until it is known whether their replicas were removed.
-    orphans: BTreeMap<GroupId, GroupRecovered>,
+    orphans: BTreeMap<GroupId, Orphan>,
     /// The replicas that have lost their checkpoints and their log. Each is created again as one under repair.
     lost: BTreeSet<GroupId>,
+}
+
+/// A shard's log that had no checkpoint at startup.
+#[derive(Debug)]
+struct Orphan {
+    state: LogState,
+    log: GroupRecovered,
+}
+
+/// How far the removal of a replica's files has progressed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RemovalStep {
+    /// The tombstone at this position must be durable before the checkpoints are deleted.
+    AwaitingTombstone(Lsn),
+    /// The checkpoints can be deleted.
+    Ready,
+    /// A job is deleting the checkpoints.
+    Deleting,
+}
+
+/// How far the creation of a replica's files has progressed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CreationStep {
+    /// The log must be durable up to this position before the first checkpoint is written.
+    AwaitingRecord(Lsn),
+    /// A job is writing the first checkpoint.
+    WritingCheckpoint,
+}
+
+/// What the local metadata says about one shard and this node.
+#[derive(Clone, Copy, Debug)]
+struct AssignmentView {
+    /// The index of the entry that assigned the shard to this node, if it is assigned.
+    assignment: Option<Index>,
+    /// The applied index of the metadata.
+    applied: Index,
+    /// Whether a leader has confirmed that the metadata has everything this node applied before its restart.
+    is_current: bool,
+    /// See [`ShardReconciler::last_stored_metadata`].
+    last_stored: Option<Index>,
+}
+
+impl AssignmentView {
+    /// Whether a log without a checkpoint may belong to a replica that the shard still counts on.
+    ///
+    /// This avoids waiting for a leader where it can, because a node with a full disk may need the log's segments before
+    /// it can follow one.
+    fn may_need(self, state: LogState) -> bool {
+        match state {
+            LogState::Assigned(index) | LogState::Reassigned(index) => {
+                self.assignment == Some(index) || !self.is_current && index > self.applied
+            }
+            LogState::Repaired => {
+                // The log does not name its assignment, but no replica can have run for one that this disk never stored.
+                let was_stored = |index| self.last_stored.is_none_or(|last| index <= last);
+                let has_applied_all = self.last_stored.is_some_and(|last| last <= self.applied);
+                !(self.is_current || has_applied_all) || self.assignment.is_some_and(was_stored)
+            }
+            LogState::Permanent => true,
+            LogState::Removed => false,
+        }
+    }
 }
 
 /// A replica that is being created: first a log record, then an empty checkpoint.
@@ -75,16 +136,15 @@ struct Creation {
     founders: Vec<NodeId>,
     service: ServiceKind,
     protocol: ProtocolKind,
-    /// The incarnation that the metadata assigns. The records of a repaired log carry the disk's instead.
-    incarnation: Incarnation,
+    /// The index of the metadata entry that assigned the shard to this node.
+    assignment: Index,
     retained: RetainedVote,
-    /// The record that must be durable before the checkpoint; `None` once the checkpoint has begun.
-    waits_for: Option<Lsn>,
+    step: CreationStep,
 }
 
 impl Creation {
     const fn is_writing(&self) -> bool {
-        self.waits_for.is_none()
+        matches!(self.step, CreationStep::WritingCheckpoint)
     }
 
     /// A checkpoint without chunks stands for the empty state.
@@ -93,7 +153,7 @@ impl Creation {
             [] => Bytes::new(),
             founders => {
                 let voters = Voters::majority(founders.iter().copied());
-                Members::new(voters).since(self.incarnation.0).encode()
+                Members::new(voters).since(self.assignment.0).encode()
             }
         };
         Contents {
@@ -111,27 +171,30 @@ impl Creation {
 }
 
 impl ShardReconciler {
-    /// `orphans` are the logs in `wal` of the groups that have no checkpoint.
+    /// `logs` are the logs in `wal` of the groups that have no checkpoint.
     pub(crate) fn new(
         retained_votes: BTreeMap<GroupId, RetainedVote>,
-        mut orphans: BTreeMap<GroupId, GroupRecovered>,
+        logs: BTreeMap<GroupId, GroupRecovered>,
         lost: BTreeSet<GroupId>,
         last_stored_metadata: Option<Index>,
         wal: &mut Wal,
     ) -> Self {
-        orphans.retain(|group, log| {
-            if log.incarnation == TOMBSTONE {
-                wal.release(*group, Index(u64::MAX));
-                return false;
-            } else if base_of(log) > Index::ZERO {
+        let mut orphans = BTreeMap::new();
+        for (group, mut log) in logs {
+            let retained = retained_votes.get(&group);
+            let state = retained.map_or(LogState::without_records(group), |it| it.state);
+            if state == LogState::Removed {
+                wal.release(group, Index(u64::MAX));
+            } else if base_of(&log) > Index::ZERO {
                 // No replica can start from these entries. They stay on disk, because the checkpoints may be put back.
                 log.entries.clear();
+                orphans.insert(group, Orphan { state, log });
             } else if log.entries.is_empty() {
-                wal.release_held(*group);
-                return false;
+                wal.release_held(group);
+            } else {
+                orphans.insert(group, Orphan { state, log });
             }
-            true
-        });
+        }
         Self { last_stored_metadata, retained_votes, orphans, lost, ..Self::default() }
     }
 
@@ -167,7 +230,7 @@ impl ShardReconciler {
             }
             // A node under repair replays old metadata, which may name an earlier replica of a shard that has returned.
             if is_current || !is_damaged {
-                restore_incarnations(host);
+                reassign_repaired_logs(host);
             }
             if is_current && obsolete.is_empty() && self.in_transition().next().is_none() {
                 self.reconciled = applied;
@@ -212,26 +275,21 @@ impl ShardReconciler {
 
     /// Releases the logs without a checkpoint whose replicas the metadata does not assign to this node any more.
     fn release_removed(&mut self, host: &mut ReplicaHost, is_current: bool) {
-        self.orphans.retain(|group, log| {
+        self.orphans.retain(|group, Orphan { state, log }| {
             let Some(metadata) = host.metadata() else { return true };
-            let shard = metadata.keyspaces().shard(*group);
-            let is_assigned = if log.incarnation == host.own.owner.incarnation {
-                // Release 0.1 wrote no tombstones. But no replica can have run for an assignment that this disk has never seen.
-                let since = shard.and_then(|it| it.since(host.own.me));
-                let may_have_seen = |index| self.last_stored_metadata.is_none_or(|it| index <= it);
-                !is_current || since.is_some_and(may_have_seen)
-            } else {
-                // Applied metadata proves a removal without a leader. The node may need the freed segments to follow one.
-                let created = Index(log.incarnation.0);
-                shard.and_then(|it| it.since(host.own.me)) == Some(created)
-                    || !is_current && created > metadata.applied()
+            let view = AssignmentView {
+                assignment: metadata.keyspaces().shard(*group).and_then(|it| it.since(host.own.me)),
+                applied: metadata.applied(),
+                is_current,
+                last_stored: self.last_stored_metadata,
             };
-            let is_needed = is_assigned || self.creating.contains_key(group);
+            let is_needed = view.may_need(*state) || self.creating.contains_key(group);
             if !is_needed {
-                let retained =
-                    RetainedVote { incarnation: log.incarnation, promise: log.vote.take() };
+                let retained = RetainedVote { state: *state, promise: log.vote.take() };
                 match maybe_write_tombstone(host, *group, &retained) {
-                    Some(lsn) => _ = self.clearing.insert(*group, Some(lsn)),
+                    Some(lsn) => {
+                        self.clearing.insert(*group, RemovalStep::AwaitingTombstone(lsn));
+                    }
                     None => host.disk.wal.release_held(*group),
                 }
             }
@@ -253,30 +311,34 @@ impl ShardReconciler {
             let founds = since == shard.made && (has_log || !may_have_founded(shard, may_be_lost));
             let founders = if founds { shard.founders.clone() } else { Vec::new() };
             let keyspace = keyspaces.of_shard(shard.group)?;
-            Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
+            Some((shard.group, keyspace.service, keyspace.protocol, founders, since))
         };
         let missing: Vec<_> = keyspaces.shards().filter_map(missing).collect();
-        for (group, service, protocol, founders, incarnation) in missing {
+        for (group, service, protocol, founders, assignment) in missing {
             let orphan = self.orphans.get(&group);
-            if orphan.is_some_and(|log| base_of(log) > Index::ZERO) {
+            if orphan.is_some_and(|it| base_of(&it.log) > Index::ZERO) {
                 host.halt.get_or_insert(Halt::LostReplica(group));
                 return;
             }
-            let mut promise = self.retained_votes.remove(&group).and_then(|it| it.promise);
-            if orphan.is_none() {
+            let retained = self.retained_votes.remove(&group);
+            let RetainedVote { state: last_state, mut promise } =
+                retained.unwrap_or_else(|| RetainedVote::without_records(group));
+            let state = orphan.map_or(LogState::Assigned(assignment), |it| it.state);
+            // A log of this very assignment is resumed even if it has no entries: under Zab its vote also records the
+            // epoch whose empty history it has acknowledged.
+            if orphan.is_none() && last_state != state {
                 // A vote that this version cannot decode is kept as it is.
                 promise =
                     base::mutant!(OldReplicaVoteForgotten, promise, None).map(|(ballot, body)| {
                         (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
                     });
-                host.disk.wal.append(first_record(group, incarnation, promise.clone()));
+                append_first_record(host, group, state, promise.clone());
             }
-            let logged = orphan.map_or(incarnation, |log| log.incarnation);
-            let retained = RetainedVote { incarnation: logged, promise };
-            let waits_for = Some(host.disk.wal.last_lsn());
+            let retained = RetainedVote { state, promise };
+            let step = CreationStep::AwaitingRecord(host.disk.wal.last_lsn());
             self.creating.insert(
                 group,
-                Creation { founders, service, protocol, incarnation, retained, waits_for },
+                Creation { founders, service, protocol, assignment, retained, step },
             );
         }
     }
@@ -287,11 +349,16 @@ impl ShardReconciler {
         if self.creating.values().any(Creation::is_writing) {
             return;
         }
-        let begin = |(group, creation): (&GroupId, &mut Creation)| {
-            creation.waits_for.take_if(|lsn| *lsn <= host.disk.durable())?;
-            Some(creation.first_checkpoint(*group))
-        };
-        let batch: Vec<_> = self.creating.iter_mut().filter_map(begin).take(AT_ONCE).collect();
+        let mut batch = Vec::new();
+        for (group, creation) in &mut self.creating {
+            if let CreationStep::AwaitingRecord(lsn) = creation.step
+                && lsn <= host.disk.durable()
+                && batch.len() < AT_ONCE
+            {
+                creation.step = CreationStep::WritingCheckpoint;
+                batch.push(creation.first_checkpoint(*group));
+            }
+        }
         if !batch.is_empty() {
             out.push(Action::job(JobKind::create(&host.own.owner, host.disk.wal.key(), batch)));
         }
@@ -332,7 +399,7 @@ impl ShardReconciler {
         let mut stable = Stable { vote, durable: host.disk.durable(), ..Stable::default() };
         let orphan = self.orphans.remove(&group);
         let is_new = orphan.is_none();
-        if let Some(log) = orphan {
+        if let Some(Orphan { log, .. }) = orphan {
             let Ok(resumed) = with_log(stable, protocol, log) else {
                 host.halt.get_or_insert(Halt::LostReplica(group));
                 return;
@@ -383,15 +450,22 @@ impl ShardReconciler {
         let (retained, machine) = replica.into_parts();
         let tombstone = maybe_write_tombstone(host, group, &retained);
         self.retained_votes.insert(group, retained);
-        self.clearing.insert(group, Some(tombstone.unwrap_or(Lsn::ZERO)));
+        self.clearing
+            .insert(group, tombstone.map_or(RemovalStep::Ready, RemovalStep::AwaitingTombstone));
         out.push(Action::job(JobKind::drop_state(machine)));
     }
 
     /// Begins to delete the checkpoints of the removed replicas that wait for no tombstone.
     fn delete_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         let mut groups = BTreeSet::new();
-        for (group, waits_for) in &mut self.clearing {
-            if waits_for.take_if(|lsn| *lsn <= host.disk.durable()).is_some() {
+        for (group, step) in &mut self.clearing {
+            let is_ready = match *step {
+                RemovalStep::AwaitingTombstone(lsn) => lsn <= host.disk.durable(),
+                RemovalStep::Ready => true,
+                RemovalStep::Deleting => false,
+            };
+            if is_ready {
+                *step = RemovalStep::Deleting;
                 groups.insert(*group);
             }
         }
@@ -404,8 +478,8 @@ impl ShardReconciler {
     /// would leave checkpoints that seem to have lost their log.
     pub(crate) fn on_cleared(&mut self, disk: &mut Storage, groups: BTreeSet<GroupId>) {
         for group in groups {
-            invariant!(I243, self.clearing.get(&group) == Some(&None) && !self.is_creating(group));
-            self.clearing.remove(&group);
+            let step = self.clearing.remove(&group);
+            invariant!(I243, step == Some(RemovalStep::Deleting) && !self.is_creating(group));
             disk.wal.release(group, Index(u64::MAX));
         }
     }
@@ -417,24 +491,26 @@ fn maybe_write_tombstone(
     group: GroupId,
     retained: &RetainedVote,
 ) -> Option<Lsn> {
-    if retained.incarnation != host.own.owner.incarnation || host.groups.is_gone(group) {
+    if !retained.state.needs_tombstone() || host.groups.is_gone(group) {
         return None;
     }
-    Some(host.disk.wal.append(first_record(group, TOMBSTONE, retained.promise.clone())))
+    Some(append_first_record(host, group, LogState::Removed, retained.promise.clone()))
 }
 
-/// The first record of an incarnation voids those of earlier ones, so it must repeat their vote.
-fn first_record(
+/// Begins a log in the given state. The record voids the group's earlier ones, so it must repeat their vote.
+fn append_first_record(
+    host: &mut ReplicaHost,
     group: GroupId,
-    incarnation: Incarnation,
+    state: LogState,
     promise: Option<(Ballot, Bytes)>,
-) -> Record {
+) -> Lsn {
+    let incarnation = state.in_records(host.own.owner.incarnation);
     let empty = RecordKind::Restore { index: Index::ZERO, ballot: Ballot::ZERO, keep: false };
     let (kind, body) = match promise {
         Some((ballot, body)) => (RecordKind::Vote { ballot }, body),
         None => (empty, Bytes::new()),
     };
-    Record { group, incarnation, era: FIRST_ERA, kind, body }
+    host.disk.wal.append(Record { group, incarnation, era: FIRST_ERA, kind, body })
 }
 
 /// Whether a founder without a replica must assume that it has lost one, and would found a second, empty shard.
@@ -454,11 +530,11 @@ fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
         let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.members().has(me)) else {
             return false;
         };
-        // A replica that has lost its log does not know since when it exists.
-        if replica.log.sender.incarnation == host.own.owner.incarnation {
+        let (LogState::Assigned(created) | LogState::Reassigned(created)) = replica.log.state()
+        else {
+            // A repaired log may belong to any assignment of this shard.
             return is_current && shard.since(me).is_none();
-        }
-        let created = Index(replica.log.sender.incarnation.0);
+        };
         let moved = shard.since(me) != Some(created) && created <= metadata.applied();
         base::mutant!(ReplicaRemovedBeforeMove, moved, !shard.nodes.contains(&me))
     };
@@ -467,15 +543,15 @@ fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
     moved.chain(deleted).map(|(group, _)| group).collect()
 }
 
-/// A replica that has lost its log uses the incarnation of the disk until the metadata gives it back its own.
-fn restore_incarnations(host: &mut ReplicaHost) {
+/// Tells each replica with a repaired log which assignment it serves.
+fn reassign_repaired_logs(host: &mut ReplicaHost) {
     let shards = host.groups.range(GroupId::DEFAULT.next()..);
-    let lost = shards.filter(|(_, it)| it.log.sender.incarnation == host.own.owner.incarnation);
+    let lost = shards.filter(|(_, it)| it.log.state() == LogState::Repaired);
     let assigned = |group| host.metadata()?.keyspaces().shard(group)?.since(host.own.me);
     let lost: Vec<_> = lost.filter_map(|(group, _)| Some((group, assigned(group)?))).collect();
     for (group, since) in lost {
         if let Some(replica) = host.groups.get_mut(group) {
-            replica.log.set_incarnation(Incarnation(since.0));
+            replica.log.reassign(since);
         }
     }
 }
@@ -493,4 +569,41 @@ pub(crate) fn is_stale_sender(
     // Either the local metadata or the group's log may be behind.
     let named = groups.get(group).map_or(0, |replica| replica.log.members().incarnation(from));
     incarnation.0 < assigned.max(named) || metadata.members().incarnation(from) == Some(incarnation)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node that has no leader, and has applied the metadata up to `applied`. Its disk had the entries up to 10.
+    fn without_leader(assignment: Option<u64>, applied: u64) -> AssignmentView {
+        AssignmentView {
+            assignment: assignment.map(Index),
+            applied: Index(applied),
+            is_current: false,
+            last_stored: Some(Index(10)),
+        }
+    }
+
+    #[test]
+    fn an_assigned_log_is_needed_until_the_metadata_shows_the_end_of_its_assignment() {
+        let state = LogState::Assigned(Index(7));
+        assert!(without_leader(None, 6).may_need(state), "the assignment is not applied yet");
+        assert!(without_leader(Some(7), 10).may_need(state));
+        assert!(!without_leader(None, 8).may_need(state));
+        assert!(!without_leader(Some(9), 9).may_need(state), "the shard has left and returned");
+    }
+
+    /// Such a log was released only with a leader, which a node with a full disk may need those segments to follow.
+    #[test]
+    fn a_repaired_log_is_released_without_a_leader_once_all_stored_metadata_is_applied() {
+        let state = LogState::Repaired;
+        assert!(!without_leader(None, 10).may_need(state));
+        assert!(!without_leader(Some(11), 11).may_need(state), "a replica that has never run here");
+        assert!(without_leader(Some(7), 10).may_need(state));
+        assert!(without_leader(None, 9).may_need(state), "entry 10 may assign the shard");
+        let under_repair = AssignmentView { last_stored: None, ..without_leader(None, 10) };
+        assert!(under_repair.may_need(state));
+        assert!(!AssignmentView { is_current: true, ..under_repair }.may_need(state));
+    }
 }

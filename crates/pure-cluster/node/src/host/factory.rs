@@ -4,7 +4,7 @@ use crate::disk::restore::Restored;
 use crate::host::quota::SpaceLimits;
 use crate::peer::outgoing::Sender;
 use crate::replica::log::ReplicatedLog;
-use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::log::state::RetainedVote;
 use crate::replica::{Limits, Replica};
 use crate::state::FIRST_ERA;
 use base::prng::Prng;
@@ -55,7 +55,7 @@ impl Factory {
     ) -> Result<Replica, OpenError> {
         let Self { owner, protocol, timing, retention, limits, .. } = *self;
         let NewReplica { group, state, stable, first, non_voting, healing, retained } = new;
-        let incarnation = retained.incarnation;
+        let incarnation = retained.state.in_messages(owner.incarnation);
         let protocol = state.protocol.unwrap_or(protocol);
         let members = state.members.clone().unwrap_or_else(|| first.clone());
         let me = owner.node;
@@ -69,15 +69,12 @@ impl Factory {
         let sender = Sender { incarnation, ..self.sender(group) };
         let process = prng.next();
         let healing = healing.then(|| LogRepair::new(process, me, members));
-        let log = ReplicatedLog::new(protocol, &setup, sender, retained, limits.pending_bytes, now);
+        let disk = owner.incarnation;
+        let log =
+            ReplicatedLog::new(protocol, &setup, sender, retained, disk, limits.pending_bytes, now);
         let mut replica = Replica::new(log, state, &setup, first, process, limits, healing);
         behind.into_iter().for_each(|bytes| replica.checkpoints.stored.on_entry(bytes));
         Ok(replica)
-    }
-
-    /// The value for a group that this node has never hosted.
-    pub(crate) const fn no_retained_vote(&self) -> RetainedVote {
-        RetainedVote { incarnation: self.owner.incarnation, promise: None }
     }
 
     /// The sender of messages for a group, whether or not this node hosts it.

@@ -26,7 +26,7 @@ use crate::disk::values::{LoadFailure, Suspended, ValueLoader};
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response};
 use crate::job::values::StoredValues;
 use crate::job::{BuiltState, Install, InstallError, InstallSteps, JobKind, StoredCheckpoint};
-use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::log::state::RetainedVote;
 use crate::replica::quiescence::Quiescence;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::turn::TurnContext;
@@ -212,7 +212,7 @@ impl Replica {
             }
             if let Some(commit) = self.log.outbox.commit.take() {
                 let group = self.log.sender.group;
-                turn.wal.committed(turn.now, group, self.log.retained.incarnation, commit);
+                turn.wal.committed(turn.now, group, self.log.record_incarnation, commit);
                 self.apply(turn, commit);
             }
             self.failover.on_progress(turn, &self.log, self.state.place.ballot);

@@ -12,7 +12,7 @@ use super::v1;
 use crate::disk::restore::Restored;
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
-use crate::replica::log::retained_vote::{RetainedVote, TOMBSTONE};
+use crate::replica::log::state::{LogState, RetainedVote};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -59,7 +59,7 @@ pub(super) struct OpenedLog {
     pub(super) stables: BTreeMap<GroupId, Stable>,
     /// The shards whose checkpoints are all damaged, while the log is under repair too.
     pub(super) lost_shards: BTreeSet<GroupId>,
-    /// The incarnation and vote of every group that appears in the log.
+    /// The log state and vote of every group that appears in the log.
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The corruption of an earlier log, which stays quarantined until the node is repaired.
     pub(super) healing: Option<String>,
@@ -133,18 +133,16 @@ impl LogOpener<'_> {
         let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
         let (mut recovered, owner) = self.recover(disk, owner, &held)?;
         let healing = lost::marked(disk).map_err(BootError::Disk)?;
-        let retained = |found: &GroupRecovered| {
-            let incarnation = found.incarnation;
-            let promise = found.vote.clone();
-            RetainedVote { incarnation, promise }
-        };
-        let retained_votes =
-            recovered.groups.iter().map(|(group, found)| (*group, retained(found))).collect();
+        let mut retained_votes = BTreeMap::new();
+        for (group, found) in &recovered.groups {
+            let state = LogState::decode(*group, found.incarnation, owner.incarnation);
+            retained_votes.insert(*group, RetainedVote { state, promise: found.vote.clone() });
+        }
         let mut stables = BTreeMap::new();
         let mut lost_shards = BTreeSet::new();
         let mut skipped = Vec::new();
         for (group, state) in states {
-            if recovered.groups.get(group).is_some_and(|log| log.incarnation == TOMBSTONE) {
+            if retained_votes.get(group).is_some_and(|it| it.state == LogState::Removed) {
                 // The node stopped while it removed this replica.
                 continue;
             }

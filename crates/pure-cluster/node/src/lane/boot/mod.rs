@@ -32,6 +32,7 @@ use crate::job::values::listed;
 use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
+use crate::replica::log::state::{LogState, RetainedVote};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -371,7 +372,8 @@ pub fn read_groups(
         if base_of(&found) > Index::ZERO || found.entries.is_empty() {
             continue;
         }
-        if found.incarnation != owner.incarnation && !states.contains_key(&group) {
+        let state = LogState::decode(group, found.incarnation, owner.incarnation);
+        if matches!(state, LogState::Assigned(_)) && !states.contains_key(&group) {
             orphans.insert(group, found.incarnation);
         }
         // Without a checkpoint the protocol is unknown. Multi-Paxos keeps all that any of them needs.
@@ -470,7 +472,7 @@ fn assemble(
         let first = Members::new(voters);
         let healing = healing.is_some();
         let retained = retained_votes.remove(&group);
-        let retained = retained.unwrap_or_else(|| factory.no_retained_vote());
+        let retained = retained.unwrap_or_else(|| RetainedVote::without_records(group));
         let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
         let replica = factory.replica(new, &mut prng, now);
         groups.insert(group, replica.map_err(|error| BootError::Open { group, error })?);

@@ -9,14 +9,14 @@ mod backlog;
 pub(crate) mod failover;
 pub(crate) mod leadership;
 pub(crate) mod pending_changes;
-pub(crate) mod retained_vote;
+pub(crate) mod state;
 pub(crate) mod unapplied;
 
 use crate::disk::stall::STALL_ELECTIONS;
 use crate::event::{Action, Note, Response, Served};
 use crate::peer::outgoing::Sender;
 use crate::peer::wire::PeerMessage;
-use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::log::state::{LogState, RetainedVote};
 use crate::replica::log::unapplied::Unapplied;
 use crate::replica::turn::TurnContext;
 use alloc::collections::BTreeMap;
@@ -49,8 +49,10 @@ pub(crate) struct ReplicatedLog {
     pub(super) unapplied: Unapplied,
     /// The protocol was stepped, and its output is still in `outbox`.
     has_output: bool,
-    /// The incarnation on this replica's log records, and its newest vote.
+    /// The state of this replica's log, and its newest vote.
     pub(super) retained: RetainedVote,
+    /// The incarnation in this replica's log records. It never changes while the replica runs.
+    pub(super) record_incarnation: Incarnation,
     pub(super) lead: Lead,
     /// When `lead` last changed, by the node's clock.
     pub(crate) lead_since: Time,
@@ -80,6 +82,7 @@ impl ReplicatedLog {
         setup: &Setup,
         sender: Sender,
         retained: RetainedVote,
+        disk: Incarnation,
         pending_bytes_max: usize,
         now: Time,
     ) -> Self {
@@ -95,6 +98,7 @@ impl ReplicatedLog {
             outbox: Outbox::default(),
             unapplied: Unapplied::default(),
             has_output: false,
+            record_incarnation: retained.state.in_records(disk),
             retained,
             lead: Lead { ballot: status.ballot, leader: status.leader },
             lead_since: now,
@@ -173,7 +177,7 @@ impl ReplicatedLog {
     ) {
         self.has_output = false;
         let Sender { group, era, .. } = self.sender;
-        let incarnation = self.retained.incarnation;
+        let incarnation = self.record_incarnation;
         for write in self.outbox.writes.drain(..) {
             match &write {
                 Write::Entry { entry, .. } | Write::Slot { entry, .. } => {
@@ -213,7 +217,7 @@ impl ReplicatedLog {
         {
             return;
         }
-        let incarnation = self.retained.incarnation;
+        let incarnation = self.record_incarnation;
         let writes = self.protocol.uncommitted();
         if !writes.is_empty() {
             // The last space is for the writes that free some.
@@ -272,10 +276,16 @@ impl ReplicatedLog {
         late && !advanced
     }
 
-    /// Changes the incarnation in this replica's messages. Its log records keep theirs.
-    pub(crate) fn set_incarnation(&mut self, incarnation: Incarnation) {
-        self.sender.incarnation = incarnation;
-        self.protocol.set_incarnation(incarnation.0);
+    pub(crate) const fn state(&self) -> LogState {
+        self.retained.state
+    }
+
+    /// Tells a replica with a repaired log which assignment it serves, so that its peers accept its messages again.
+    pub(crate) fn reassign(&mut self, assignment: Index) {
+        base::invariant!(I243, self.retained.state == LogState::Repaired);
+        self.retained.state = LogState::Reassigned(assignment);
+        self.sender.incarnation = Incarnation(assignment.0);
+        self.protocol.set_incarnation(assignment.0);
     }
 
     /// Sends a message to another replica of the group.

@@ -3,14 +3,18 @@
 use super::driver::KEY;
 use super::{Client, History, Keyspace, Site, WayIn, rows};
 use crate::emptied::is_ready;
-use crate::harness::{Cluster, NAMES, about, get, options, plain, put, result, revision};
+use crate::harness::{
+    Cluster, NAMES, about, as_administrator, get, options, plain, put, result, revision,
+};
 use crate::healing::damage_log;
 use crate::scaling::{cluster_of, create, grow, id, is_settled, lane, metadata, wait};
-use base::{GroupId, NodeId};
+use base::{GroupId, KeyspaceId, NodeId};
+use bytes::Bytes;
 use etcd::OpResult;
 use journal::disk::{Disk, DiskOp};
-use metadata::keyspace::KeyspaceChange;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::member::Role;
+use metadata::rebuild::{LostShard, RebuildKind, RebuildPlan, RebuildStage};
 use node::event::{Body, Consistency, Halt, Response, Supported, Version};
 use node::lane::boot::{BootOptions, RepairPolicy};
 use recovery::rescue;
@@ -336,7 +340,7 @@ fn cluster_with_one_shard_and(options: fn(&str, u64) -> BootOptions) -> Cluster 
 }
 
 /// Begins to move the shard to these nodes, which need not run.
-fn place(cluster: &mut Cluster, holders: [usize; 3]) {
+fn place<const N: usize>(cluster: &mut Cluster, holders: [usize; N]) {
     let members = metadata(cluster).members();
     let id_of = |at: usize| members.all().find(|it| it.name == NAMES[at]).unwrap().id;
     let mut nodes = holders.map(id_of).to_vec();
@@ -538,4 +542,131 @@ fn a_lost_replica_does_not_vote_while_its_shard_shrinks_to_two() {
     cluster.start(2);
     cluster.run(|it| !lane(it, 3).is_healing() && is_settled(it));
     write_to_shard(cluster, "after");
+}
+
+/// Five members, and one shard with a key. Returns the shard's two founders, of which the first is not node 0.
+fn cluster_with_two_founders() -> (Cluster, [usize; 2]) {
+    let mut cluster = Cluster::started(without_replacements);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, 5, false);
+    create(&mut cluster, 0, 1, 2);
+    cluster.run(is_settled);
+    write_to_shard(&mut cluster, "first");
+    let holders: Vec<_> = (0..5).rev().filter(|at| lane(&cluster, *at).holds(SHARD)).collect();
+    (cluster, holders.try_into().unwrap())
+}
+
+/// The value of [`KEY`] in the shard's keyspace, or `None` if the shard does not serve.
+fn read_from_shard(cluster: &mut Cluster, at: usize) -> Option<Vec<Bytes>> {
+    let keyspace = KeyspaceId::named("orders");
+    let response = cluster.answer(at, about(keyspace, get(KEY, Consistency::LINEARIZABLE).body));
+    if !matches!(response, Response::Service(_)) {
+        return None;
+    }
+    let OpResult::Range(found) = result(response) else { panic!("no range") };
+    Some(found.kvs.iter().map(|it| it.value.clone()).collect())
+}
+
+/// Does what `shard recover` does: removes the stopped node `lost`, and rebuilds the shard from the replica on `survivor`.
+fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
+    let removed = vec![id(cluster, lost)];
+    let survivor = Some(id(cluster, survivor));
+    cluster.kill(lost);
+    wait(cluster, Duration::from_secs(3));
+    let keyspace = metadata(cluster).keyspaces().of_shard(SHARD).unwrap();
+    let new = NewKeyspace {
+        name: keyspace.name.clone(),
+        service: keyspace.service,
+        shards: 1,
+        replicas: Some(keyspace.replicas),
+        partition: keyspace.partition,
+        protocol: None,
+    };
+    let plan = RebuildPlan {
+        lost: vec![LostShard { group: SHARD, survivor, is_uploaded: false }],
+        removed,
+        ..RebuildPlan::new(RebuildKind::Recover, Some(SHARD))
+    };
+    let begin = KeyspaceChange::BeginRebuild(new, plan.into(), Default::default());
+    let response = cluster.answer(0, as_administrator(Body::ChangeKeyspaces(begin)));
+    assert!(matches!(response, Response::Keyspaces(_)), "{response:?}");
+    cluster.run(|it| metadata(it).rebuilds().newest().unwrap().stage == RebuildStage::Done);
+}
+
+/// With two founders the lost replica is created again with its first members. The other founder is in every quorum, so it
+/// cannot be outvoted, and the shard gets its data back.
+#[test]
+fn one_of_two_founders_that_loses_its_log_and_checkpoints_gets_the_shard_back() {
+    let (mut cluster, [lost, other]) = cluster_with_two_founders();
+    let cluster = &mut cluster;
+    cluster.kill(other);
+    lose_log_and_shards(cluster, lost);
+    wait(cluster, Duration::from_secs(5));
+    assert_eq!(read_from_shard(cluster, lost), None);
+    cluster.start(other);
+    cluster.run(|it| !lane(it, lost).is_healing());
+    assert_eq!(read_from_shard(cluster, lost), Some(vec!["first".into()]));
+}
+
+/// The node cannot know whether the third replica already votes, so its empty replica must not. That leaves the shard without a
+/// quorum until an operator recovers it.
+#[test]
+fn a_two_voter_shard_that_loses_a_replica_during_a_move_can_be_recovered() {
+    let (mut cluster, [lost, other]) = cluster_with_two_founders();
+    let cluster = &mut cluster;
+    let third = (1..5).find(|at| ![lost, other].contains(at)).unwrap();
+    // The stalled disk keeps the move from finishing.
+    cluster.stalled.insert(third);
+    place(cluster, [lost, third]);
+    lose_log_and_shards(cluster, lost);
+    cluster.stalled.clear();
+    wait(cluster, Duration::from_secs(10));
+    assert!(lane(cluster, lost).is_healing());
+    assert_eq!(read_from_shard(cluster, lost), None);
+
+    recover_shard(cluster, lost, other);
+    assert_eq!(read_from_shard(cluster, other), Some(vec!["first".into()]));
+}
+
+/// Release 0.1 wrote no tombstone. If the shard has since been assigned to the node again, its old log looks like that of a
+/// replica whose checkpoints are missing, and the node stops. Moving the shard away lets it start.
+#[test]
+#[ignore = "long"]
+fn a_node_that_stops_for_missing_checkpoints_starts_once_the_shard_has_moved_away() {
+    let cluster = &mut cluster_with_one_shard();
+    outgrow_log_of_shard(cluster);
+    lose_and_repair_log(cluster, 2);
+    lose_shard_checkpoints(cluster, 2, true);
+    assert_stops_without_shard(cluster, 2);
+
+    place(cluster, [0, 1, 3]);
+    cluster.run(|it| !metadata(it).keyspaces().shard(SHARD).unwrap().moving);
+    cluster.start(2);
+    wait(cluster, Duration::from_secs(3));
+    assert_eq!(cluster.halts, []);
+    place(cluster, [0, 1, 2]);
+    cluster.run(|it| !it.halts.is_empty() || is_settled(it));
+    assert_eq!(cluster.halts, []);
+}
+
+/// No peer can confirm that the replica is complete, so it must not serve, and the repair of the shared log cannot end.
+#[test]
+fn a_shard_with_one_replica_holds_up_the_repair_until_its_keyspace_is_gone() {
+    let cluster = &mut Cluster::new();
+    cluster.run(Cluster::led);
+    create(cluster, 0, 1, 1);
+    write_to_shard(cluster, "first");
+    wait(cluster, Duration::from_secs(1));
+    let at = (0..3).find(|at| lane(cluster, *at).holds(SHARD)).unwrap();
+    cluster.kill(at);
+    damage_log(&mut cluster.disks[at]);
+    cluster.start(at);
+    wait(cluster, Duration::from_secs(5));
+    assert!(lane(cluster, at).is_healing());
+    assert_eq!(read_from_shard(cluster, at), None);
+    revision(&cluster.put(at, KEY, "other keyspaces work"));
+
+    let remove = KeyspaceChange::Remove(KeyspaceId::named("orders"));
+    cluster.answer(at, plain(Body::ChangeKeyspaces(remove)));
+    cluster.run(|it| !lane(it, at).is_healing());
 }

@@ -208,6 +208,13 @@ impl RandomFaults {
 
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
     fn on_node_down(&mut self, node: usize, world: &mut World) {
+        // This can coincide with any of the faults below.
+        if self.happens(self.params.shard_corruption) {
+            let is_missing = self.prng.chance(1, 2);
+            let corruption =
+                if is_missing { Corruption::ShardsMissing } else { Corruption::Shards };
+            world.faults().corrupt(node, corruption);
+        }
         if self.happens(self.params.corruption_without_fallback) {
             world.faults().corrupt(node, Corruption::WithoutFallback);
         } else if self.prng.chance(self.params.double_corruption, 10_000) {

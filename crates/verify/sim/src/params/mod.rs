@@ -64,6 +64,8 @@ pub enum Theme {
     Rebuilds,
     /// Nodes crash while they install a checkpoint, and again soon after the restart. Then that checkpoint is corrupted.
     Installs,
+    /// Shards move while nodes lose their shard checkpoints, their logs, or both.
+    ShardDamage,
     /// A script changes the members, and at once does the worst that each reply or probe permits.
     Impatient,
     /// Nodes begin on empty disks and find each other by address. They are emptied, moved and copied.
@@ -93,6 +95,7 @@ impl Theme {
         Self::Large,
         Self::Rebuilds,
         Self::Installs,
+        Self::ShardDamage,
         Self::Impatient,
         Self::Startup,
         Self::Space,
@@ -119,6 +122,7 @@ impl Theme {
             Self::Large => "large",
             Self::Rebuilds => "rebuilds",
             Self::Installs => "installs",
+            Self::ShardDamage => "shard-damage",
             Self::Impatient => "impatient",
             Self::Startup => "startup",
             Self::Space => "space",
@@ -152,6 +156,7 @@ impl Theme {
             }
             Self::Rebuilds => "Keyspaces that get new shards, with faults at each step",
             Self::Installs => "Crashes and corruption while nodes install checkpoints",
+            Self::ShardDamage => "Shards move while their checkpoints and logs are damaged",
             Self::Impatient => "A script that changes the members, and never waits",
             Self::Startup => "Nodes begin on empty disks, and are emptied, moved and copied",
             Self::Space => "Finite disks fill, and only the printed remedies free them",
@@ -367,6 +372,8 @@ pub struct FaultParams {
     pub early_crashes: u64,
     /// Crashes after which a checkpoint without a fallback is corrupted.
     pub corruption_without_fallback: u64,
+    /// Crashes after which all checkpoints of some shards are deleted or corrupted.
+    pub shard_corruption: u64,
     /// The mean time between operator actions; zero disables them.
     pub operator: Duration,
     /// The time between two changes of members, on average; zero: there is none.
@@ -643,6 +650,7 @@ impl FaultParams {
             switch_crashes: 0,
             early_crashes: 0,
             corruption_without_fallback: 0,
+            shard_corruption: 0,
             operator: zero,
             members: zero,
             moment: zero,
@@ -673,6 +681,7 @@ impl FaultParams {
             write_bursts: 0,
             switch_crashes: one_of(prng, &[0, 3_000]),
             early_crashes: 0,
+            shard_corruption: 0,
             corruption_without_fallback: 0,
             operator: election * one_of(prng, &[0, 2, 5]),
             members: Duration::ZERO,

@@ -30,6 +30,7 @@ impl Params {
                 return self.prepare_for_sessions(prng);
             }
             Theme::Large => return self.enlarge(prng),
+            Theme::ShardDamage => return self.damage_shards(prng),
             Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
             Theme::Impatient => return self.draw_impatient(prng),
             Theme::Startup => return self.draw_startup(prng),
@@ -94,6 +95,24 @@ impl Params {
         self.faults.every = self.election * some(prng.between(2, 6));
         // A page is an eighth of this.
         self.checkpoint_bytes = one_of(prng, &[4 << 10, 16 << 10]);
+    }
+
+    /// Moving shards of two data models, on nodes that often restart with damaged files. Each shard has three replicas and
+    /// the members do not change, so every loss can be repaired.
+    fn damage_shards(&mut self, prng: &mut Prng) {
+        self.prepare_for_sessions(prng);
+        self.nodes = one_of(prng, &[3, 4, 4, 5]);
+        self.faults.members = Duration::ZERO;
+        self.faults.losses = 0;
+        self.faults.fills = 0;
+        self.faults.shard_corruption = one_of(prng, &[3_000, 7_000]);
+        self.faults.log_corruption = one_of(prng, &[0, 3_000, 7_000]);
+        self.faults.corruption = one_of(prng, &[0, 3_000]);
+        self.fault_time = self.election * 24;
+        self.faults.every = self.election * 2;
+        // With the small sizes a shard's log loses its first entries during the run.
+        self.checkpoint_bytes = one_of(prng, &[1 << 10, 1 << 10, 16 << 10]);
+        self.segment_bytes = 16 << 10;
     }
 
     /// The largest groups that a cluster can have, and two members beside them.

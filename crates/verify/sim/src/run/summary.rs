@@ -127,7 +127,9 @@ fn guarantees(params: &Params) -> Vec<&'static str> {
         all.push("After the faults ended, every node served again in time.");
     }
     all.push(match params.theme {
-        Theme::Shards | Theme::Repair => "Shards kept their data when they moved.",
+        Theme::Shards | Theme::Repair | Theme::ShardDamage => {
+            "Shards kept their data when they moved."
+        }
         Theme::Users => "No request succeeded without its permission.",
         Theme::Far | Theme::Wan => "A connected majority committed writes, also between faults.",
         Theme::Consistency => "Each weaker read met the level that its response named.",

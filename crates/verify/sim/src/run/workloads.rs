@@ -50,7 +50,7 @@ pub(super) fn create(
     let mut all: Vec<Box<dyn Workload>> =
         vec![Box::new(etcd), Box::new(faults), Box::new(operator), Box::new(runner)];
     // The moves and drains of this workload also move the shards that sessions read.
-    if matches!(params.theme, Theme::Shards | Theme::Repair | Theme::Large)
+    if matches!(params.theme, Theme::Shards | Theme::Repair | Theme::Large | Theme::ShardDamage)
         || params.theme == Theme::Consistency && !is_scenario
     {
         all.push(Box::new(ShardWorkload::new(prng.fork(), world)));
@@ -71,7 +71,7 @@ pub(super) fn create(
     if matches!(params.theme, Theme::Shards | Theme::Repair | Theme::Large) {
         all.push(Box::new(ShardWatchWorkload::new(prng.fork(), world)));
     }
-    if matches!(params.theme, Theme::ZooKeeper | Theme::Apis | Theme::Large) {
+    if matches!(params.theme, Theme::ZooKeeper | Theme::Apis | Theme::Large | Theme::ShardDamage) {
         all.push(Box::new(ZooKeeperWorkload::new(prng.fork(), world)));
     }
     if matches!(params.theme, Theme::Consul | Theme::Apis | Theme::Large) {

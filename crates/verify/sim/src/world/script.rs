@@ -222,6 +222,8 @@ impl fmt::Display for Intervention {
                     Corruption::Older => "the older checkpoint",
                     Corruption::Both => "both checkpoints",
                     Corruption::WithoutFallback => "a checkpoint without a fallback",
+                    Corruption::ShardsMissing => "some shards, whose checkpoint files vanish,",
+                    Corruption::Shards => "all checkpoints of some shards",
                     Corruption::Log => "some of the log",
                     Corruption::Tail => "the last records of the log",
                 };

@@ -133,7 +133,9 @@ impl World {
             let wait = self.scheduler.prng.span(Duration::ZERO, Duration::from_millis(50));
             self.scheduler
                 .queue(wait, WorldEvent::Rejoin { node, process, joining: joining.clone() });
-        } else if self.params.disk.fails > 0 && matches!(why, Halt::Disk(_)) {
+        } else if self.params.disk.fails > 0 && matches!(why, Halt::Disk(_))
+            || self.put_back_checkpoints(node, why)
+        {
             self.counts.halts += 1;
             self.hosts.at_mut(node).halted = true;
             let wait = self.scheduler.prng.span(Duration::ZERO, Duration::from_millis(500));
@@ -142,6 +144,14 @@ impl World {
             self.violations
                 .push(Violation::new("halt", format!("{} stopped: {why:?}", name(node))));
         }
+    }
+
+    /// Acts as the operator of a node that stopped because a shard's checkpoints are missing. Returns whether that was the
+    /// reason and the files had really been moved away.
+    fn put_back_checkpoints(&mut self, node: usize, why: &Halt) -> bool {
+        let Halt::LostReplica(group) = why else { return false };
+        let host = self.hosts.at_mut(node);
+        host.checkpoints.put_back(&mut host.disk, *group)
     }
 
     fn on_note(&mut self, node: usize, note: &Note) {

@@ -2,6 +2,7 @@
 //! the node is repaired.
 
 mod log;
+mod shards;
 
 use crate::hardware::disk::{CheckpointSwitch, SimDisk};
 use crate::record::Violation;
@@ -20,6 +21,11 @@ pub enum Corruption {
     Both,
     /// The newest checkpoint of the default group, if it may have no fallback, as after an install. The node may lose data.
     WithoutFallback,
+    /// All checkpoint files of some shards are moved away. The node must rebuild those shards from its log, or stop until the
+    /// files are put back.
+    ShardsMissing,
+    /// All checkpoints of some shards. The node loses data unless its log starts at their first entries.
+    Shards,
     /// Something durable in the log.
     Log,
     /// The end of the log, with every record that vouches for it.
@@ -39,6 +45,8 @@ pub(crate) struct Checkpoints {
     pub(crate) lost_checkpoint: Option<Index>,
     /// The next start must report log corruption.
     reported: bool,
+    /// The files that [`Corruption::ShardsMissing`] moved away, by shard.
+    moved_away: BTreeMap<GroupId, Vec<(String, Vec<u8>)>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -87,6 +95,7 @@ impl Checkpoints {
     /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
         self.lost_checkpoint.take_if(|lost| group == GroupId::DEFAULT && *lost <= index);
+        self.moved_away.remove(&group);
         let newest = disk.switched(group).cloned();
         let before = self.groups.remove(&group);
         let same_index = before.as_ref().is_some_and(|before| before.index == index);

@@ -463,7 +463,11 @@ impl ShardWorkload {
 
 /// A shard must outlive the loss of a disk.
 fn replicas_min(world: &World) -> u64 {
-    if world.params.theme == Theme::Large && world.params.faults.losses > 0 { 3 } else { 1 }
+    match world.params.theme {
+        Theme::Large if world.params.faults.losses > 0 => 3,
+        Theme::ShardDamage => 3,
+        _ => 1,
+    }
 }
 
 fn replicas_max(world: &World) -> u64 {

@@ -9,6 +9,7 @@ use crate::hardware::disk::{Crash, DiskFault, Moment};
 use crate::hardware::host::Host;
 use crate::hardware::net::Cut;
 use crate::hardware::tcp::NotifiedEnds;
+use crate::params::Theme;
 use crate::params::quorums::voter;
 use crate::record::name;
 use crate::record::timeline::{EventKind, TimelineEvent};
@@ -154,8 +155,10 @@ impl Faults<'_> {
     pub(crate) fn corrupt(&mut self, node: usize, corruption: Corruption) {
         self.record(Intervention::Corruption { node, corruption });
         let mut prng = self.world.scheduler.prng.fork();
-        let allowed = matches!(corruption, Corruption::Newest | Corruption::Older)
-            || self.may_lose_data(node);
+        let allowed = matches!(
+            corruption,
+            Corruption::Newest | Corruption::Older | Corruption::ShardsMissing
+        ) || self.may_lose_data(node);
         let host = self.world.hosts.at_mut(node);
         if host.lane.is_some() || host.is_rejoining() || !allowed {
             return;
@@ -163,6 +166,10 @@ impl Faults<'_> {
         let what = match corruption {
             Corruption::Log => host.checkpoints.corrupt_log(&mut host.disk, &mut prng),
             Corruption::Tail => host.checkpoints.lose_tail(&mut host.disk, &mut prng),
+            Corruption::ShardsMissing => {
+                host.checkpoints.move_shards_away(&mut host.disk, &mut prng)
+            }
+            Corruption::Shards => host.checkpoints.corrupt_shards(&mut host.disk, &mut prng),
             Corruption::WithoutFallback => {
                 host.checkpoints.corrupt_without_fallback(&mut host.disk, &mut prng)
             }
@@ -178,6 +185,8 @@ impl Faults<'_> {
             Corruption::Newest
             | Corruption::Older
             | Corruption::Both
+            | Corruption::Shards
+            | Corruption::ShardsMissing
             | Corruption::WithoutFallback => &mut self.world.counts.corrupted_checkpoints,
         } += 1;
         let content = || format!("disk  {} {corruption:?} {what}", name(node));
@@ -193,6 +202,10 @@ impl Faults<'_> {
         };
         let healthy: Vec<NodeId> =
             (0..self.world.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
+        if self.world.params.theme == Theme::ShardDamage {
+            // Any two nodes may be a majority of some shard.
+            return healthy.len() + 1 == self.world.size();
+        }
         self.world.params.faults.excess_corruption
             || self.world.params.voters.are_enough(Quorum::Lead, |id| healthy.contains(&id))
     }

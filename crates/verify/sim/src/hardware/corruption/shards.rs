@@ -1,0 +1,76 @@
+//! Destroys all checkpoints of a shard at once. Unlike the metadata group and `default`, a shard then leaves no trace of its
+//! data model or its members on the disk, so the node could mistake it for a new, empty replica.
+
+use super::Checkpoints;
+use crate::hardware::disk::SimDisk;
+use base::GroupId;
+use base::prng::Prng;
+use journal::checkpoint::{Slot, manifest_name};
+use journal::disk::{Disk, DiskOp};
+
+impl Checkpoints {
+    /// Injects [`super::Corruption::ShardsMissing`] and returns the affected shards.
+    pub(crate) fn move_shards_away(
+        &mut self,
+        disk: &mut SimDisk,
+        prng: &mut Prng,
+    ) -> Option<String> {
+        let shards = choose_shards(disk, prng)?;
+        for group in &shards {
+            let prefix = format!("state-{}-", group.0);
+            let mut files = Vec::new();
+            for (name, content) in disk.memory().contents() {
+                if name.starts_with(&prefix) {
+                    files.push((name.to_owned(), content.to_vec()));
+                }
+            }
+            for (name, _) in &files {
+                disk.memory().sync(DiskOp::remove(name)).ok()?;
+            }
+            self.moved_away.insert(*group, files);
+            self.groups.remove(group);
+        }
+        Some(format!("{shards:?}"))
+    }
+
+    /// Follows the guide for a node that stopped because of `group`: puts back the files of every shard that has none. Returns
+    /// `false` if the files of `group` were never moved away.
+    pub(crate) fn put_back(&mut self, disk: &mut SimDisk, group: GroupId) -> bool {
+        if !self.moved_away.contains_key(&group) {
+            return false;
+        }
+        let present = disk.held().checkpoints;
+        for (shard, files) in core::mem::take(&mut self.moved_away) {
+            if !present.contains(&shard) {
+                for (name, content) in files {
+                    disk.memory().put(&name, &content);
+                }
+            }
+        }
+        true
+    }
+
+    /// Injects [`super::Corruption::Shards`] and returns the affected shards.
+    pub(crate) fn corrupt_shards(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
+        let shards = choose_shards(disk, prng)?;
+        for group in &shards {
+            for slot in Slot::ALL {
+                let manifest = manifest_name(*group, slot);
+                if let Some(length) = disk.memory().content(&manifest).map(<[u8]>::len) {
+                    disk.memory().rot(&manifest, prng.below(length as u64), 1 << prng.below(8));
+                }
+            }
+            self.groups.remove(group);
+        }
+        self.lost_data = true;
+        Some(format!("{shards:?}"))
+    }
+}
+
+/// Picks one shard that has checkpoints on the disk, or all of them.
+fn choose_shards(disk: &SimDisk, prng: &mut Prng) -> Option<Vec<GroupId>> {
+    let mut shards = Vec::from_iter(disk.held().checkpoints);
+    shards.retain(|group| *group > GroupId::DEFAULT);
+    let one = *prng.pick(&shards)?;
+    Some(if prng.chance(1, 2) { vec![one] } else { shards })
+}

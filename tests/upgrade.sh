@@ -3,7 +3,7 @@
 #
 #   tests/upgrade.sh OLD NEW [SCENE]...
 #
-# OLD is release 0.1.0, which has cluster version 1, and NEW supports version 2. `cargo xtask upgrade` builds both and
+# OLD is release 0.2.0, which has cluster version 2, and NEW supports version 3. `cargo xtask upgrade` builds both and
 # runs this. The scenes are the functions at the end; each has a cluster of its own. A failure keeps the logs and data.
 set -euo pipefail
 old=$1 new=$2
@@ -170,7 +170,7 @@ move() {
 go_back() {
   local n
   for n in "$@"; do restart "$n" "$old"; done
-  expect ok "cluster version 1; no member supports a newer one" "$old" upgrade status
+  expect ok "cluster version 2; no member supports a newer one" "$old" upgrade status
 }
 
 # mixed LEADER FOLLOWER: n1 is old and n2 is new. The follower forwards each change to a leader of the other release.
@@ -200,7 +200,7 @@ restore() {
 scene_rolling() {
   found
   restart 1 "$new"
-  expect ok "upgrade: cluster version 1; 2 is not yet supported by n2, n3" "$old" status
+  expect ok "upgrade: cluster version 2; 3 is not yet supported by n2, n3" "$old" status
   expect fails "try: upgrade or remove n2, n3" "$new" upgrade finish
   for n in 2 3; do restart $n "$new"; done
   expect ok "trimaran upgrade finish" "$new" doctor
@@ -211,12 +211,12 @@ scene_rolling() {
   for n in 1 2; do restart $n "$new"; done
   # Until its next start n3 writes no checkpoint, so that only its log has the new version.
   checkpoint_bytes=67108864 restart 3 "$new"
-  expect ok "cluster version 2" "$new" upgrade finish
+  expect ok "cluster version 3" "$new" upgrade finish
   healthy
-  expect fails "the cluster version is 2" "$old" $(flags 7) --join "$host.1:2379"
+  expect fails "the cluster version is 3" "$old" $(flags 7) --join "$host.1:2379"
 
   # The old program meets the new version in the log, and then in a checkpoint.
-  for text in "the cluster version is 2" "was written by a newer version"; do
+  for text in "the cluster version is 3" "was written by a newer version"; do
     stop 3
     before=$(checksum 3)
     expect fails "$text" "$old" $(flags 3)
@@ -257,12 +257,12 @@ scene_moved() {
   for n in 2 3; do restart $n "$new"; done
 }
 
-# The first founder that reports decides the version. Either all run at version 1, or the old ones stop and say why.
+# The first founder that reports decides the version. Either all run at version 2, or the old ones stop and say why.
 scene_mixed_founders() {
   start 1 "$new"
   for n in 2 3; do start $n "$old"; done
   eventually "cluster version" founding_outcome
-  if [[ $(founding_outcome) = *"cluster version 1"* ]]; then
+  if [[ $(founding_outcome) = *"cluster version 2"* ]]; then
     echo "upgrade: an old founder has reported first"
     begin_writes
     go_back 1
@@ -274,14 +274,14 @@ scene_mixed_founders() {
       start $n "$new"
     done
     begin_writes
-    expect ok "cluster version 2" "$new" upgrade status
+    expect ok "cluster version 3" "$new" upgrade status
   fi
 }
 founding_outcome() {
-  grep -h "the cluster version is 2, and" "$dir"/n[23].log || "$new" upgrade status | grep "2 is not yet supported"
+  grep -h "the cluster version is 3, and" "$dir"/n[23].log || "$new" upgrade status | grep "3 is not yet supported"
 }
 
-# Each release restores what the other has saved at version 1. That is the only way back from version 2.
+# Each release restores what the other has saved at version 2. That is the only way back from version 3.
 scene_restore() {
   found
   for n in 1 2 3; do restart $n "$new"; done
@@ -296,7 +296,7 @@ scene_restore() {
   restore "$new"
   for n in 1 2 3; do start $n "$new"; done
   healthy
-  expect ok "cluster version 2" "$new" upgrade status
+  expect ok "cluster version 3" "$new" upgrade status
 }
 
 # put_values FIRST LAST: writes values that stay on disk, and records them.
@@ -316,18 +316,12 @@ check_values() {
 }
 values_at() { "$old" --endpoints "$host.$1:2379" get value/ --prefix --print-value-only --consistency s | tr -d '\n' | cksum; }
 
-# copies N: how many files the node has for each chunk of values.
-copies() {
-  echo "copies: $(ls "$dir/n$1/member/snap/db" | sed -n 's/^state-1-values-.-//p' | sort | uniq -c | awk '{ print $1 }' | sort -u | xargs)."
-}
-
-# The new release keeps one copy of each value, and a reserve. The old one starts on that, and each repairs the other.
+# Each release reads the large values that the other has written, and repairs them from the other.
 scene_values() {
   found
   put_values 1 30
   for n in 1 2; do restart $n "$new"; done
   put_values 21 40
-  eventually "copies: 1." copies 1
   eventually .reserve ls -A "$dir/n1/member/snap/db"
   expect ok "" "$new" --endpoints "$host.1:2379" --command-timeout 50s defrag
 
@@ -344,7 +338,7 @@ scene_values() {
   healthy
   check_values
 
-  # Each release rebuilds a keyspace at the other's command, although only some members report their room.
+  # Each release rebuilds a keyspace at the other's command.
   expect ok "" "$new" keyspace set orders --shards 3 --yes
   lead 1
   expect ok "" "$old" keyspace set orders --shards 2 --yes
@@ -356,7 +350,6 @@ scene_values() {
   healthy
   go_back 1
   put_values 1 5
-  for n in 1 2; do eventually "copies: 2." copies $n; done
   check_values
 }
 
@@ -371,38 +364,24 @@ check_closed() {
   done
 }
 
-# Only ACLs in the data protect the cluster of the old release, and only n3 serves ZooKeeper's API.
+# A cluster that is closed to anonymous administration stays closed at every stage.
 scene_closed() {
-  local token of_old
+  local token
   for n in 1 2 3; do more_flags[n]="--listen-consul-urls http://$host.$n:8500"; done
-  more_flags[3]+=" --listen-zookeeper-urls tcp://$host.3:2181"
+  more_flags[3]+=" --listen-zookeeper-urls tcp://$host.3:2181 --anonymous-etcd"
   found
   eventually true curl -s -X PUT "http://$host.1:8500/v1/kv/secret" -d kept
   token=$(curl -s -X PUT "http://$host.1:8500/v1/acl/bootstrap" | grep -oP '"SecretID": ?"\K[^"]+')
   check_closed
-  for n in 1 2; do restart $n "$new"; check_closed; done
-
-  # The writer uses etcd's API, so the operator of n3 must choose.
-  stop 3
-  expect fails --anonymous-etcd "$new" $(flags 3)
-  of_old=${more_flags[3]}
-  more_flags[3]+=" --anonymous-etcd"
-  start 3 "$new"
-  healthy
-  check_closed
+  for n in 1 2 3; do restart $n "$new"; check_closed; done
   checkpoint_metadata
-  more_flags[3]=$of_old
   go_back 1 2 3
   check_closed
 
-  # Now no configuration closes the cluster, and in the end no data either.
-  more_flags[3]+=" --open"
+  for n in 1 2 3; do restart $n "$new"; done
+  expect ok "cluster version 3" "$new" upgrade finish
   for n in 1 2 3; do restart $n "$new"; done
   check_closed
-  expect ok "cluster version 2" "$new" upgrade finish
-  for n in 1 2 3; do restart $n "$new"; done
-  check_closed
-  expect ok "" "$new" keyspace rm consul --force
   for n in 1 2 3; do
     expect fails "is closed" env TRIMARAN_SOCKET=off "$new" --endpoints "$host.$n:2379" snapshot save "$dir/stolen"
   done

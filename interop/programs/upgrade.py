@@ -35,7 +35,7 @@ def test(lab: harness.Lab, old: Path, new: Path, only: str | None) -> None:
     harness.apt_install(PACKAGES)
     clients.install(lab)
     if only and machines.exist():
-        scenario.test(PARTS[only](lab, Release(lab, "old", old, version=1), Release(lab, "new", new, version=2)))
+        scenario.test(PARTS[only](lab, Release(lab, "old", old, version=2), Release(lab, "new", new, version=3)))
         return
     with harness.step("the checkers refuse bad histories"):
         history.test()

@@ -103,7 +103,6 @@ class Cluster(abc.ABC):
     groups = 3
     # The clients must change all other groups in each stage.
     idle_groups = frozenset({METADATA_GROUP, DEFAULT_GROUP})
-    has_users = False
 
     def __init__(self, lab: Lab, old: Release, new: Release) -> None:
         self.lab = lab
@@ -140,11 +139,10 @@ class Cluster(abc.ABC):
         """Checks that its users, ACLs and encryption are in force, at each stage and after each restore."""
 
     def check_old_commands(self) -> None:
-        """Without users, the changelog closes administration to the commands of 0.1."""
+        """On a member's machine, the old commands administer the new members through their socket."""
         check(self.nodes[0].name in self.command(self.old, "member list"), "the old command lists no members")
         self.command(self.old, "endpoint status")
-        for words in (f"snapshot save {self.lab.directory}/refused.snap", "keyspace create refused"):
-            refused("is closed", lambda words=words: self.command(self.old, words))
+        self.command(self.old, f"snapshot save {self.lab.directory}/by-old.snap")
 
     def restore_flags(self, node: Node) -> list[str]:
         peers = ",".join(f"{it.name}={it.peer_url}" for it in self.nodes)

@@ -36,13 +36,6 @@ class ZooCfg(Cluster):
         options = {"auth_data": [("digest", "app:secret")], "default_acl": [acl]}
         return [Workload("zookeeper", ZooKeeper("kazoo1", HOSTS, **options), ZooKeeper("kazoo2", HOSTS, **options))]
 
-    def wait_until_healthy(self) -> None:
-        # The members advertise `localhost`, so `status` cannot query those of 0.1.
-        if any(node.release is self.old for node in self.nodes):
-            self.wait_until_ready()
-        else:
-            super().wait_until_healthy()
-
     def successor(self, lost: Node) -> Node:
         return self.node(int(lost.name.removeprefix("zk")))
 
@@ -95,7 +88,6 @@ class ConsulLink(Cluster):
     def successor(self, lost: Node) -> Node:
         node = self.node(SPARE)
         self.operate(f"member remove {lost.name}")
-        # With ACLs, a server cannot add itself before cluster version 2.
         self.operate(f"member add {node.name} --peer-urls {node.peer_url}")
         return node
 

@@ -64,7 +64,6 @@ def serving(name: str, prefix: str = "") -> list[str]:
 class Native(Cluster):
     groups = 6
     idle_groups = frozenset({METADATA_GROUP})
-    has_users = True
     # The revision of `default` at the previous stage. Every watch has passed it.
     earlier_revision = 0
 

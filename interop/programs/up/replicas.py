@@ -66,7 +66,7 @@ def _fetch(cluster: Cluster, node: Node, group: int) -> Replica:
     response.write_bytes(b"")
     flags = ["--http2-prior-knowledge", "-HContent-Type: application/grpc", "-D-", f"-o{response}"]
     flags += ["--data-binary", f"@{request}"]
-    headers = cluster.curl(node, "/trimaranpb.Backups/Save", *flags, by_socket=node.release is cluster.new)
+    headers = cluster.curl(node, "/trimaranpb.Backups/Save", *flags, by_socket=True)
     check(response.stat().st_size, f"{node.name} does not save group {group}: {headers}")
     return read_backup(_blobs(io.BytesIO(response.read_bytes())))[0]
 

@@ -152,7 +152,7 @@ def test(cluster: Cluster) -> None:
     with step("the old release serves the clients, and saves a backup"):
         scenario = Scenario(cluster)
     forward_back_forward(scenario)
-    with scenario.stage("the old commands work with the new members, except where access was closed"):
+    with scenario.stage("the old commands work with the new members"):
         cluster.check_old_commands()
     with scenario.stage("`upgrade finish`, and at once kill -9 of all members"):
         cluster.operate("upgrade finish")
@@ -163,7 +163,7 @@ def test(cluster: Cluster) -> None:
             service.kill()
             service.start(cluster.old)
         cluster.check_old_commands()
-        last_backup = scenario.save(cluster.old if cluster.has_users else cluster.new, "last")
+        last_backup = scenario.save(cluster.old, "last")
     scenario.move_agents_and_proxies(cluster.new)
     for workload in scenario.workloads:
         with step(f"{workload.keyspace}: {workload.summary()}; only now the rival gets the kept lock"):

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{self, PathBuf};
 use xtask::{Result, shell};
 
-/// The commit of the previous release, 0.1.0.
-const PREVIOUS: &str = "28068c916a7b2f29d4a965432b2de5d1e3f79650";
+/// The commit of the previous release, 0.2.0.
+const PREVIOUS: &str = "23e6bb3efd6c1ff9eae769be7263e10f5be4f4c6";
 
 /// `old` names a program of the previous release, which then is not built.
 pub(crate) fn run(old: Option<&str>) -> Result {

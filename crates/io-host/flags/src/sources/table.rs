@@ -152,7 +152,7 @@ const GENERAL: &[ServerFlag] = &[
     flag("replace-after", Value("TIME"),
         "Time after which the vote and the shards of an unreachable node move to other nodes, or `off` [default: 10m]"),
     flag("remove-after", Value("TIME"),
-        "Further time after which such a node is removed, once its vote and shards are elsewhere, or `off` [default: 24h]"),
+        "Further time after which such a node is removed, unless it is drained or still needed, or `off` [default: 24h]"),
     flag("strict-reconfig-check", Switch,
         "Refuse a `member add` or `member update` after which the members that answer would be no quorum [default: true]"),
     flag("insecure", Bare,

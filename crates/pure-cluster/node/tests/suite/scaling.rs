@@ -313,6 +313,53 @@ fn an_offline_member_keeps_its_vote_and_its_shards() {
     cluster.run(|cluster| !metadata(cluster).members().has(node));
 }
 
+fn is_dead(cluster: &Cluster, node: NodeId) -> bool {
+    metadata(cluster).members().get(node).unwrap().presence == Presence::Dead
+}
+
+/// A node that was drained for a long absence was removed after `remove_after`, and could not return.
+#[test]
+fn a_drained_member_is_never_removed_automatically() {
+    for is_drained_first in [true, false] {
+        let mut cluster = cluster_of(6);
+        let node = id(&cluster, 0);
+        let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on }));
+        if !is_drained_first {
+            cluster.kill(0);
+            cluster.run(|it| is_dead(it, node) && is_settled(it));
+        }
+        assert!(matches!(cluster.answer(1, drain(true)), Response::Keyspaces(_)));
+        if is_drained_first {
+            cluster.run(|it| !metadata(it).keyspaces().has_holder(node) && is_settled(it));
+            cluster.kill(0);
+        }
+        wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 3);
+        assert!(metadata(&cluster).members().has(node), "{:?}", steps(&cluster));
+
+        cluster.start(0);
+        cluster.run(|it| !is_dead(it, node));
+        assert!(matches!(cluster.answer(1, drain(false)), Response::Keyspaces(_)));
+        cluster.run(|it| metadata(it).keyspaces().has_holder(node) && is_settled(it));
+        assert_eq!(id(&cluster, 0), node);
+        write_everywhere(&mut cluster);
+    }
+}
+
+/// The time for which it was drained must not count, or `node undrain` would remove a member that is still starting.
+#[test]
+fn a_member_that_is_undrained_while_it_is_down_gets_the_full_time_to_return() {
+    let mut cluster = cluster_of(6);
+    let node = id(&cluster, 0);
+    let drain = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on }));
+    cluster.answer(1, drain(true));
+    cluster.kill(0);
+    wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 3);
+    assert!(matches!(cluster.answer(1, drain(false)), Response::Keyspaces(_)));
+    wait(&mut cluster, REMOVE_AFTER / 2);
+    assert!(metadata(&cluster).members().has(node));
+    cluster.run(|it| !metadata(it).members().has(node));
+}
+
 /// Moves began in the order of the groups, so balancing used up the budget while other shards needed it.
 #[test]
 fn drain_moves_are_scheduled_before_balancing_moves() {

@@ -6,6 +6,9 @@
 //!    +-------------- answers ------------+
 //! ```
 //!
+//! A drained member is never removed automatically, because draining is how an operator announces a long absence. Its
+//! time towards `remove_after` starts when it is undrained.
+//!
 //! A node that joins by itself while a voter is missing has most likely come in its place. That voter is then dead after
 //! [`NEWCOMER_ELECTIONS`] already, and the newcomer gets its vote instead of a further one. The same holds if the
 //! newcomer came first: see [`RepairPolicy::expected_voters`].
@@ -125,7 +128,10 @@ impl Planner {
             (_, false) => Liveness::Judging(BTreeMap::new()),
         };
         let Liveness::Judging(seen) = &mut self.liveness else { return };
-        seen.retain(|node, (presence, _)| view.has_presence(*node, *presence));
+        seen.retain(|node, (presence, _)| {
+            let is_excused = *presence == Presence::Dead && view.members.is_drained(*node);
+            view.has_presence(*node, *presence) && !is_excused
+        });
         if view.is_pending(|it| matches!(it, Change::Dead { .. } | Change::Remove { .. })) {
             return;
         }
@@ -163,6 +169,11 @@ fn has_spare_newcomer(view: &PlannerView<'_>) -> bool {
     newcomers.count() > dead.count()
 }
 
+/// A drain that is proposed but not yet applied counts, or a removal could follow it in the log.
+fn is_or_will_be_drained(view: &PlannerView<'_>, node: NodeId) -> bool {
+    view.members.is_drained(node) || view.is_pending(|it| it == Change::Drain { node, on: true })
+}
+
 /// The next step for a member, if one is due.
 fn judge(
     view: &PlannerView<'_>,
@@ -180,6 +191,7 @@ fn judge(
         Presence::Dead if view.is_heard_anywhere(node) => {
             Some((Change::Dead { node, on: false }, RepairStep::Returned(node)))
         }
+        Presence::Dead if is_or_will_be_drained(view, node) => None,
         Presence::Dead => {
             let is_due = silent_for >= policy.remove_after?;
             let log = view.led_log().filter(|_| is_due && member.role != Role::Voter)?;

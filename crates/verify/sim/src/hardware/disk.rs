@@ -278,6 +278,12 @@ impl SimDisk {
         self.memory.rot(&file, at, 1 << bit).then_some(file)
     }
 
+    /// Whether some checkpoint of the group has an intact manifest.
+    pub(crate) fn has_manifest(&self, group: GroupId) -> bool {
+        let keys = self.master_keys.as_ref();
+        Slot::ALL.into_iter().any(|slot| self.memory.checkpoint(keys, group, slot).is_some())
+    }
+
     /// The checkpoint whose files have this name prefix.
     fn checkpoint_at(&self, begin: &str) -> Option<(SlotFiles, Contents)> {
         let places = self

@@ -107,7 +107,9 @@ impl Options {
             params.choose_backlog(self.seed);
         }
         params.count_equally();
-        if self.flexible && params.protocol.takes_any_quorums() && !params.is_scripted() {
+        // A repair needs a quorum without the damaged node, which flexible quorums do not always leave.
+        let needs_majorities = params.is_scripted() || params.theme == Theme::ShardDamage;
+        if self.flexible && params.protocol.takes_any_quorums() && !needs_majorities {
             params.count_flexibly(prng);
             // Members with such quorums are fixed.
             params.repair.voters = None;

@@ -151,7 +151,10 @@ impl World {
     fn put_back_checkpoints(&mut self, node: usize, why: &Halt) -> bool {
         let Halt::LostReplica(group) = why else { return false };
         let host = self.hosts.at_mut(node);
-        host.checkpoints.put_back(&mut host.disk, *group)
+        let Some(metadata) = host.lane.as_ref().and_then(|it| it.metadata()) else { return false };
+        let is_assigned =
+            |shard| metadata.keyspaces().shard(shard).is_some_and(|it| it.since(host.id).is_some());
+        host.checkpoints.put_back(&mut host.disk, *group, is_assigned)
     }
 
     fn on_note(&mut self, node: usize, note: &Note) {

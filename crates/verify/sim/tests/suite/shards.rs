@@ -35,6 +35,16 @@ fn per_seed(total: u64, report: &SwarmReport) -> f64 {
     total as f64 / report.seeds.clone().count() as f64
 }
 
+#[test]
+#[ignore = "long"]
+fn shards_survive_the_loss_of_their_checkpoints_and_of_the_log() {
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        let theme = Some(Theme::ShardDamage);
+        let report = swarm(size::scaled(24), &Options { theme, protocol, ..Options::default() });
+        assert!(report.counts.repairs > 0, "no node repaired its log");
+    }
+}
+
 /// After the loss of a right was acknowledged nothing that needs it is done any more: also not at a node that has
 /// not heard of it, and no write that was on its way.
 #[test]

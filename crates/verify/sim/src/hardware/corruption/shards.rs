@@ -33,15 +33,20 @@ impl Checkpoints {
         Some(format!("{shards:?}"))
     }
 
-    /// Follows the guide for a node that stopped because of `group`: puts back the files of every shard that has none. Returns
-    /// `false` if the files of `group` were never moved away.
-    pub(crate) fn put_back(&mut self, disk: &mut SimDisk, group: GroupId) -> bool {
+    /// Follows the guide for a node that stopped because of `group`: puts back the files of every shard that has none
+    /// and `is_assigned` to the node. Returns `false` if the files of `group` were never moved away.
+    pub(crate) fn put_back(
+        &mut self,
+        disk: &mut SimDisk,
+        group: GroupId,
+        is_assigned: impl Fn(GroupId) -> bool,
+    ) -> bool {
         if !self.moved_away.contains_key(&group) {
             return false;
         }
         let present = disk.held().checkpoints;
         for (shard, files) in core::mem::take(&mut self.moved_away) {
-            if !present.contains(&shard) {
+            if !present.contains(&shard) && is_assigned(shard) {
                 for (name, content) in files {
                     disk.memory().put(&name, &content);
                 }
@@ -67,10 +72,10 @@ impl Checkpoints {
     }
 }
 
-/// Picks one shard that has checkpoints on the disk, or all of them.
+/// Picks one shard that has an intact checkpoint on the disk, or all of them.
 fn choose_shards(disk: &SimDisk, prng: &mut Prng) -> Option<Vec<GroupId>> {
     let mut shards = Vec::from_iter(disk.held().checkpoints);
-    shards.retain(|group| *group > GroupId::DEFAULT);
+    shards.retain(|group| *group > GroupId::DEFAULT && disk.has_manifest(*group));
     let one = *prng.pick(&shards)?;
     Some(if prng.chance(1, 2) { vec![one] } else { shards })
 }

@@ -24,7 +24,8 @@ pub(crate) struct RevisionSummary {
 pub(crate) struct RevertCounts {
     pub(crate) reverted: u64,
     pub(crate) changed_later: u64,
-    refused: u64,
+    pub(crate) leased: u64,
+    other: u64,
 }
 
 impl RevertCounts {
@@ -32,13 +33,18 @@ impl RevertCounts {
         match outcome {
             KeyOutcome::Restore | KeyOutcome::Replace | KeyOutcome::Delete => self.reverted += 1,
             KeyOutcome::WrittenLater | KeyOutcome::DeletedLater => self.changed_later += 1,
-            KeyOutcome::LeaseGone | KeyOutcome::TooLarge => self.refused += 1,
+            KeyOutcome::Leased => self.leased += 1,
+            KeyOutcome::WrittenEarlier
+            | KeyOutcome::DeletedEarlier
+            | KeyOutcome::NotInSource
+            | KeyOutcome::LeaseGone
+            | KeyOutcome::TooLarge => self.other += 1,
         }
     }
 
     /// The keys that do not become as they were.
     pub(crate) const fn left(self) -> u64 {
-        self.changed_later + self.refused
+        self.changed_later + self.leased + self.other
     }
 }
 
@@ -78,6 +84,10 @@ impl Printer {
             KeyOutcome::Delete => "delete",
             KeyOutcome::WrittenLater => "skip:written-later",
             KeyOutcome::DeletedLater => "skip:deleted-later",
+            KeyOutcome::WrittenEarlier => "skip:written-earlier",
+            KeyOutcome::DeletedEarlier => "skip:deleted-earlier",
+            KeyOutcome::NotInSource => "skip:not-in-source",
+            KeyOutcome::Leased => "skip:leased",
             KeyOutcome::LeaseGone => "skip:lease-gone",
             KeyOutcome::TooLarge => "skip:too-large",
         };

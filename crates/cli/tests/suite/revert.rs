@@ -193,6 +193,114 @@ fn compacted_keys_come_from_a_restored_keyspace() {
     store.expect("revert k --prefix --from-keyspace missing", 1, "keyspace ls");
 }
 
+/// The leases of a copy expire, because nobody renews them there. Their keys then looked as if the mistake had created them.
+#[test]
+#[ignore = "long"]
+fn changes_in_a_restored_copy_do_not_affect_a_revert() {
+    let store = Store::start("revert-copy", &["--auto-compaction-retention=1s"]);
+    let backup = store.dir.join("backup").display().to_string();
+    let lease = store.call("lease grant 5").ok().split(' ').nth(1).unwrap().to_owned();
+    let mut renew = command();
+    renew.args(["--endpoints", &store.at, "lease", "keep-alive", &lease]);
+    let _service = Running::start(renew);
+    store.script(&format!("put ka 1; put kservice up --lease {lease}; snapshot save {backup}"));
+    store.script(&format!("put ka bad; keyspace restore default --from {backup} --as before"));
+    wait_until("the lease expires in the copy", || {
+        store.call("--keyspace before get kservice").ok().is_empty()
+    });
+    // Once a later revision of the live keyspace is compacted, the copy has had the time to be compacted too.
+    for revision in [5, 6] {
+        store.script("put other 1");
+        let read = format!("get other --rev {}", revision - 1);
+        wait_until("the history is compacted", || store.call(&read).code != Some(0));
+    }
+    let revert = "revert k --prefix --from-keyspace before --through 4";
+    store.expect(&format!("{revert} --yes"), 0, "1 key reverted, 0 skipped");
+    assert_eq!(store.pairs(), "ka 1 kservice up");
+}
+
+#[test]
+#[ignore = "long"]
+fn writes_to_a_sharded_copy_are_ignored_through_a_proxy() {
+    let mut store = Store::start("revert-copy-shards", &[]);
+    let backup = store.dir.join("backup").display().to_string();
+    store.script("keyspace create orders --shards 3");
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", store.at), "--keyspace=orders".into()]);
+    let server = std::mem::replace(&mut store.at, url.clone());
+    store.script("put ka 1; put kb 1; put kc 1; put kd 1");
+    store.at = server;
+    store.script(&format!(
+        "snapshot save {backup}; keyspace restore orders --from {backup} --as before"
+    ));
+    store
+        .script("--keyspace before del ka; --keyspace before put kb 2; --keyspace before put ke 2");
+    store.at = url;
+    store.script("del k --prefix --each-shard");
+    store.expect("revert k --prefix --from-keyspace before --yes", 0, "4 keys reverted, 0 skipped");
+    assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
+}
+
+/// Replacing a keyspace ends its leases at once, and does so for a copy too.
+#[test]
+#[ignore = "long"]
+fn a_copy_that_was_restored_twice_still_has_its_leased_keys() {
+    let store = Store::start("revert-copy-twice", &[]);
+    let backup = store.dir.join("backup").display().to_string();
+    let lease = store.lease();
+    store.script(&format!("put ka 1 --lease {lease}; snapshot save {backup}; del ka"));
+    let restore = format!("keyspace restore default --from {backup} --as before");
+    store.script(&format!("{restore}; {restore} --lock-delay 1s --yes"));
+    store.expect("revert k --prefix --from-keyspace before --through 3 --yes", 0, "1 key reverted");
+    store.expect(&format!("lease timetolive {lease} --keys"), 0, "[ka]");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_copy_that_no_longer_has_the_backup_is_rejected() {
+    let store = Store::start("revert-copy-compacted", &[]);
+    let backup = store.dir.join("backup").display().to_string();
+    store.script(&format!("put ka 1; put kb 1; put other 1; snapshot save {backup}; put ka bad"));
+    store.script(&format!(
+        "keyspace restore default --from {backup} --as before; keyspace create empty"
+    ));
+    // The last change before the compaction is a deletion outside the range.
+    store.script("--keyspace before del kb");
+    let deleted = store.call("--keyspace before del other -w json").ok();
+    let revision = &serde_json::from_str::<Value>(&deleted).unwrap()["header"]["revision"];
+    store.script(&format!("--keyspace before compaction {revision} --physical"));
+    for source in ["before", "empty"] {
+        let revert = format!("revert k --prefix --from-keyspace {source} --through 5 --yes");
+        store.expect(&revert, 1, "does not have the state of a backup");
+    }
+    assert_eq!(store.pairs(), "ka bad kb 1");
+}
+
+#[test]
+#[ignore = "long"]
+fn changes_between_the_backup_and_the_mistake_are_kept() {
+    let store = Store::start("revert-between", &[]);
+    let backup = store.dir.join("backup").display().to_string();
+    let lease = store.lease();
+    store.script(&format!("put ka 1; put kb 1; put kc 1; put kd 1; snapshot save {backup}"));
+    store.script(&format!("keyspace restore default --from {backup} --as before"));
+    // These are the revisions 6 to 9, and the mistake is 10 to 13.
+    store.script(&format!("put ka 2; del kb; put ke 2; put kf 2 --lease {lease}"));
+    store.script("put kc bad; del kd; put ke bad; put kg bad");
+    let revert = "revert k --prefix --from-keyspace before --through 13";
+    store.expect(revert, 1, "skip:leased \"kf\"");
+    let output = store.call(&format!("{revert} --to-revision 9 --yes"));
+    for line in [
+        "skip:written-earlier \"ka\"",
+        "skip:deleted-earlier \"kb\"",
+        "skip:not-in-source \"ke\"",
+        "skip:written-earlier \"kf\"",
+        "3 keys reverted, 4 skipped",
+    ] {
+        assert!(output.code == Some(5) && output.out.contains(line), "{line}: {output:?}");
+    }
+    assert_eq!(store.pairs(), "ka 2 kc 1 kd 1 ke bad kf 2");
+}
+
 #[test]
 #[ignore = "long"]
 fn shards_are_reverted_one_by_one_through_a_proxy() {

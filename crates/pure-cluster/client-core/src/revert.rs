@@ -1,9 +1,9 @@
 //! Decides what undoing a mistake does to each key (docs/guides/revert.md).
 //!
-//! The mistake ends at a revision. A key that was written or deleted after it is left as it is. The writes of a revert
-//! are such later writes too, so a repetition needs no record of its progress.
+//! The mistake is a span of revisions. A key that was last written or deleted outside that span is left as it is. The
+//! writes of a revert come after the span, so a repetition needs no record of its progress.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::BTreeMap;
 use base::checksum::hash64;
 use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -11,16 +11,20 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use proto::mvccpb::KeyValue;
 
-/// So many later deletions take about 60 MiB.
-const LATER_DELETIONS_MAX: usize = 4_000_000;
+/// The limit on remembered deletions, which then take about 80 MiB.
+const DELETIONS_MAX: usize = 4_000_000;
 
 /// What is to be undone.
 #[derive(Debug)]
 pub struct Mistake {
+    /// The revision before it. `None` if that is unknown: the mistake may then have begun at any time since the source
+    /// was backed up.
+    pub last_good: Option<i64>,
     /// Its last revision. With 0, every key that exists counts as written later.
     pub through: i64,
-    /// Hashes of keys. A missing key has no revision, so only the history tells when it was deleted.
-    later_deletions: BTreeSet<u64>,
+    /// The keys whose last deletion is not part of the mistake, by their hashes. A missing key has no revision, so only
+    /// the history tells when it was deleted.
+    other_deletions: BTreeMap<u64, KeyOutcome>,
 }
 
 /// What happens to a key that is not as it was.
@@ -36,6 +40,15 @@ pub enum KeyOutcome {
     WrittenLater,
     /// It stays missing, because it was deleted after the mistake.
     DeletedLater,
+    /// It stays, because it was written between the backup and the mistake.
+    WrittenEarlier,
+    /// It stays missing, because it was deleted between the backup and the mistake.
+    DeletedEarlier,
+    /// It stays as it is. The mistake has overwritten it, but the source lacks its former value.
+    NotInSource,
+    /// It stays, because a live client holds it and may have written it before the mistake. That client would keep
+    /// renewing its lease without noticing the change.
+    Leased,
     /// It stays as it is, because its former lease has ended.
     LeaseGone,
     /// It stays as it is, because its former value does not fit in a transaction.
@@ -54,20 +67,51 @@ pub struct KeyRevert {
 }
 
 impl Mistake {
-    /// A mistake with this last revision.
+    /// A mistake that consists of the revisions after `last_good`, up to and including `through`.
     #[must_use]
-    pub const fn new(through: i64) -> Self {
-        Self { through, later_deletions: BTreeSet::new() }
+    pub const fn new(last_good: Option<i64>, through: i64) -> Self {
+        Self { last_good, through, other_deletions: BTreeMap::new() }
     }
 
-    /// Notes a deletion after the mistake, unless there are too many.
+    /// Records that a key was deleted at this revision. Deletions must be passed in the order of their revisions.
+    /// Returns false if there are too many to remember.
     #[must_use]
-    pub fn maybe_note_deletion(&mut self, key: &[u8]) -> bool {
-        let has_room = self.later_deletions.len() < LATER_DELETIONS_MAX;
-        if has_room {
-            self.later_deletions.insert(hash64(key));
+    pub fn maybe_note_deletion(&mut self, key: &[u8], revision: i64) -> bool {
+        if self.other_deletions.len() >= DELETIONS_MAX {
+            return false;
         }
-        has_room
+        let hash = hash64(key);
+        if revision > self.through {
+            self.other_deletions.insert(hash, KeyOutcome::DeletedLater);
+        } else if self.is_earlier(revision) {
+            self.other_deletions.insert(hash, KeyOutcome::DeletedEarlier);
+        } else {
+            self.other_deletions.remove(&hash);
+        }
+        true
+    }
+
+    /// Whether a revision is known to precede the mistake.
+    fn is_earlier(&self, revision: i64) -> bool {
+        self.last_good.is_some_and(|last_good| revision <= last_good)
+    }
+
+    /// What happens to a key that exists now, and that the source has with other contents or not at all.
+    fn judge_existing(&self, now: &KeyValue, is_in_source: bool) -> KeyOutcome {
+        let may_be_earlier = self.last_good.is_none() && now.mod_revision < self.through;
+        if now.mod_revision > self.through {
+            KeyOutcome::WrittenLater
+        } else if self.is_earlier(now.mod_revision) {
+            KeyOutcome::WrittenEarlier
+        } else if may_be_earlier && now.lease != 0 {
+            KeyOutcome::Leased
+        } else if is_in_source {
+            KeyOutcome::Replace
+        } else if self.is_earlier(now.create_revision) {
+            KeyOutcome::NotInSource
+        } else {
+            KeyOutcome::Delete
+        }
     }
 
     /// Compares one key before the mistake and now. `None` if it is as it was.
@@ -78,11 +122,10 @@ impl Mistake {
             (Some(before), Some(now)) if before.value == now.value && before.lease == now.lease => {
                 return None;
             }
-            (_, Some(now)) if now.mod_revision > self.through => KeyOutcome::WrittenLater,
-            (_, None) if self.later_deletions.contains(&hash64(key)) => KeyOutcome::DeletedLater,
-            (_, None) => KeyOutcome::Restore,
-            (Some(_), Some(_)) => KeyOutcome::Replace,
-            (None, Some(_)) => KeyOutcome::Delete,
+            (_, Some(now)) => self.judge_existing(now, before.is_some()),
+            (_, None) => {
+                self.other_deletions.get(&hash64(key)).copied().unwrap_or(KeyOutcome::Restore)
+            }
         };
         // A slice would keep its whole response in memory.
         let mut former = PutRequest { key: Bytes::copy_from_slice(key), ..PutRequest::default() };

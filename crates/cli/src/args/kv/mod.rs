@@ -102,13 +102,13 @@ pub(crate) struct RevertArgs {
     pub(crate) words: Vec<OsString>,
     #[command(flatten)]
     pub(crate) reach: RangeFlags,
-    /// The last good revision
+    /// The last good revision of the keyspace that is changed
     #[arg(long, value_name = "REVISION", group = "source", value_parser = value_parser!(i64).range(1..))]
     pub(crate) to_revision: Option<i64>,
     /// The last revision of the mistake [default: the first change of the range after --to-revision]
     #[arg(long, value_name = "REVISION", requires = "source")]
     pub(crate) through: Option<i64>,
-    /// Read the good keys from this keyspace, made by `keyspace restore --as`; without --through, only put back all missing keys
+    /// Read the good keys from this keyspace, as `keyspace restore --as` made it; without a revision, only put back all missing keys
     #[arg(long, value_name = "NAME", group = "source")]
     pub(crate) from_keyspace: Option<String>,
     /// Select only the keys of this shard, and use its revisions

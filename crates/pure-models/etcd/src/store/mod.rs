@@ -374,6 +374,16 @@ impl Store {
         self.history.iter_from(&from).filter(|it| !it.as_slice().is_empty())
     }
 
+    /// Whether the history begins with a restore or a rebuild, and no key has been put since. Such a history can be no
+    /// larger than the keys that it began with. The scan ends at the first put.
+    pub(crate) fn is_unwritten_since_restore(&self) -> bool {
+        let Some(compacted) = self.compacted else { return false };
+        // Only `jump_to` makes a revision without changes, and `since` skips it.
+        self.since(compacted).all(|record| {
+            record.revision > compacted && record.as_slice().iter().all(|change| change.deleted)
+        })
+    }
+
     /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
     #[must_use]
     pub const fn bytes_held(&self) -> u64 {

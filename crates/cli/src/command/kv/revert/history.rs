@@ -95,20 +95,49 @@ pub(super) async fn first_change(revision: i64, range: &RangeAt) -> Result<i64, 
     Ok(first.unwrap_or(range.revision))
 }
 
-/// Tells `mistake` of the deletions after it. Returns whether the history still had all of them.
+/// Tells `mistake` of the deletions after the revision `after`. Returns whether the history still had all of them.
 pub(super) async fn note_deletions(
     mistake: &mut Mistake,
+    after: i64,
     range: &RangeAt,
 ) -> Result<bool, Failure> {
-    let mut history = RangeHistory::after(mistake.through, range, Some(FilterType::Noput));
+    let mut history = RangeHistory::after(after, range, Some(FilterType::Noput));
     while let Some(deletions) = history.next().await? {
-        if !deletions.iter().all(|it| mistake.maybe_note_deletion(&it.key)) {
+        if !deletions.iter().all(|it| mistake.maybe_note_deletion(&it.key, it.mod_revision)) {
             return Err(Failure::error(
-                "too many keys of this range were deleted after the mistake\n  try: one part of the range at a time, each with the same --through",
+                "too many keys of this range were deleted outside the mistake\n  try: one part of the range at a time, each with the same --through",
             ));
         }
     }
     Ok(history.compacted.is_none())
+}
+
+/// The revision at which a shard was restored, or `None` if its history does not begin with a restore.
+///
+/// A restore begins the history with a revision that changes no key. Every other revision changes at least one, and a
+/// compaction keeps the changes of the revision at which it stops. The changes may be to any key, so this watches the
+/// whole shard and not only `range`.
+pub(super) async fn restore_revision(range: &RangeAt) -> Result<Option<i64>, Failure> {
+    let mut whole_history = RangeHistory::after(0, range, None);
+    while whole_history.compacted.is_none() {
+        match whole_history.next().await? {
+            Some(changes) if changes.is_empty() => {}
+            Some(_) | None => break,
+        }
+    }
+    let Some(oldest) = whole_history.compacted else { return Ok(None) };
+    drop(whole_history);
+
+    let all_keys = Bytes::from_static(&[0]);
+    let client = range.client.clone();
+    let shard = RangeAt { client, key: all_keys.clone(), end: all_keys, revision: oldest };
+    let mut oldest_changes = RangeHistory::after(oldest - 1, &shard, None);
+    while let Some(changes) = oldest_changes.next().await? {
+        if !changes.is_empty() {
+            return Ok(None);
+        }
+    }
+    Ok(oldest_changes.compacted.is_none().then_some(oldest))
 }
 
 /// The end of the history of a range.
@@ -170,7 +199,8 @@ pub(super) fn read_failure(error: Error) -> Failure {
         Error::Compacted { .. } | Error::Rejected { code: client::Code::OutOfRange, .. } => {
             Failure::error(format!(
                 "{error}\n  try: `trimaran keyspace restore KEYSPACE --from BACKUP --as before`, with --to-revision if the \
-                 backup was saved after the mistake. Then revert with --from-keyspace before in place of --to-revision"
+                 backup was saved after the mistake. Then revert with --from-keyspace before, either in place of \
+                 --to-revision or together with --to-revision and --through"
             ))
         }
         error => error.into(),

@@ -10,6 +10,7 @@ use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::print::Printer;
+use crate::print::revert::RevertCounts;
 use client::Client;
 use client_core::Mistake;
 use diagnosis::size::counted;
@@ -43,16 +44,23 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
         ));
     }
     let sources = match &args.from_keyspace {
-        Some(name) => Some(restored_shards(args, name, context).await?),
-        None => None,
+        Some(name) => restored_ranges(args, name, context).await?,
+        None => shards.iter().map(|it| last_good(args, &it.range)).collect::<Result<_, _>>()?,
     };
+    if sources.len() != shards.len() {
+        return Err(Failure::error(
+            "nothing was changed: a keyspace was resharded meanwhile\n  try: the same command again",
+        ));
+    }
     let mut writer = RevertWriter::new(&context.client, printer, args.yes);
     let mut is_history_complete = true;
-    for (now, source) in shards.iter().zip(sources.as_ref().unwrap_or(&shards)) {
-        let before = before_mistake(args, &source.range)?;
-        let mut mistake = Mistake::new(last_revision(args, &now.range).await?);
+    for (now, before) in shards.iter().zip(sources) {
+        let mut mistake = Mistake::new(args.to_revision, last_revision(args, &now.range).await?);
+        // Only a backup can have keys that were deleted before the mistake.
+        let needs_earlier_deletions = args.from_keyspace.is_some() && mistake.last_good.is_some();
+        let after = if needs_earlier_deletions { 0 } else { mistake.through };
         let has_history =
-            mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
+            mistake.through > 0 && history::note_deletions(&mut mistake, after, &now.range).await?;
         if is_history_complete && !has_history {
             note!(
                 "Warning: it is unknown when the missing keys were deleted. Those that were deleted on purpose come back too."
@@ -69,14 +77,28 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             return Err(failure);
         }
     }
-    let counts = writer.counts;
+    conclude(args, &shards, writer.counts, printer)
+}
+
+/// Prints the summary. It succeeds only if no key of the range differs from the source.
+fn conclude(
+    args: &RevertArgs,
+    shards: &[ShardRange],
+    counts: RevertCounts,
+    printer: Printer,
+) -> Result<(), Failure> {
     write(printer.revert_summary(counts, args.yes))?;
-    if let [only] = &shards[..]
+    if let [only] = shards
         && counts.changed_later > 0
     {
         note!(
             "If later changes belong to the mistake, give its last revision as --through. The newest was {}.",
             only.range.revision
+        );
+    }
+    if counts.leased > 0 {
+        note!(
+            "If the leased keys belong to the mistake, give the revision before it as --to-revision."
         );
     }
     if !args.yes && counts.reverted > 0 {
@@ -114,8 +136,28 @@ async fn shards(args: &RevertArgs, client: &Client) -> Result<Vec<ShardRange>, F
     Ok(shards)
 }
 
-/// The same shards of `--from-keyspace`.
-async fn restored_shards(
+/// The range in the same shards of `--from-keyspace`, as it was when that keyspace was restored. The copy is a live
+/// keyspace, in which leases expire and clients may write, so its newest revision says nothing about the backup.
+async fn restored_ranges(
+    args: &RevertArgs,
+    name: &str,
+    context: &ClientContext,
+) -> Result<Vec<RangeAt>, Failure> {
+    let mut ranges = Vec::new();
+    for ShardRange { range, .. } in source_shards(args, name, context).await? {
+        let Some(revision) = history::restore_revision(&range).await? else {
+            return Err(Failure::error(format!(
+                "nothing was changed: {name} does not have the state of a backup, because it was never restored or was compacted since\n  \
+                 try: `trimaran keyspace restore KEYSPACE --from BACKUP --as NEW` with an unused name, and then --from-keyspace NEW"
+            )));
+        };
+        ranges.push(RangeAt { revision, ..range });
+    }
+    Ok(ranges)
+}
+
+/// The same shards of `--from-keyspace`, as they are now.
+async fn source_shards(
     args: &RevertArgs,
     name: &str,
     context: &ClientContext,
@@ -166,22 +208,22 @@ async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Res
     Ok(())
 }
 
-fn before_mistake(args: &RevertArgs, source: &RangeAt) -> Result<RangeAt, Failure> {
-    let newest = source.revision;
+/// The range as it was at `--to-revision`.
+fn last_good(args: &RevertArgs, now: &RangeAt) -> Result<RangeAt, Failure> {
+    let newest = now.revision;
     let revision = args.to_revision.unwrap_or(newest);
     if revision > newest {
-        let of = args.from_keyspace.as_deref().unwrap_or("the keyspace");
         return Err(Failure::arguments(format!(
-            "--to-revision {revision} is in the future: the newest revision of {of} is {newest}"
+            "--to-revision {revision} is in the future: the newest revision of the keyspace is {newest}"
         )));
     }
-    Ok(RangeAt { revision, ..source.clone() })
+    Ok(RangeAt { revision, ..now.clone() })
 }
 
 /// The last revision of the mistake, or 0 if that is unknown. Later writes never move it, so the plan, the revert and
 /// each repetition undo the same changes.
 async fn last_revision(args: &RevertArgs, now: &RangeAt) -> Result<i64, Failure> {
-    let start = args.to_revision.unwrap_or(0);
+    let start = if args.to_revision.is_some() { last_good(args, now)?.revision } else { 0 };
     let through = match args.through {
         Some(through) if through <= start || through > now.revision => {
             return Err(Failure::arguments(format!(
@@ -190,10 +232,15 @@ async fn last_revision(args: &RevertArgs, now: &RangeAt) -> Result<i64, Failure>
             )));
         }
         Some(through) => through,
-        None if args.from_keyspace.is_some() => return Ok(0),
+        None if args.to_revision.is_none() => return Ok(0),
         None => history::first_change(start, now).await?,
     };
     note!("Changes after revision {through} are kept.");
+    if args.to_revision.is_none() {
+        note!(
+            "All changes from the backup up to that revision count as the mistake. To keep those before the mistake, give the last good revision as --to-revision."
+        );
+    }
     Ok(through)
 }
 
@@ -235,6 +282,7 @@ mod tests {
         KeyValue {
             key: "k".into(),
             value: value.into(),
+            create_revision: mod_revision,
             mod_revision,
             lease: 7,
             ..KeyValue::default()
@@ -243,20 +291,20 @@ mod tests {
 
     #[test]
     fn only_the_changes_of_the_mistake_are_undone() {
-        let mut mistake = Mistake::new(5);
+        let mut mistake = Mistake::new(Some(3), 5);
         let good = written("good", 2);
         let outcome = |now| mistake.judge(Some(&good), Some(&now)).map(|it| it.outcome);
         assert_eq!(outcome(written("good", 6)), None);
         assert_eq!(outcome(written("bad", 5)), Some(KeyOutcome::Replace));
         assert_eq!(outcome(KeyValue { lease: 0, ..written("good", 5) }), Some(KeyOutcome::Replace));
         assert_eq!(outcome(written("new", 6)), Some(KeyOutcome::WrittenLater));
-        assert!(mistake.maybe_note_deletion(b"k"));
+        assert!(mistake.maybe_note_deletion(b"k", 6));
         assert_eq!(mistake.judge(Some(&good), None).unwrap().outcome, KeyOutcome::DeletedLater);
     }
 
     #[test]
     fn each_write_requires_the_revision_that_was_judged() {
-        let mistake = Mistake::new(5);
+        let mistake = Mistake::new(Some(3), 5);
         let deleted = mistake.judge(Some(&written("good", 2)), None).unwrap();
         let created = mistake.judge(None, Some(&written("bad", 4))).unwrap();
         let txn = KeyRevert::transaction(&[deleted, created]);

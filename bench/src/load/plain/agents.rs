@@ -72,7 +72,8 @@ async fn play(number: u32, server: &str) -> Result {
         ..Node::default()
     };
     let interval = settings.heartbeat_interval;
-    let mut agent = Agent::new(Options { node, started_ms: 1, interval, probes_max: 0 });
+    let mut agent =
+        Agent::new(Options { node, started_ms: 1, boot_id: None, interval, probes_max: 0 });
     let origin = Instant::now();
     let now = || Time::ZERO + origin.elapsed();
     loop {

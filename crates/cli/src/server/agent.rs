@@ -184,6 +184,7 @@ impl Process {
         let metrics = Metrics::default();
         let runtime = Runtime::open(Setup {
             node: identity.node(&options.name, options.address),
+            address_source: options.address_source.clone(),
             store,
             files: Some(options.files.clone()),
             files_max: raise_file_limit(),

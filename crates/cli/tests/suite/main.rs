@@ -8,6 +8,7 @@
 )]
 
 mod agent;
+mod agent_host;
 mod as_etcd;
 mod audit;
 mod backup;

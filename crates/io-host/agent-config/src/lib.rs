@@ -16,7 +16,9 @@ mod settings;
 mod sources;
 mod syntax;
 
-pub use address::{Interface, advertise_address, default_advertise_address, resolve_template};
+pub use address::{
+    Interface, advertise_address, default_advertise_address, host, resolve_template,
+};
 pub use config::{
     Acl, Addresses, Config, DefaultPolicy, DnsConfig, DownPolicy, LogLevel, LogOutputs, Port,
     Ports, Tls, TlsEndpoint, Token, Tokens,

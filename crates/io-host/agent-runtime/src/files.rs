@@ -5,7 +5,7 @@ use agent::{Agent, Caller, Change, Options, Owner, Refused, Registry};
 use agent_config::{Config, Sources};
 use api::consul::{FileRegistration, Reply, Settings, Source};
 use base::Time;
-use consul::Node;
+use consul::{Node, Uuid};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -45,7 +45,8 @@ impl Files {
     /// # Errors
     /// What is wrong with which definition.
     pub fn check(&self, config: &Config, files_max: u64) -> Result<(), String> {
-        self.agent(config, Node::default(), Registry::default(), files_max, Time::ZERO).map(drop)
+        self.agent(config, Node::default(), None, Registry::default(), files_max, Time::ZERO)
+            .map(drop)
     }
 
     /// An agent with the definitions of a configuration, and the saved ones.
@@ -53,6 +54,7 @@ impl Files {
         &self,
         config: &Config,
         node: Node,
+        boot_id: Option<Uuid>,
         saved: Registry,
         files_max: u64,
         now: Time,
@@ -60,6 +62,7 @@ impl Files {
         let mut agent = Agent::new(Options {
             node: Node { meta: config.node_meta.clone(), ..node },
             started_ms: wall_ms(),
+            boot_id,
             interval: Settings::default().heartbeat_interval,
             probes_max: usize::try_from(files_max / 4).unwrap_or(usize::MAX).clamp(32, 8192),
         });

@@ -2,11 +2,13 @@
 //!
 //! `runtime` drives the state machine and serves its requests. `store` keeps its definitions, `files` reads those of the
 //! configuration, and `probe` makes the attempts of its checks. `dns` answers queries from what a server tells it.
+//! `network` observes the host's addresses.
 
 mod clock;
 pub mod dns;
 mod files;
 mod metrics;
+mod network;
 mod probe;
 mod probe_thread;
 mod runtime;
@@ -15,6 +17,7 @@ mod store;
 pub use clock::{unpredictable, wall_ms};
 pub use files::Files;
 pub use metrics::Metrics;
+pub use network::AddressSource;
 pub use probe::Prober;
 pub use runtime::{Runtime, Servers, Setup};
 pub use store::{Identity, Learned, Store, StoreError};

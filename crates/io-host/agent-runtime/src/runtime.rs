@@ -3,15 +3,16 @@
 use crate::clock::{Clock, wall_ms};
 use crate::files::{Files, change_of};
 use crate::metrics::Metrics;
+use crate::network::{AddressSource, NetworkObserver};
 use crate::probe_thread::ProbeThread;
 use crate::store::{Learned, Store};
 use agent::{
-    Agent, AttemptId, Call, CallError, CallId, Caller, Change, Contact, Outcome, Output, Owner,
-    Ticket,
+    Agent, AttemptId, Call, CallError, CallId, Caller, Change, Contact, HostAddresses, Outcome,
+    Output, Owner, Ticket,
 };
-use agent_config::Config;
-use api::consul::{LocalView, Reply};
-use consul::{Node, Permit, Response};
+use agent_config::{Config, host};
+use api::consul::{LocalView, Reply, node_at};
+use consul::{Node, Permit, Response, Uuid};
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -30,6 +31,10 @@ use tracing::{info, warn};
 
 /// How long a request waits for its change to be in the catalog. The agent has the change in any case.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the creation of a session waits for the agent's first heartbeat to be accepted.
+const ENROLLMENT_TIMEOUT: Duration = Duration::from_secs(7);
+/// How often the host's addresses are compared with that of the node.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The time limits of a heartbeat and of other calls.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
@@ -58,6 +63,8 @@ pub trait Servers: Send + Sync {
 pub struct Setup {
     /// Its node. The configuration adds the metadata.
     pub node: Node,
+    /// Whether the address of that node follows the host.
+    pub address_source: AddressSource,
     /// Where it keeps what clients have registered.
     pub store: Store,
     /// Its configuration.
@@ -72,6 +79,7 @@ pub struct Setup {
 #[derive(Debug)]
 pub struct Runtime {
     agent: Mutex<Agent>,
+    address_source: AddressSource,
     clock: Clock,
     store: Store,
     learned: Mutex<Learned>,
@@ -102,6 +110,7 @@ pub struct Runtime {
 struct Progress {
     settled: Ticket,
     has_contact: bool,
+    has_enrolled: bool,
 }
 
 /// A call or an attempt has ended.
@@ -121,7 +130,7 @@ impl Runtime {
     /// # Errors
     /// What is wrong with which file.
     pub fn open(setup: Setup) -> Result<Arc<Self>, String> {
-        let Setup { node, store, files, files_max, metrics } = setup;
+        let Setup { node, address_source, store, files, files_max, metrics } = setup;
         let has_files = files.is_some();
         let files = files.unwrap_or_default();
         let config = files.load()?;
@@ -136,12 +145,14 @@ impl Runtime {
             warn!(%why, "cannot remove the saved tokens");
         }
         let clock = Clock::start();
-        let mut agent = files.agent(&config, node, saved, files_max, clock.now())?;
+        let mut agent =
+            files.agent(&config, node, read_boot_id(), saved, files_max, clock.now())?;
         let statuses = store.load_statuses();
         let last_save = LastSave { changes: 0, was_empty: statuses.is_empty(), has_failed: false };
         agent.restore_statuses(statuses, clock.now(), wall_ms());
         Ok(Arc::new(Self {
             agent: Mutex::new(agent),
+            address_source,
             clock,
             store,
             learned: Mutex::new(learned),
@@ -253,6 +264,7 @@ impl Runtime {
             tokio::select! {
                 never = self.drive(servers) => never,
                 never = self.keep_statuses() => never,
+                never = self.follow_addresses() => never,
             }
         })
     }
@@ -306,11 +318,56 @@ impl Runtime {
         let progress = Progress {
             settled: agent.settled(),
             has_contact: *agent.contact() != Contact::Unknown,
+            has_enrolled: agent.has_enrolled(),
         };
         self.progress.send_if_modified(|it| std::mem::replace(it, progress) != progress);
         let is_cut_off = agent.is_cut_off(self.clock.now());
         self.is_cut_off.send_if_modified(|it| std::mem::replace(it, is_cut_off) != is_cut_off);
         (outputs, agent.deadline().map_or(SAVE_INTERVAL, |it| self.clock.until(it)))
+    }
+
+    async fn follow_addresses(&self) -> Infallible {
+        let mut observer = NetworkObserver::default();
+        let mut has_warned = false;
+        loop {
+            let servers = self.servers_to_route_to();
+            let observed = spawn_blocking(move || (observer.observe(servers), observer)).await;
+            let addresses;
+            (addresses, observer) =
+                observed.unwrap_or_else(|why| (Err(why.to_string()), NetworkObserver::default()));
+            match addresses {
+                Ok(addresses) => self.on_addresses(&addresses),
+                Err(why) if !has_warned => {
+                    warn!(why, "cannot read the host's addresses; a change will go unnoticed");
+                    has_warned = true;
+                }
+                Err(_) => {}
+            }
+            sleep(ADDRESS_INTERVAL).await;
+        }
+    }
+
+    /// The servers whose routes determine a detected address: the configured ones, or else those of `consul join`.
+    fn servers_to_route_to(&self) -> Vec<String> {
+        match &self.address_source {
+            AddressSource::Configured => Vec::new(),
+            AddressSource::Detected { servers } if servers.is_empty() => {
+                self.learned(|it| it.join.clone())
+            }
+            AddressSource::Detected { servers } => servers.clone(),
+        }
+    }
+
+    fn on_addresses(&self, addresses: &HostAddresses) {
+        let node = self.inspect(|it| it.node().clone());
+        if self.address_source != AddressSource::Configured
+            && let Ok(old) = node.address.parse()
+            && let Some(new) = addresses.replacement_for(old)
+        {
+            info!(%old, %new, "the host's address has changed; advertising the new one");
+            self.move_to(Node { id: node.id, ..node_at(&node.name, &new.to_string()) });
+        }
+        self.alter(|agent| agent.on_interfaces(&addresses.assigned, self.clock.now()));
     }
 
     async fn keep_statuses(&self) -> Infallible {
@@ -371,6 +428,28 @@ impl Runtime {
     /// Waits a short time for the result of the first heartbeat.
     pub async fn first_contact(&self) {
         self.wait_for(|it| it.has_contact).await;
+    }
+
+    /// Waits until the host may create sessions: see [`Agent::has_enrolled`].
+    ///
+    /// # Errors
+    /// The reply to the request, if the servers have not accepted a heartbeat in time.
+    pub async fn wait_for_enrollment(&self) -> Result<(), Reply> {
+        // The keyspace may have been created for this request.
+        if self.inspect(|it| *it.contact() == Contact::Lost(CallError::NoKeyspace)) {
+            self.hurry();
+        }
+        let mut progress = self.progress.subscribe();
+        if timeout(ENROLLMENT_TIMEOUT, progress.wait_for(|it| it.has_enrolled)).await.is_ok() {
+            return Ok(());
+        }
+        Err(match self.inspect(|it| it.contact().clone()) {
+            Contact::Lost(CallError::Denied(why) | CallError::Refused(why)) => Reply::error(
+                500,
+                format!("No session was created, because the servers reject this agent: {why}"),
+            ),
+            _ => RequestError::from(Unavailable::NoLeader).into(),
+        })
     }
 
     async fn wait_for(&self, holds: impl FnMut(&Progress) -> bool) {
@@ -516,6 +595,18 @@ impl Runtime {
         });
         Ok(config)
     }
+}
+
+fn read_boot_id() -> Option<Uuid> {
+    let why = match host::boot_id() {
+        Ok(text) => match Uuid::parse(&text) {
+            Some(id) => return Some(id),
+            None => "it is not a UUID".to_owned(),
+        },
+        Err(why) => why.to_string(),
+    };
+    warn!(why, "cannot read the boot ID; a quick reboot will not end this host's sessions");
+    None
 }
 
 async fn within_limit(

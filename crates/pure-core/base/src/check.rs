@@ -256,6 +256,8 @@ marks! {
     LockLostWithSession,
 /// The servers have not heard an agent for so long that its sessions ended.
 AgentFailed,
+    /// An agent reported a boot ID that differs from the recorded one.
+    HostRebooted,
 /// An agent stayed in the catalog because the servers heard less than half of all.
 MostAgentsUnheard,
     /// A lock was refused during its lock delay.

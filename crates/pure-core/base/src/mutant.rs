@@ -375,6 +375,10 @@ mutants! {
     CheckWakesNoQuery,
 /// The sessions of an agent end as soon as it leaves DNS.
 SilenceEndsSessionsEarly,
+    /// The sessions of a host survive its reboot.
+    RebootKeepsSessions,
+    /// A heartbeat that the network has delayed enrolls its agent again.
+    DelayedHeartbeatEnrolls,
 /// An agent lets a check pass although its TTL is over.
 TtlNeverExpires,
 /// An agent leaves in the catalog what it does not hold.

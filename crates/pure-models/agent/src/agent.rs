@@ -1,5 +1,6 @@
 //! The state machine. A driver passes it what happens, and then calls [`Agent::poll`] for what to do.
 
+use crate::address::{ADDRESS_CHECK, Assignment};
 use crate::call::{Call, CallError, CallId};
 use crate::definition::{Owner, Runner};
 use crate::monitors::{AttemptId, Monitors, News, SavedStatus, alias_of};
@@ -11,9 +12,13 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::Time;
 use base::time::earliest;
-use consul::{AgentRun, Check, Health, Node, Permit, Read, Resource, Response, Service};
+use base::{Revision, Time};
+use consul::{
+    AgentRun, Check, Health, HeartbeatContext, Node, Permit, Read, Resource, Response, Service,
+    Uuid,
+};
+use core::net::IpAddr;
 use core::time::Duration;
 
 /// See [`Agent::is_cut_off`]. In intervals of heartbeats.
@@ -26,6 +31,8 @@ pub struct Options {
     pub node: Node,
     /// The Unix time of its start, in milliseconds.
     pub started_ms: u64,
+    /// The ID of the host's current boot, or `None` if it cannot be read.
+    pub boot_id: Option<Uuid>,
     /// The time between heartbeats, which the servers must know too.
     pub interval: Duration,
     /// The limit on the checks that it runs. Each may have a socket open.
@@ -110,6 +117,11 @@ pub struct Agent {
     last_heartbeat: CallId,
     /// When a server has last answered one, also with a refusal; or else when the first was sent.
     answered_at: Option<Time>,
+    /// See [`HeartbeatContext::seen_revision`].
+    seen_revision: Revision,
+    /// See [`Self::has_enrolled`].
+    has_enrolled: bool,
+    assignment: Assignment,
     calls: BTreeMap<CallId, Purpose>,
     last_call: u64,
     outputs: Vec<Output>,
@@ -128,6 +140,9 @@ impl Agent {
             heartbeat_at: Some(Time::ZERO),
             last_heartbeat: CallId(0),
             answered_at: None,
+            seen_revision: Revision::ZERO,
+            has_enrolled: false,
+            assignment: Assignment::Unknown,
             calls: BTreeMap::new(),
             last_call: 0,
             outputs: Vec::new(),
@@ -147,6 +162,23 @@ impl Agent {
             self.options.node = node;
             self.hurry();
         }
+    }
+
+    /// Takes the addresses of the host's interfaces. While the host has lost the address of its node, the node has a
+    /// critical check, [`ADDRESS_CHECK`].
+    pub fn on_interfaces(&mut self, assigned: &[IpAddr], now: Time) {
+        let old = self.assignment;
+        self.assignment = old.next(&self.options.node.address, assigned);
+        if self.assignment.check() != old.check() {
+            self.install(self.registry.clone(), now);
+        }
+    }
+
+    /// Whether the servers have accepted a heartbeat of this run. Until then the host must not create sessions: if it has
+    /// rebooted, its first heartbeat will end them together with those of the previous boot.
+    #[must_use]
+    pub const fn has_enrolled(&self) -> bool {
+        self.has_enrolled
     }
 
     /// What became of the last heartbeat.
@@ -205,7 +237,12 @@ impl Agent {
     }
 
     /// Takes new definitions.
-    pub fn install(&mut self, registry: Registry, now: Time) -> Ticket {
+    pub fn install(&mut self, mut registry: Registry, now: Time) -> Ticket {
+        // The plan may be older than the last change of the assignment, or a client may have removed the check.
+        registry.checks.remove(ADDRESS_CHECK);
+        if let Some(check) = self.assignment.check() {
+            registry.add_own_check(check);
+        }
         self.monitors.follow(&registry, now);
         self.reconciler.on_installed(&self.registry, &registry);
         self.registry = registry;
@@ -310,15 +347,7 @@ impl Agent {
         match self.calls.remove(&id) {
             Some(Purpose::Heartbeat) if id > self.last_heartbeat => {
                 self.last_heartbeat = id;
-                if !matches!(result, Err(CallError::Unavailable(_) | CallError::NoKeyspace)) {
-                    self.answered_at = Some(now);
-                }
-                result.iter().for_each(|it| self.reconciler.on_index(it.index));
-                let contact = result.map_or_else(Contact::Lost, |_| Contact::Alive);
-                if contact != self.contact {
-                    self.outputs.push(Output::Contact(contact.clone()));
-                    self.contact = contact;
-                }
+                self.on_heartbeat_result(result, now);
             }
             Some(Purpose::Reconciliation) => {
                 let local = Local { registry: &self.registry, monitors: &self.monitors };
@@ -333,6 +362,29 @@ impl Agent {
                 self.monitors.on_outcome(attempt, outcome, 2 * self.options.interval, now);
             }
             Some(Purpose::Heartbeat) | None => {}
+        }
+    }
+
+    fn on_heartbeat_result(&mut self, result: Result<Response, CallError>, now: Time) {
+        if !matches!(result, Err(CallError::Unavailable(_) | CallError::NoKeyspace)) {
+            self.answered_at = Some(now);
+        }
+        if let Ok(response) = &result {
+            let previous = core::mem::replace(&mut self.seen_revision, response.revision);
+            if response.refusal().is_some() {
+                // The servers could not tell it from a delayed heartbeat. The next one proves that it is recent.
+                if previous < response.revision {
+                    self.heartbeat_at = self.heartbeat_at.map(|_| Time::ZERO);
+                }
+                return;
+            }
+            self.has_enrolled = true;
+            self.reconciler.on_index(response.index);
+        }
+        let contact = result.map_or_else(Contact::Lost, |_| Contact::Alive);
+        if contact != self.contact {
+            self.outputs.push(Output::Contact(contact.clone()));
+            self.contact = contact;
         }
     }
 
@@ -352,7 +404,9 @@ impl Agent {
             self.answered_at.get_or_insert(now);
             if !self.options.node.address.is_empty() {
                 let node = self.options.node.clone().into();
-                let call = Call::Heartbeat { node, started_ms: self.options.started_ms };
+                let Options { started_ms, boot_id, .. } = self.options;
+                let context = Some(HeartbeatContext { boot_id, seen_revision: self.seen_revision });
+                let call = Call::Heartbeat { node, started_ms, context };
                 self.send(Purpose::Heartbeat, Owner::Agent, call);
             }
         }

@@ -2,8 +2,10 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
+use base::codec::{self, Format, Reader};
 use base::variants;
-use consul::{AgentRun, Node, Read, Update};
+use consul::{AgentRun, HeartbeatContext, Node, Read, Update};
 
 /// The most checks, reports or ids in one [`Update`].
 pub const UPDATE_ITEMS_MAX: usize = 64;
@@ -13,7 +15,10 @@ pub const UPDATE_ITEMS_MAX: usize = 64;
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Call {
     /// Keeps the agent alive. The index of its response is that of the node's rows, or a later one if it has needed an entry.
-    Heartbeat { node: Box<Node>, started_ms: u64 },
+    ///
+    /// This is the only call whose response can have a failure: [`consul::Refusal::Stale`] asks the agent to repeat it with
+    /// the revision of that response. An agent of release 0.2 sends no `context`, and never gets such a response.
+    Heartbeat { node: Box<Node>, started_ms: u64, context: Option<HeartbeatContext> },
     /// [`consul::Action::Reconcile`].
     Reconcile { agent: AgentRun, sequence: u64, update: Update },
     /// [`consul::Action::Leave`].
@@ -42,8 +47,20 @@ pub enum CallError {
     NoKeyspace,
 }
 
+/// Leaves a field out of the encoding. Servers of release 0.2 reject a body with extra bytes but ignore unknown query
+/// parameters, so the context of a heartbeat travels in those.
+struct InQuery;
+
+impl Format<Option<HeartbeatContext>> for InQuery {
+    fn put(_: &Option<HeartbeatContext>, _: &mut Vec<u8>) {}
+
+    fn take(_: &mut Reader) -> codec::Read<Option<HeartbeatContext>> {
+        Ok(None)
+    }
+}
+
 variants! { Call {
-    1 => Heartbeat { node, started_ms },
+    1 => Heartbeat { node, started_ms, context: InQuery },
     2 => Reconcile { agent, sequence, update },
     3 => Leave(agent),
     4 => Read { read, is_stale },

@@ -2,11 +2,13 @@
 //! (docs/decisions/0079-agent.md).
 //!
 //! [`Agent`] is a state machine without input or output of its own. A `registry` has the definitions, `monitors` the status of
-//! each check, and the `reconciler` finds what the catalog lacks. `call` is what it asks of the servers.
+//! each check, and the `reconciler` finds what the catalog lacks. `call` is what it asks of the servers, and
+//! `address` decides what to do when the addresses of the host change.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;
 
+mod address;
 mod agent;
 mod call;
 mod definition;
@@ -15,6 +17,7 @@ mod probe;
 mod reconciler;
 mod registry;
 
+pub use address::{ADDRESS_CHECK, HostAddresses};
 pub use agent::{Agent, Contact, Figures, Options, Output, Ticket, View};
 pub use call::{Call, CallError, CallId, UPDATE_ITEMS_MAX};
 pub use definition::{CheckDefinition, Owner, Registration, Runner, Thresholds};

@@ -145,6 +145,12 @@ impl Codec for Registry {
 }
 
 impl Registry {
+    /// Adds a check of the node that the agent itself defines. Like the checks in files, it is not saved.
+    pub(crate) fn add_own_check(&mut self, definition: CheckDefinition) {
+        self.checks
+            .insert(definition.check.id.clone(), Entry::new(definition, &Owner::Agent, true));
+    }
+
     /// How many checks each service has, and under the empty id the node. One place is kept for `serfHealth`.
     fn check_counts(&self) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::from([(String::new(), 1)]);

@@ -195,7 +195,7 @@ impl Operation for Command {
             Action::Reconcile { agent, update: update @ Update::Define { .. }, .. } => {
                 update.definitions(&agent.node).iter().for_each(|op| op.each_need(need));
             }
-            Action::Enroll(it) | Action::Replace(it) => {
+            Action::Enroll(it) | Action::Replace(it) | Action::Heartbeat { enrollment: it, .. } => {
                 need(whole_node(&it.node.name, Access::WRITE))
             }
             Action::Reconcile { agent: AgentRun { node, .. }, .. }
@@ -271,7 +271,7 @@ impl contract::Command for Command {
             Action::Reconcile { update: Update::Define { .. }, .. } => "Register",
             Action::Reconcile { update: Update::Report(_), .. } => "CheckUpdate",
             Action::Reconcile { update: Update::Remove { .. }, .. } => "Deregister",
-            Action::Enroll(_) | Action::Replace(_) => "AgentJoin",
+            Action::Enroll(_) | Action::Replace(_) | Action::Heartbeat { .. } => "AgentJoin",
             Action::Leave(_) | Action::ForceLeave { .. } => "AgentLeave",
             Action::CreateSession(_) => "SessionCreate",
             Action::DestroySession(_) => "SessionDestroy",
@@ -312,6 +312,7 @@ impl contract::Command for Command {
             | Action::Expire { .. }
             | Action::Renew { .. } => Version::V1,
             Action::MoveAgents(_) | Action::Replace(_) => Version::V2,
+            Action::Heartbeat { .. } => Version::V3,
         }
     }
 
@@ -339,6 +340,7 @@ impl contract::Command for Command {
             | Action::Members(_)
             | Action::Enroll(_)
             | Action::Replace(_)
+            | Action::Heartbeat { .. }
             | Action::Leave(_)
             | Action::ForceLeave { .. }
             | Action::MoveAgents(_)
@@ -385,9 +387,10 @@ impl Operation for Query {
             Read::Node(node) | Read::OwnRights { node, writes: false } => {
                 whole_node(node, Access::READ)
             }
-            Read::Agent(node) | Read::Presence(node) | Read::OwnRights { node, writes: true } => {
-                whole_node(node, Access::WRITE)
-            }
+            Read::Agent(node)
+            | Read::Presence(node)
+            | Read::PresenceAndBoot(node)
+            | Read::OwnRights { node, writes: true } => whole_node(node, Access::WRITE),
             Read::Events => below(key::EVENTS, Access::READ),
             Read::Tokens(_) | Read::Policies | Read::Roles | Read::DefaultPolicy => {
                 below(ACL, Access::READ)
@@ -405,6 +408,10 @@ impl Operation for Query {
 
 impl contract::Query for Query {
     type Response = Response;
+
+    fn since(&self) -> Version {
+        if matches!(self.read, Read::PresenceAndBoot(_)) { Version::V3 } else { Version::V1 }
+    }
 
     fn session(&self) -> Option<SessionQuery> {
         if let Read::Renew(id) = self.read { Some(SessionQuery { id, renew: true }) } else { None }

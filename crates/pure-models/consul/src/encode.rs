@@ -2,7 +2,7 @@
 
 use crate::acl::{AclPolicy, AclRole, DefaultPolicy, Grant, Resource, Rule, Secret, Token};
 use crate::catalog::{Check, Endpoint, Health, Monitor, Node, Service};
-use crate::presence::{AgentRun, Enrollment, Liveness, Presence, Report, Update};
+use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
 use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
 use crate::response::{Failure, Refusal, Response};
 use crate::row::{Event, Pair, Row, Session, Value};
@@ -42,6 +42,7 @@ record!(Report { id, status, output });
 record!(Monitor { kind, definition, interval_ms, timeout_ms });
 record!(AgentRun { node, started_ms });
 record!(Enrollment { node, started_ms, interval_ms });
+record!(HeartbeatContext { boot_id, seen_revision });
 record!(Presence { agent, id, address, liveness, interval_ms, timer, extensions, sequence });
 record!(Response { revision, index, rows, is_filtered, failures });
 record!(Failure { op, why });
@@ -73,6 +74,7 @@ variants! { Resource {
 variants! { Value {
     1 => Pair(it), 2 => Session(it), 3 => Node(it), 4 => Service(it), 5 => Check(it), 6 => Event(it), 7 => Token(it),
     8 => Policy(it), 9 => Presence(it), 10 => Delay { timer }, 11 => Link(key), 12 => Topic, 13 => Deleted,
+    14 => BootId(it),
     30 => Role(it), 31 => DefaultPolicy(it),
 } }
 
@@ -104,6 +106,7 @@ variants! { Action {
     16 => ForceLeave { node, prunes },
     17 => MoveAgents(members),
     18 => Replace(enrollment),
+    19 => Heartbeat { enrollment, context },
 } }
 
 variants! { Read {
@@ -112,7 +115,8 @@ variants! { Read {
     14 => Tokens(accessor), 15 => Policies, 16 => Permission(resource, name), 17 => SessionToRenew(id),
     18 => Presence(node), 19 => Renew(timer), 20 => Agents,
     21 => InstancesUnless(name, index), 22 => Keys(prefix), 23 => InstancesWithoutChecks(name),
-    24 => InstancesWithOwnChecks(name), 25 => OwnRights { node, writes }, 30 => Roles, 31 => DefaultPolicy,
+    24 => InstancesWithOwnChecks(name), 25 => OwnRights { node, writes }, 26 => PresenceAndBoot(node),
+    30 => Roles, 31 => DefaultPolicy,
 } }
 
 variants! { Refusal {

@@ -18,6 +18,7 @@ pub(crate) const ROLES: &str = "role/";
 /// The key of one row, which exists from the bootstrap of ACLs on.
 pub(crate) const DEFAULT_POLICY: &str = "default-policy";
 pub(crate) const AGENTS: &str = "agent/";
+pub(crate) const BOOT_IDS: &str = "boot/";
 /// The keys under a lock delay.
 pub(crate) const DELAYS: &str = "delay/";
 /// Links to the agents that are alive, and to those that are suspect.
@@ -73,6 +74,10 @@ pub(crate) fn node(name: &str) -> Bytes {
 
 pub(crate) fn agent(node: &str) -> Bytes {
     of(AGENTS, node.to_ascii_lowercase())
+}
+
+pub(crate) fn boot_id(node: &str) -> Bytes {
+    of(BOOT_IDS, node.to_ascii_lowercase())
 }
 
 /// The row of a node's service or check. With an empty id, the prefix of all of them.

@@ -27,7 +27,7 @@ pub use catalog::{
     Node, SERVICE_MAINTENANCE, Service, TAG_BYTES_MAX, has_room,
 };
 pub use contract::{Change, Policy, WatchFilter};
-pub use presence::{AgentRun, Enrollment, Liveness, Presence, Report, Update};
+pub use presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
 pub use request::{Action, Command, Op, Query, Read, Target, Verb};
 pub use response::{Failure, Instance, Refusal, Response};
 pub use row::{Event, Pair, Row, Session, Value};

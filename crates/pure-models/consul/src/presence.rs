@@ -1,9 +1,11 @@
 //! What the servers know of the agent of a node, and what that agent asks of them (docs/decisions/0079-agent.md).
 
 use crate::catalog::{Check, Health, Node, Service};
+use crate::uuid::Uuid;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::Revision;
 
 /// How long ago the servers have heard an agent. The times are those for one heartbeat a second.
 ///
@@ -63,6 +65,16 @@ pub struct Enrollment {
     pub node: Node,
     pub started_ms: u64,
     pub interval_ms: u64,
+}
+
+/// What an agent adds to its heartbeats from release 0.3 on. The servers ignore it before cluster version 3.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct HeartbeatContext {
+    /// The ID that the kernel chose when the host booted, or `None` if the agent cannot read it.
+    pub boot_id: Option<Uuid>,
+    /// The revision in the last heartbeat response that the agent received, or 0. It proves that this heartbeat was
+    /// sent after that revision was committed, which no clock could.
+    pub seen_revision: Revision,
 }
 
 /// A change by which an agent makes its node's rows equal to what it holds.

@@ -2,7 +2,7 @@
 
 use crate::acl::{AclPolicy, AclRole, DefaultPolicy, Resource, Secret, Token};
 use crate::catalog::{Check, Node, Service};
-use crate::presence::{AgentRun, Enrollment, Update};
+use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Update};
 use crate::row::{Event, Session};
 use crate::uuid::Uuid;
 use alloc::boxed::Box;
@@ -61,6 +61,13 @@ pub enum Action {
     Enroll(Box<Enrollment>),
     /// Like `Enroll`, but first makes the agent that has the name fail, if [`crate::Presence::is_replaced_by`] the heartbeat.
     Replace(Box<Enrollment>),
+    /// Supersedes `Enroll` and `Replace` from cluster version 3 on. It also records the host's boot ID, and ends the
+    /// sessions that depend on the agent if a different ID was recorded. It fails with [`crate::Refusal::Stale`] if it
+    /// may have been sent before the change that it would undo; a live agent then repeats it.
+    Heartbeat {
+        enrollment: Box<Enrollment>,
+        context: HeartbeatContext,
+    },
     /// An update by an agent. `sequence` grows with each one of its run.
     Reconcile {
         agent: AgentRun,
@@ -178,6 +185,8 @@ pub enum Read {
     Agent(String),
     /// A node's agent, the node, and its check `serfHealth`, with the same right and the same index.
     Presence(String),
+    /// The rows of [`Read::Presence`], followed by the host's boot ID if one is recorded. It needs cluster version 3.
+    PresenceAndBoot(String),
     /// The agents of all nodes.
     Agents,
     /// The rows of [`Read::OwnToken`], or none without ACLs, for a caller at the agent of this node. A user needs the

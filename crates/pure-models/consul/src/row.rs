@@ -40,6 +40,8 @@ pub enum Value {
     Role(Box<AclRole>),
     DefaultPolicy(DefaultPolicy),
     Presence(Box<Presence>),
+    /// The boot ID that the agent of a node last reported. Such rows exist from cluster version 3 on.
+    BootId(Uuid),
     /// A lock delay, which ends with this timer.
     Delay {
         timer: i64,
@@ -155,7 +157,8 @@ macro_rules! accessors {
 accessors! {
     pair: Pair -> Pair, session: Session -> Session, node: Node -> Node, service: Service -> Service,
     check: Check -> Check, event: Event -> Event, token: Token -> Token, policy: Policy -> AclPolicy,
-    role: Role -> AclRole, default_policy: DefaultPolicy -> DefaultPolicy, presence: Presence -> Presence
+    role: Role -> AclRole, default_policy: DefaultPolicy -> DefaultPolicy, presence: Presence -> Presence,
+    boot_id: BootId -> Uuid
 }
 
 impl Session {

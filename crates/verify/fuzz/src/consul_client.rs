@@ -35,6 +35,7 @@ pub(crate) fn requests(input: &[u8]) -> Option<()> {
     let options = Options {
         node: node_at(NODE, "10.0.0.1"),
         started_ms: 1,
+        boot_id: None,
         interval: Duration::from_secs(1),
         probes_max: 64,
     };

@@ -1,4 +1,4 @@
-//! Lists and classifies the addresses of this host's network interfaces.
+//! Classifies the addresses of this host's network interfaces.
 
 use std::net::IpAddr;
 
@@ -35,23 +35,6 @@ pub struct Interface {
 }
 
 impl Interface {
-    pub(super) fn list() -> Result<Vec<Self>, String> {
-        let found = if_addrs::get_if_addrs()
-            .map_err(|error| format!("the network interfaces cannot be listed: {error}"))?;
-        let default = default_route();
-        let interfaces = found.into_iter().map(|it| Self {
-            address: it.ip(),
-            prefix_len: match &it.addr {
-                if_addrs::IfAddr::V4(address) => address.prefixlen,
-                if_addrs::IfAddr::V6(address) => address.prefixlen,
-            },
-            is_up: it.is_oper_up(),
-            is_default: default.as_ref() == Some(&it.name),
-            name: it.name,
-        });
-        Ok(interfaces.collect())
-    }
-
     /// Whether a router may forward packets to the address.
     pub(super) fn is_forwardable(&self) -> bool {
         let is_link_local = match self.address {
@@ -65,23 +48,6 @@ impl Interface {
         let mut networks = PRIVATE_NETWORKS.iter().filter_map(|it| it.parse::<IpNet>().ok());
         networks.any(|network| network.contains(&self.address))
     }
-}
-
-/// The interface of the default route. Linux lists the routes to one destination by their metric.
-fn default_route() -> Option<String> {
-    let routes = std::fs::read_to_string("/proc/net/route").ok()?;
-    routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>().as_slice() {
-        [name, "00000000", _, _, _, _, _, "00000000", ..] => Some((*name).to_owned()),
-        _ => None,
-    })
-}
-
-/// The address to advertise if neither `advertise_addr` nor a specific `bind_addr` is set.
-///
-/// # Errors
-/// As for [`advertise_address`], or the interfaces cannot be listed.
-pub fn default_advertise_address() -> Result<IpAddr, String> {
-    advertise_address(&Interface::list()?)
 }
 
 /// The only private IPv4 address among `interfaces`.

@@ -20,7 +20,7 @@ pub(crate) fn expand(text: &str) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
     }
-    resolve_template(text, &Interface::list()?)
+    resolve_template(text, &super::host::interfaces()?)
 }
 
 /// Replaces each `{{ … }}` in `text` with the addresses that it selects among `interfaces`.

@@ -5,12 +5,12 @@ use super::outputs::dns_settings;
 use crate::proxy::{TlsArgs, raise_file_limit};
 use crate::resolve::consul::{dns_address, is_label, read_token};
 use crate::sources::urls;
-use agent_config::{Config, LogLevel, Port, Sources, TlsEndpoint, Token};
-use agent_runtime::Files;
+use agent_config::{Config, LogLevel, Port, Sources, TlsEndpoint, Token, host};
 use agent_runtime::dns::Freshness;
+use agent_runtime::{AddressSource, Files};
 use config::ConsulSettings;
 use proxy::Tokens;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tls::Rules;
@@ -34,8 +34,10 @@ pub struct Options {
     pub config: Config,
     /// The host's name in the catalog.
     pub name: String,
-    /// The host's address in the catalog.
+    /// The host's address in the catalog at the start.
     pub address: IpAddr,
+    /// Whether that address may change.
+    pub address_source: AddressSource,
     /// Where the agent keeps its id and what clients register.
     pub data_dir: PathBuf,
     /// How it reaches the servers.
@@ -95,6 +97,10 @@ impl Options {
         let options = Self {
             name: name(&args, &config)?,
             address: address(&args, &config, &join)?,
+            address_source: match configured_address(&args, &config) {
+                Some(_) => AddressSource::Configured,
+                None => AddressSource::Detected { servers: join.clone() },
+            },
             upstream: args.tls.config(&join, rules, tls_rules(&config.tls.https)?)?,
             http: http(&args, &config)?,
             dns: dns(&args, &config)?,
@@ -281,28 +287,20 @@ pub(super) fn name(args: &AgentArgs, config: &Config) -> Result<String, String> 
     Ok(name)
 }
 
+/// The address that the operator has chosen for the host, if any.
+fn configured_address(args: &AgentArgs, config: &Config) -> Option<IpAddr> {
+    let given = [args.advertise_address, config.advertise_addr, config.bind_addr];
+    given.into_iter().flatten().find(|it| !it.is_unspecified())
+}
+
 pub(super) fn address(
     args: &AgentArgs,
     config: &Config,
     join: &[String],
 ) -> Result<IpAddr, String> {
-    let given = [args.advertise_address, config.advertise_addr, config.bind_addr];
-    // To connect a datagram socket sends nothing.
-    let towards = |server: &String| {
-        let server = server.rsplit("://").next()?.to_socket_addrs().ok()?.min()?;
-        let any: IpAddr = if server.is_ipv4() {
-            Ipv4Addr::UNSPECIFIED.into()
-        } else {
-            Ipv6Addr::UNSPECIFIED.into()
-        };
-        let socket = UdpSocket::bind((any, 0)).ok()?;
-        socket.connect(server).and_then(|()| socket.local_addr()).ok().map(|it| it.ip())
-    };
-    let found = given
-        .into_iter()
-        .flatten()
-        .find(|it| !it.is_unspecified())
-        // The name of a server's own host may have a loopback address.
+    let towards = |server: &String| host::source_address(host::resolve(server)?);
+    // The name of a server's own host may have a loopback address.
+    let found = configured_address(args, config)
         .or_else(|| join.iter().filter_map(towards).min_by_key(IpAddr::is_loopback));
     found
         .map_or_else(agent_config::default_advertise_address, Ok)

@@ -205,9 +205,10 @@ impl Link {
     }
 
     fn request(&self, call: &Call) -> HttpRequest {
+        let target = format!("{}{}", self.path, link::parameters(call));
         HttpRequest {
             method: Method::PUT,
-            path: self.path.clone(),
+            path: target.parse().unwrap_or_else(|_| self.path.clone()),
             body: link::encode(call).into(),
         }
     }

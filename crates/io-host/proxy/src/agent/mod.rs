@@ -16,7 +16,7 @@ use agent_runtime::dns::Source;
 use agent_runtime::{Runtime, unpredictable, wall_ms};
 use api::consul::{
     AGENT_HEADER, Context, Control, Description, Local, PermitCheck, Permits, Reply, Settings,
-    is_local, needs_node, route_local,
+    is_local, needs_node, route, route_local,
 };
 use base::Time;
 use bytes::Bytes;
@@ -185,21 +185,49 @@ impl HostAgent {
             }
             Ok((mut head, request, _held)) => {
                 self.complete(&mut head, &request);
-                if needs_node(request.path.path()) {
-                    self.runtime.first_contact().await;
-                }
                 let needs_leader =
                     api::consul::needs_leader(request.method.as_str(), request.path.as_str());
-                tokio::select! {
-                    biased;
-                    reply = self.runtime.cut_off(), if needs_leader => charged(reply, client),
-                    reply = forward::serve(client, head, request) => reply,
+                match self.wait_for_node(&request).await {
+                    Err(reply) => charged(reply, client),
+                    Ok(()) => tokio::select! {
+                        biased;
+                        reply = self.runtime.cut_off(), if needs_leader => charged(reply, client),
+                        reply = forward::serve(client, head, request) => reply,
+                    },
                 }
             }
             Err(status) => response::error(&status, false, &client.account),
         };
         metrics.errors.inc_by(reply.status.is_server_error().into());
         response::of(reply)
+    }
+
+    /// Holds back the creation of a session for this host until the servers know the host's current boot.
+    async fn wait_for_node(&self, request: &HttpRequest) -> Result<(), Reply> {
+        if !needs_node(request.path.path()) || self.runtime.inspect(agent::Agent::has_enrolled) {
+            return Ok(());
+        }
+        let context = Context {
+            // The minimum TTL is the servers' to enforce, and theirs may be lower.
+            settings: Settings { session_ttl_min: Duration::ZERO, ..(*self.settings).clone() }
+                .into(),
+            node: self.node.clone(),
+            is_remote: false,
+            secret: None,
+            random: || 0,
+            wall_ms: 0,
+        };
+        let call =
+            route(request.method.as_str(), request.path.as_str(), request.body.clone(), &context);
+        let is_for_this_host = call.is_ok_and(|call| {
+            call.node_of_new_session().is_some_and(|node| node.eq_ignore_ascii_case(&self.node))
+        });
+        if is_for_this_host {
+            return self.runtime.wait_for_enrollment().await;
+        }
+        // A session that survives reboots only needs its node to be in the catalog.
+        self.runtime.first_contact().await;
+        Ok(())
     }
 
     /// Adds the agent's name, and its default token.

@@ -138,7 +138,13 @@ fn actions_of_agents(
         Monitor { kind: "tcp".into(), definition: "{}".into(), interval_ms: 5, timeout_ms: 4 };
     let checks = vec![Check { monitor, ..check }];
     let report = Report { id: "c".into(), status: Health::Warning, output: "o".into() };
+    let enrollment = Enrollment { node: node.clone(), started_ms: 9, interval_ms: 1000 }.into();
+    let context = consul::HeartbeatContext {
+        boot_id: Some(consul::Uuid(7)),
+        seen_revision: base::Revision(5),
+    };
     vec![
+        Action::Heartbeat { enrollment, context },
         Action::Replace(Enrollment { node: node.clone(), started_ms: 9, interval_ms: 1000 }.into()),
         Action::Enroll(Enrollment { node, started_ms: 9, interval_ms: 1000 }.into()),
         reconcile(Update::Define { service: Some(service.into()), checks }),

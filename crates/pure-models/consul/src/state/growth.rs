@@ -20,7 +20,8 @@ pub(crate) fn of_command(table: &Table, Command { action, .. }: &Command) -> usi
             let ops = update.definitions(&agent.node);
             ops.iter().map(|op| of_op(table, op, &ops)).sum()
         }
-        Action::Enroll(it) | Action::Replace(it) => {
+        // The boot ID is not counted: there is one for each agent, and a reboot must release locks in a full keyspace too.
+        Action::Enroll(it) | Action::Replace(it) | Action::Heartbeat { enrollment: it, .. } => {
             match table.get(&key::node(&it.node.name)).and_then(|row| row.node()) {
                 Some(old) => it.node.footprint().saturating_sub(old.footprint()),
                 // A node, its check and its agent.

@@ -134,6 +134,10 @@ fn run(
         Action::Replace(it) => {
             return Ok(agents::replace(Catalog { table, changed_nodes }, &permit, it)?);
         }
+        Action::Heartbeat { enrollment, context } => {
+            let catalog = Catalog { table, changed_nodes };
+            return Ok(agents::heartbeat(catalog, &permit, enrollment, context)?);
+        }
         Action::Reconcile { agent, sequence, update } => {
             let definitions = update.definitions(&agent.node);
             agents::reconcile(Catalog { table, changed_nodes }, &permit, agent, *sequence, update)?;

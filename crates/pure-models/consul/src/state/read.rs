@@ -48,7 +48,10 @@ impl Read {
             | Self::InstancesWithoutChecks(name)
             | Self::InstancesWithOwnChecks(name)
             | Self::InstancesUnless(name, _) => Topic::Service(name),
-            Self::Node(name) | Self::Agent(name) | Self::Presence(name) => Topic::Node(name),
+            Self::Node(name)
+            | Self::Agent(name)
+            | Self::Presence(name)
+            | Self::PresenceAndBoot(name) => Topic::Node(name),
             Self::Events => Topic::Events,
             Self::OwnToken
             | Self::Tokens(_)
@@ -197,6 +200,11 @@ fn select(table: &Table, rights: &Rights, read: &Read, meter: &mut Meter) -> Vec
             let check = key::on_node(key::CHECKS, node, NODE_CHECK);
             [key::agent(node), key::node(node), check].map(|it| table.cloned(&it)).concat()
         }
+        Read::PresenceAndBoot(node) => {
+            let check = key::on_node(key::CHECKS, node, NODE_CHECK);
+            let keys = [key::agent(node), key::node(node), check, key::boot_id(node)];
+            keys.map(|it| table.cloned(&it)).concat()
+        }
         Read::Agents => every(key::AGENTS),
         Read::Txn(_)
         | Read::OwnToken
@@ -278,6 +286,7 @@ fn hides_all(rights: &Rights, read: &Read) -> bool {
         | Read::SessionToRenew(_)
         | Read::Agent(_)
         | Read::Presence(_)
+        | Read::PresenceAndBoot(_)
         | Read::OwnRights { .. }
         | Read::Renew(_) => return false,
     };
@@ -300,7 +309,7 @@ fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bo
         _ if read.lists_acls() => {}
         Read::SessionToRenew(_) => allow(rows.iter().all(writes))?,
         // The name may be stored in another case.
-        Read::Agent(node) | Read::Presence(node) => {
+        Read::Agent(node) | Read::Presence(node) | Read::PresenceAndBoot(node) => {
             allow(
                 rights.writes(Resource::Node, node)
                     && rows.iter().filter(|row| row.node().is_some()).all(writes),

@@ -53,6 +53,10 @@ fn has_dependencies(table: &Table, row: &Row) -> bool {
         Value::Service(it) => has(key::node(&it.node)) && has(Topic::Service(&it.name).key()),
         Value::Check(check) => has(key::node(&check.node)) && matches_service(table, check),
         Value::Presence(it) => it.liveness == Liveness::Left || has(key::node(&it.agent.node)),
+        Value::BootId(_) => {
+            let node = row.key.strip_prefix(key::BOOT_IDS.as_bytes());
+            node.is_some_and(|it| has([key::AGENTS.as_bytes(), it].concat().into()))
+        }
         Value::Session(session) => {
             let holds = |id| {
                 lookup::check(table, &session.node, id)

@@ -8,7 +8,7 @@ use crate::error::ServerError;
 use crate::os::process::files_max;
 use crate::peer::question::ping_members;
 use agent::{Call, CallError, Caller, Contact, Owner};
-use agent_runtime::{Metrics, Runtime, Servers, Setup, Store};
+use agent_runtime::{AddressSource, Metrics, Runtime, Servers, Setup, Store};
 use api::consul::{
     AclStep, Control, Departure, Description, Local, Reply, default_policy_warning, link, node_at,
 };
@@ -36,6 +36,7 @@ pub(crate) fn open_agent(
 ) -> Result<Option<Arc<Runtime>>, ServerError> {
     let setup = || Setup {
         node: node_at(&config.name.replace('\0', ""), ""),
+        address_source: AddressSource::Configured,
         store: store.clone(),
         files: config.consul.files.clone(),
         files_max: files_max(),

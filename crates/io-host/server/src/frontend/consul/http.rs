@@ -205,6 +205,9 @@ impl ConsulService {
         {
             self.keyspace.tokenless().on_heartbeat(clock::now(), node);
         }
+        if call.node_of_new_session().is_some_and(|node| node.eq_ignore_ascii_case(&self.node)) {
+            Box::pin(self.agent.wait_for_enrollment()).await?;
+        }
         if let Some(delay) = call.delay(&self.settings, clock::now()) {
             sleep(delay).await;
         }

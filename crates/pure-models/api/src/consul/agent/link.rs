@@ -11,10 +11,12 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::Revision;
 use base::codec::{Codec, Reader};
 use bytes::Bytes;
 use consul::{
-    Action, Check, Command, Enrollment, Node, Query, Read, Refusal, Response, Secret, Update, Uuid,
+    Action, Check, Command, Enrollment, HeartbeatContext, Node, Query, Read, Refusal, Response,
+    Secret, Update, Uuid,
 };
 use model::Consistency;
 
@@ -33,6 +35,27 @@ pub type Servers = BTreeMap<u64, Vec<String>>;
 #[must_use]
 pub fn target(settings: &Settings) -> String {
     format!("{PATH}?dc={}", settings.datacenter)
+}
+
+/// The query parameters of a call, to be appended to its [`target`]. Only a heartbeat has any.
+#[must_use]
+pub fn parameters(call: &agent::Call) -> String {
+    let agent::Call::Heartbeat { context: Some(context), .. } = call else { return String::new() };
+    let seen = context.seen_revision.0;
+    match context.boot_id {
+        Some(boot_id) => format!("&seen={seen}&boot={boot_id}"),
+        None => format!("&seen={seen}"),
+    }
+}
+
+/// The inverse of [`parameters`].
+fn heartbeat_context(request: &Request) -> Checked<Option<HeartbeatContext>> {
+    let Some(seen) = request.params.number("seen")? else { return Ok(None) };
+    let boot_id = match request.params.get("boot") {
+        Some(text) => Some(Uuid::parse(text).ok_or_else(|| bad("Invalid boot ID"))?),
+        None => None,
+    };
+    Ok(Some(HeartbeatContext { boot_id, seen_revision: Revision(seen) }))
 }
 
 /// The body of a call.
@@ -64,8 +87,11 @@ fn whole<T: Codec>(bytes: Bytes) -> Option<T> {
 }
 
 pub(in crate::consul) fn serve(request: &Request) -> Checked<Call> {
-    let call =
+    let mut call =
         whole(request.body.clone()).ok_or_else(|| bad("The call of the agent is malformed"))?;
+    if let agent::Call::Heartbeat { context, .. } = &mut call {
+        *context = heartbeat_context(request)?;
+    }
     let token = request.context.secret.as_deref().map(Secret::of);
     translate(call, token, &request.context.settings)
 }
@@ -81,14 +107,19 @@ pub fn translate(
 ) -> Result<Call, Reply> {
     let render: Render = Box::new(reply);
     let action = match call {
-        agent::Call::Heartbeat { node, started_ms } => {
+        agent::Call::Heartbeat { node, started_ms, context } => {
             validate_node(&node)?;
-            let lookup = Query { token, read: Read::Presence(node.name.clone()) };
+            let name = node.name.clone();
             let interval_ms = millis(settings.heartbeat_interval);
-            let action = Action::Enroll(Enrollment { node: *node, started_ms, interval_ms }.into());
-            // It is sent every second, and only its index matters.
-            let render =
-                Box::new(|it: &Response| reply(&Response { rows: Vec::new(), ..it.clone() }));
+            let enrollment = Box::new(Enrollment { node: *node, started_ms, interval_ms });
+            let (read, action) = match context {
+                Some(context) => {
+                    (Read::PresenceAndBoot(name), Action::Heartbeat { enrollment, context })
+                }
+                None => (Read::Presence(name), Action::Enroll(enrollment)),
+            };
+            let lookup = Query { token, read };
+            let render = Box::new(reply_to_heartbeat);
             return Ok(Call::Renew { lookup, otherwise: Some(Command { token, action }), render });
         }
         agent::Call::Read { read, is_stale } => {
@@ -113,6 +144,12 @@ pub fn translate(
         agent::Call::Leave(agent) => checked_name(&agent.node).map(|_| Action::Leave(agent))?,
     };
     Ok(Call::Write { command: Command { token, action }, render })
+}
+
+/// A heartbeat is sent every second, so its rows are left out. A stale one gets the revision with which to repeat it.
+fn reply_to_heartbeat(response: &Response) -> Reply {
+    let response = Response { rows: Vec::new(), ..response.clone() };
+    if response.refusal() == Some(&Refusal::Stale) { binary(&response) } else { reply(&response) }
 }
 
 fn reply(response: &Response) -> Reply {

@@ -252,6 +252,12 @@ impl Exchange {
             ) => {
                 return self.write(enroll, render);
             }
+            (
+                Stage::Lookup { otherwise: Some(heartbeat), render, .. },
+                Err(RequestError::Bad(BadRequest::NeedsUpgrade)),
+            ) => {
+                return self.look_up_without_context(*heartbeat, render);
+            }
             (_, Err(why)) => return Step::Reply(why.into()),
             (stage, Ok(served)) => (stage, served),
         };
@@ -422,6 +428,16 @@ impl Exchange {
         Step::Write(command)
     }
 
+    /// Before cluster version 3, a heartbeat is served as release 0.2 serves it.
+    fn look_up_without_context(&mut self, heartbeat: Command, render: Render) -> Step {
+        let Command { token, action: Action::Heartbeat { enrollment, .. } } = heartbeat else {
+            return out_of_turn();
+        };
+        let lookup = Query { token, read: Read::Presence(enrollment.node.name.clone()) };
+        let otherwise = Some(Box::new(Command { token, action: Action::Enroll(enrollment) }));
+        self.read(Stage::Lookup { token, otherwise, render }, lookup, Consistency::EVENTUAL)
+    }
+
     /// Writes the `otherwise` of a renewal. A heartbeat may replace the agent that the lookup has `found`.
     fn write_instead(&mut self, otherwise: Box<Command>, found: &Response, render: Render) -> Step {
         let old = found.rows.first().and_then(|row| row.presence());
@@ -471,12 +487,16 @@ fn with_freshness(mut reply: Reply, contact: Contact, level: &str) -> Reply {
 
 /// The timer that a renewal has to restart. `None` if there is none, or if the heartbeat of an agent changes some row.
 fn timer_in(found: &Response, otherwise: Option<&Command>) -> Option<i64> {
-    let Some(Command { action: Action::Enroll(heartbeat), .. }) = otherwise else {
-        return found.rows.first()?.session().map(|it| it.timer).filter(|it| *it != 0);
+    let (heartbeat, boot_id) = match otherwise.map(|it| &it.action) {
+        Some(Action::Heartbeat { enrollment, context }) => (enrollment, context.boot_id),
+        Some(Action::Enroll(enrollment)) => (enrollment, None),
+        _ => return found.rows.first()?.session().map(|it| it.timer).filter(|it| *it != 0),
     };
-    let [presence, node, check] = found.rows.as_slice() else { return None };
+    let [presence, node, check, boot @ ..] = found.rows.as_slice() else { return None };
+    let recorded_boot_id = boot.first().and_then(|row| row.boot_id()).copied();
     let presence = presence.presence().filter(|it| it.is_of(heartbeat))?;
     let changes_nothing = presence.liveness == Liveness::Alive
+        && recorded_boot_id == boot_id
         && *node.node()? == heartbeat.node
         && check.check()?.status == Health::Passing;
     changes_nothing.then_some(presence.timer)

@@ -253,11 +253,19 @@ impl Call {
     /// The node of the agent, if this is a heartbeat that has no token while the default policy is `allow`.
     #[must_use]
     pub fn tokenless_agent(&self, policy: Option<DefaultPolicy>) -> Option<&str> {
-        let Self::Renew { lookup: Query { token, read: Read::Presence(node) }, .. } = self else {
-            return None;
-        };
+        let Self::Renew { lookup: Query { token, read }, .. } = self else { return None };
+        let (Read::Presence(node) | Read::PresenceAndBoot(node)) = read else { return None };
         (policy == Some(DefaultPolicy::Allow) && *token == Some(Secret::of("")))
             .then_some(node.as_str())
+    }
+
+    /// The node of the session that this call creates, if that session would end when the node's host fails or reboots.
+    /// The agent of that node must have enrolled first: see [`agent::Agent::has_enrolled`].
+    #[must_use]
+    pub fn node_of_new_session(&self) -> Option<&str> {
+        let Self::Write { command, .. } = self else { return None };
+        let consul::Action::CreateSession(session) = &command.action else { return None };
+        session.checks().any(|id| id == consul::NODE_CHECK).then_some(session.node.as_str())
     }
 
     /// How long a driver may hold this call back. Heartbeats wait for a common moment, so that they share the turns of the node

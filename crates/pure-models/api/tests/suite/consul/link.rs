@@ -44,7 +44,8 @@ fn a_call_that_is_cut_short_padded_or_too_large_is_refused() {
 #[test]
 fn a_call_beyond_the_limits_of_a_registration_is_refused() {
     let node = || node_at("h1", "10.0.0.1");
-    let heartbeat = |node: Node| Call::Heartbeat { node: node.into(), started_ms: 1 };
+    let heartbeat =
+        |node: Node| Call::Heartbeat { node: node.into(), started_ms: 1, context: None };
     let web =
         || Service { id: "w".into(), name: "w".into(), weight_passing: 1, ..Service::default() };
     let define =

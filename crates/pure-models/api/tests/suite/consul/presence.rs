@@ -2,12 +2,12 @@
 
 use super::dns::address_count;
 use super::{Condition, Site, text_of};
-use agent::{Call, CallError, Change, Contact};
+use agent::{Call, CallError, Change, Contact, HostAddresses};
 use api::consul::{Exchange, Served, Step, link, needs_leader, node_at};
 use base::consistency::Freshness;
-use consul::{Action, Enrollment, Node};
-use model::BadRequest;
+use consul::{Action, Enrollment, Node, Uuid};
 use model::contract::DataModel;
+use model::{BadRequest, Version};
 use serde_json::{Value as Json, json};
 
 /// From an agent's last heartbeat until it leaves DNS, and until its sessions end.
@@ -189,6 +189,7 @@ fn a_restarted_agent_has_its_name_at_once_and_keeps_its_lock() {
 fn a_copy_of_a_directory_at_another_address_is_refused_until_the_original_has_failed() {
     let mut site = with_lock(3);
     let before = site.get("catalog/node/h1");
+    site.boot_id = Some(Uuid(2));
     let copy = site.add_host(node_at("h1", "10.0.9.9"));
     site.wait(2 * FAILED_MS);
     assert!(is_refused(&site, copy) && !is_refused(&site, 0));
@@ -239,7 +240,7 @@ fn at_cluster_version_1_a_new_host_gets_the_usual_refusal_of_its_name() {
     site.hosts.iter_mut().for_each(|it| it.condition = Condition::CutOff);
     site.wait(3 * FAILED_MS);
     let node = Node { name: "h1".into(), ..node_at("other", "10.0.9.9") };
-    let heartbeat = Call::Heartbeat { node: node.into(), started_ms: 1 };
+    let heartbeat = Call::Heartbeat { node: node.into(), started_ms: 1, context: None };
     let call = link::translate(heartbeat, None, &site.context.settings).unwrap();
     let (mut exchange, Step::Read { query, .. }) = Exchange::begin(call) else {
         panic!("no lookup")
@@ -358,6 +359,7 @@ fn each_host_is_one_node_and_an_agent_leaves_the_service_of_its_member_alone() {
 #[test]
 fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
     let mut site = with_lock(3);
+    site.version = Version::V2;
     let moved = node_at("h1", "10.0.0.9");
     site.hosts[0].agent.set_node(moved.clone());
     site.apply(&Action::Members(vec![(moved.clone(), 2380)]).into());
@@ -373,4 +375,202 @@ fn the_agent_of_a_member_moves_with_it_and_keeps_its_lock() {
     site.restart();
     site.wait(2 * FAILED_MS);
     assert!(!is_refused(&site, 0) && is_locked(&mut site));
+}
+
+/// Restarts the first agent after a pause that is too short for its host to fail.
+fn restart_with_boot_id(site: &mut Site, boot_id: Option<u128>) {
+    site.boot_id = boot_id.map(Uuid);
+    site.restart_agent(0, 500, &NO_FILES);
+    assert_eq!(*site.hosts[0].agent.contact(), Contact::Alive);
+    site.machine.validate();
+}
+
+fn take_new_lock(site: &mut Site) {
+    let session = site.session("");
+    assert_eq!(site.put(&format!("kv/new?acquire={session}"), ""), true);
+}
+
+fn has_new_lock(site: &mut Site) -> bool {
+    site.get("kv/new")[0]["Session"].is_string()
+}
+
+/// Delivers all heartbeats that the first host has ever sent once more.
+fn deliver_old_heartbeats(site: &mut Site) {
+    for call in site.hosts[0].calls.clone() {
+        if matches!(call, Call::Heartbeat { .. }) {
+            _ = site.link("", &call);
+        }
+    }
+}
+
+fn address_of_first_host(site: &mut Site) -> Json {
+    site.get("catalog/node/h1")["Node"]["Address"].clone()
+}
+
+#[test]
+fn a_reboot_ends_the_sessions_of_its_host_with_their_lock_delay_and_behavior() {
+    let mut site = with_lock(3);
+    let deleting = site.session(r#"{"Behavior":"delete"}"#);
+    site.put(&format!("kv/ephemeral?acquire={deleting}"), "");
+    let independent = format!("session/info/{}", site.session(r#"{"NodeChecks":[]}"#));
+    site.visit(1);
+    let acquire = format!("kv/lock?acquire={}", site.session(""));
+
+    restart_with_boot_id(&mut site, Some(2));
+    assert!(!is_locked(&mut site));
+    assert_eq!(site.call("GET", "kv/ephemeral", "").status, 404);
+    assert_ne!(site.get(&independent), json!([]), "it does not depend on its host");
+    site.wait(14_999);
+    assert_eq!(site.put(&acquire, ""), false, "the lock delay has not passed");
+    site.wait(1);
+    assert_eq!(site.put(&acquire, ""), true);
+}
+
+#[test]
+fn a_reboot_releases_locks_in_a_full_keyspace() {
+    let mut site = with_lock(3);
+    site.quota = 1;
+    restart_with_boot_id(&mut site, Some(2));
+    assert!(!is_locked(&mut site));
+}
+
+#[test]
+fn a_reboot_is_applied_once_even_if_the_agent_crashes_before_or_after_its_heartbeat_arrives() {
+    for condition in [Condition::CutOff, Condition::Deaf] {
+        let mut site = with_lock(3);
+        site.boot_id = Some(Uuid(2));
+        site.hosts[0].agent = site.new_agent(node_at("h1", "10.0.0.1"));
+        site.hosts[0].condition = condition;
+        site.wait(1000);
+        assert!(!site.hosts[0].agent.has_enrolled());
+        restart_with_boot_id(&mut site, Some(2));
+        assert!(!is_locked(&mut site));
+
+        take_new_lock(&mut site);
+        restart_with_boot_id(&mut site, Some(2));
+        assert!(has_new_lock(&mut site));
+    }
+}
+
+#[test]
+fn a_delayed_heartbeat_of_the_previous_boot_is_not_another_reboot() {
+    let mut site = with_lock(3);
+    restart_with_boot_id(&mut site, Some(2));
+    take_new_lock(&mut site);
+    // A silent agent's name is open to any run at the same address.
+    site.hosts[0].condition = Condition::CutOff;
+    site.wait(SILENT_MS);
+    deliver_old_heartbeats(&mut site);
+    assert!(has_new_lock(&mut site));
+}
+
+#[test]
+fn an_unreadable_boot_id_ends_no_session_and_neither_does_the_next_readable_one() {
+    let mut site = with_lock(3);
+    restart_with_boot_id(&mut site, None);
+    take_new_lock(&mut site);
+    restart_with_boot_id(&mut site, Some(2));
+    assert!(is_locked(&mut site) && has_new_lock(&mut site));
+    restart_with_boot_id(&mut site, Some(3));
+    assert!(!is_locked(&mut site) && !has_new_lock(&mut site));
+}
+
+#[test]
+fn boot_ids_are_recorded_only_once_the_upgrade_is_finished() {
+    let mut site = Site::new();
+    site.version = Version::V2;
+    site.add_host(node_at("h1", "10.0.0.1"));
+    restart_with_boot_id(&mut site, Some(2));
+    take_new_lock(&mut site);
+    // The first renewal of a timer needs an entry.
+    site.wait(2000);
+    let applied = site.machine.applied();
+    site.wait(5000);
+    assert_eq!(site.machine.applied(), applied, "heartbeats need no entries");
+
+    site.version = Version::V3;
+    site.wait(5000);
+    assert!(has_new_lock(&mut site));
+    restart_with_boot_id(&mut site, Some(3));
+    assert!(!has_new_lock(&mut site));
+}
+
+#[test]
+fn a_delayed_heartbeat_does_not_undo_force_leave() {
+    for (path, status) in [("h1", json!(3)), ("h1?prune", Json::Null)] {
+        let mut site = with_lock(3);
+        site.hosts[0].condition = Condition::Dead;
+        site.wait(SILENT_MS);
+        site.put(&format!("agent/force-leave/{path}"), "");
+        deliver_old_heartbeats(&mut site);
+        assert_eq!((site.get("catalog/node/h1"), member_status(&mut site)), (Json::Null, status));
+    }
+}
+
+#[test]
+fn a_running_agent_moves_at_once_and_a_delayed_heartbeat_does_not_move_it_back() {
+    let mut site = with_lock(3);
+    site.hosts[0].agent.set_node(node_at("h1", "10.0.0.8"));
+    site.settle();
+    assert_eq!(address_of_first_host(&mut site), "10.0.0.8");
+    deliver_old_heartbeats(&mut site);
+    assert_eq!(address_of_first_host(&mut site), "10.0.0.8");
+    assert!(is_locked(&mut site));
+}
+
+#[test]
+fn an_agent_that_restarts_at_a_new_address_in_the_same_boot_keeps_its_lock() {
+    let mut site = with_lock(3);
+    site.hosts[0].agent = site.new_agent(node_at("h1", "10.0.0.8"));
+    site.wait(SILENT_MS);
+    assert_eq!(address_of_first_host(&mut site), "10.0.0.8");
+    assert!(is_locked(&mut site));
+}
+
+#[test]
+fn before_the_upgrade_is_finished_a_moved_host_leaves_dns_and_then_follows() {
+    let mut site = with_lock(3);
+    site.version = Version::V2;
+    site.hosts[0].agent.set_node(node_at("h1", "10.0.0.8"));
+    site.wait(SILENT_MS);
+    assert_eq!(address_count(&site, "web"), 2);
+    site.wait(FAILED_MS);
+    assert_eq!(
+        (address_count(&site, "web"), address_of_first_host(&mut site)),
+        (3, json!("10.0.0.8"))
+    );
+}
+
+#[test]
+fn a_host_leaves_dns_while_it_lacks_an_advertised_address_that_it_once_had() {
+    let mut site = with_lock(3);
+    for (assigned, instances) in
+        [("192.168.0.1", 3), ("10.0.0.1", 3), ("10.0.0.8", 2), ("10.0.0.9", 2), ("10.0.0.1", 3)]
+    {
+        let now = site.now();
+        site.hosts[0].agent.on_interfaces(&[assigned.parse().unwrap()], now);
+        site.change(0, &NO_FILES, &Default::default()).unwrap();
+        site.settle();
+        assert_eq!(address_count(&site, "web"), instances, "{assigned}");
+    }
+    assert!(is_locked(&mut site));
+}
+
+#[test]
+fn a_detected_address_follows_the_route_to_the_servers() {
+    let parse = |list: &str| Vec::from_iter(list.split_whitespace().map(|it| it.parse().unwrap()));
+    for (assigned, towards_servers, only_private, expected) in [
+        ("10.0.0.1 10.1.0.1", "10.1.0.1 10.0.0.1", "", ""),
+        ("10.0.0.1 10.1.0.1", "127.0.0.1 10.1.0.1", "", "10.1.0.1"),
+        ("10.0.0.1", "127.0.0.1", "10.0.0.1", ""),
+        ("10.0.0.2", "", "10.0.0.2", "10.0.0.2"),
+        ("10.0.0.2 10.0.0.3", "", "", ""),
+    ] {
+        let host = HostAddresses {
+            assigned: parse(assigned),
+            towards_servers: parse(towards_servers),
+            only_private: only_private.parse().ok(),
+        };
+        assert_eq!(host.replacement_for([10, 0, 0, 1].into()), expected.parse().ok(), "{host:?}");
+    }
 }

@@ -6,11 +6,14 @@ use api::consul::{Description, Local, PermitCheck, Permits, is_local, link, node
 use base::codec::{Codec, Reader};
 use base::consistency::Freshness;
 use base::{KeyspaceId, NodeId, Time};
-use consul::{Action, Command, Health, Machine, Node, Query, Read, Refusal, Response, Secret};
-use model::contract::DataModel;
+use consul::{
+    Action, Command, Health, Machine, Node, Query, Read, Refusal, Response, Secret, Uuid,
+};
+use model::contract::{DataModel, Query as _};
 use model::machine::snapshot::{Frozen, Restore};
 use model::quota::{Admission, Space};
 use model::session::SessionTime;
+use model::{BadRequest, Version};
 use serde_json::Value as Json;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -30,6 +33,9 @@ pub(super) struct Site {
     /// The log time, and that of every agent.
     pub(super) now_ms: u64,
     pub(super) quota: u64,
+    pub(super) version: Version,
+    /// The boot ID that the next agent to start will read.
+    pub(super) boot_id: Option<Uuid>,
     pub(super) hosts: Vec<Host>,
     /// The host whose agent the client calls.
     at: usize,
@@ -94,6 +100,8 @@ impl Site {
             context,
             now_ms: 0,
             quota: 1 << 40,
+            version: Version::NEWEST,
+            boot_id: Some(Uuid(1)),
             hosts: Vec::new(),
             at: 0,
             renewed: BTreeMap::new(),
@@ -129,7 +137,14 @@ impl Site {
 
     pub(super) fn new_agent(&self, node: Node) -> Agent {
         let interval = self.context.settings.heartbeat_interval;
-        Agent::new(Options { node, started_ms: self.now_ms + 1, interval, probes_max: PROBES_MAX })
+        let started_ms = self.now_ms + 1;
+        Agent::new(Options {
+            node,
+            started_ms,
+            boot_id: self.boot_id,
+            interval,
+            probes_max: PROBES_MAX,
+        })
     }
 
     /// Stops an agent, and after a pause starts it from what it has saved and from these files.
@@ -227,7 +242,7 @@ impl Site {
     /// Carries a call of an agent. The servers must understand each one.
     pub(super) fn link(&mut self, secret: &str, call: &agent::Call) -> Result<Response, CallError> {
         let context = Context { secret: Some(secret.into()), ..self.context.clone() };
-        let target = link::target(&context.settings);
+        let target = link::target(&context.settings) + &link::parameters(call);
         let routed = route("PUT", &target, link::encode(call).into(), &context);
         let reply = self.exchange(routed.unwrap_or_else(|it| panic!("{call:?}: {}", text_of(&it))));
         link::decode(reply.status, reply.body.into())
@@ -306,6 +321,9 @@ impl Site {
             step = match step {
                 Step::Read { query: Query { read: Read::Renew(timer), .. }, .. } => {
                     exchange.on_result(served(self.renew(timer)))
+                }
+                Step::Read { query, .. } if query.since() > self.version => {
+                    exchange.on_result(Err(BadRequest::NeedsUpgrade.into()))
                 }
                 Step::Read { query, .. } => exchange.on_result(served(self.machine.query(&query))),
                 Step::Write(command) => exchange.on_result(served(self.propose(&command))),

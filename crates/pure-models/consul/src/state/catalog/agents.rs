@@ -5,16 +5,18 @@ use crate::acl::Resource;
 use crate::catalog::{MEMBERS, NODE_CHECK, Node};
 use crate::key;
 use crate::presence::Liveness::{Alive, Failed, Left, Silent, Suspect};
-use crate::presence::{AgentRun, Enrollment, Liveness, Presence, Update};
+use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Update};
 use crate::response::Refusal;
 use crate::row::{Row, Value};
 use crate::state::acl::{Permit, allow};
 use crate::state::table::Table;
 use crate::state::{lookup, sessions};
+use crate::uuid::Uuid;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use model::Meter;
+use base::Revision;
+use model::{KeyRange, Meter};
 
 /// How long `Alive`, `Suspect` and `Silent` last, in tenths of the interval of heartbeats. An agent that has stopped
 /// together with others is suspect before the first of those is silent. The sum is more than Consul's gossip needs to
@@ -28,16 +30,100 @@ const EXTENSIONS_MAX: u64 = 120;
 /// An agent that has failed or left is forgotten after three days, as in Consul.
 const REAP_MS: u64 = 72 * 3600 * 1000;
 
-/// Returns the agent's row.
+/// See [`crate::Action::Heartbeat`]. Returns the agent's row.
+///
+/// The boot ID is replaced by the same entry that ends the sessions. A crash of the agent or of a server can therefore
+/// neither lose a reboot nor apply it twice.
+pub(in crate::state) fn heartbeat(
+    mut catalog: Catalog,
+    permit: &Permit,
+    heartbeat: &Enrollment,
+    context: &HeartbeatContext,
+) -> Result<Vec<Arc<Row>>, Refusal> {
+    let node = &heartbeat.node.name;
+    allow_enrollment(catalog.table, permit, node)?;
+    let boot_key = key::boot_id(node);
+    let recorded_boot = catalog.table.get(&boot_key).and_then(|row| row.boot_id()).copied();
+    let boots = recorded_boot.zip(context.boot_id);
+    let old = lookup::presence(catalog.table, node).cloned();
+    if let Some(old) = &old
+        && !old.is_replaced_by(heartbeat)
+        && !is_same_host_at_any_address(old, heartbeat, boots)
+    {
+        require_name(old, heartbeat)?;
+    }
+    let is_delayed = context.seen_revision < revision_to_have_seen(catalog.table, heartbeat);
+    if base::mutant!(DelayedHeartbeatEnrolls, is_delayed, false) {
+        return Err(Refusal::Stale);
+    }
+
+    if let Some(old) = old.filter(|it| it.is_replaced_by(heartbeat)) {
+        fail(&mut catalog, &old);
+    }
+    let has_rebooted = boots.is_some_and(|(recorded, reported)| recorded != reported);
+    if base::mutant!(RebootKeepsSessions, has_rebooted, false) {
+        base::sometimes!(HostRebooted);
+        sessions::end_all_of(catalog.table, node, NODE_CHECK);
+    }
+    Ok(admit(&mut catalog, heartbeat, context.boot_id))
+}
+
+/// Whether a heartbeat provably comes from the host that has the name, so that its address may differ. `boots` has the
+/// recorded boot ID and the reported one, if both are known.
+fn is_same_host_at_any_address(
+    old: &Presence,
+    new: &Enrollment,
+    boots: Option<(Uuid, Uuid)>,
+) -> bool {
+    if old.id != new.node.id || old.agent.node != new.node.name {
+        return false;
+    }
+    let is_same_boot = boots.is_some_and(|(recorded, reported)| recorded == reported);
+    match old.liveness {
+        Left => false,
+        // Containers share a boot ID, so a second process may be a copy. It waits until the first misses a heartbeat.
+        Alive => old.is_of(new),
+        Suspect | Silent | Failed => old.is_of(new) || is_same_boot,
+    }
+}
+
+/// The revision of the change that a heartbeat would undo. An older heartbeat could bring back a node after
+/// `force-leave`, restore a former address, or be mistaken for another reboot.
+fn revision_to_have_seen(table: &mut Table, heartbeat: &Enrollment) -> Revision {
+    let node = &heartbeat.node;
+    if let Some(row) = table.get(&key::agent(&node.name)) {
+        let continues = |old: &Presence| old.is_of(heartbeat) && old.address == node.address;
+        return if row.presence().is_some_and(continues) { Revision::ZERO } else { row.modified };
+    }
+    if let Some(row) = table.get(&key::node(&node.name)) {
+        return row.created;
+    }
+    // The tombstone of the node's topic says when it was deleted.
+    let mut meter = table.meter_mut().clone();
+    let deleted = table.index(&KeyRange::One(key::Topic::Node(&node.name).key()), &mut meter);
+    *table.meter_mut() = meter;
+    deleted
+}
+
+/// See [`crate::Action::Enroll`]. Returns the agent's row.
 pub(in crate::state) fn enroll(
     mut catalog: Catalog,
     permit: &Permit,
     heartbeat: &Enrollment,
 ) -> Result<Vec<Arc<Row>>, Refusal> {
-    let Enrollment { node, started_ms, interval_ms } = heartbeat;
-    allow_enrollment(catalog.table, permit, &node.name)?;
-    let old = lookup::presence(catalog.table, &node.name);
+    allow_enrollment(catalog.table, permit, &heartbeat.node.name)?;
+    let old = lookup::presence(catalog.table, &heartbeat.node.name);
     old.map_or(Ok(()), |old| require_name(old, heartbeat))?;
+    Ok(admit(&mut catalog, heartbeat, None))
+}
+
+/// Stores the node and marks its agent as alive. Returns the agent's row.
+///
+/// An unknown boot ID erases the recorded one. The host may have rebooted unnoticed, and a later comparison with the
+/// old ID would then end sessions that were created since.
+fn admit(catalog: &mut Catalog, heartbeat: &Enrollment, boot_id: Option<Uuid>) -> Vec<Arc<Row>> {
+    let Enrollment { node, started_ms, interval_ms } = heartbeat;
+    let old = lookup::presence(catalog.table, &node.name);
     let new = Presence {
         agent: AgentRun { node: node.name.clone(), started_ms: *started_ms },
         id: node.id.clone(),
@@ -51,7 +137,11 @@ pub(in crate::state) fn enroll(
     catalog.set_node(node);
     enter(catalog.table, new, Alive);
     catalog.set_node_check(&node.name, true);
-    Ok(catalog.table.cloned(&key::agent(&node.name)))
+    match boot_id {
+        Some(id) => _ = catalog.table.set(key::boot_id(&node.name), Value::BootId(id)),
+        None => catalog.table.remove(&key::boot_id(&node.name)),
+    }
+    catalog.table.cloned(&key::agent(&node.name))
 }
 
 /// See [`crate::Action::Replace`].
@@ -243,7 +333,7 @@ pub(in crate::state) fn force_leave(
         Alive => {}
         Left if prunes => presences::remove(catalog.table, node),
         Left => {}
-        // If its process only was cut off, it may come back.
+        // A process that was only cut off may come back, with a heartbeat that has seen this revision.
         Suspect | Silent | Failed => {
             let agent = AgentRun { started_ms: 0, ..old.agent };
             depart(catalog, &Presence { agent, ..old }, prunes);

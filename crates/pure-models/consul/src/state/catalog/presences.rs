@@ -29,6 +29,7 @@ pub(in crate::state) fn remove(table: &mut Table, node: &str) {
     if lookup::presence(table, node).is_some() {
         release(table, node);
         table.remove(&key::agent(node));
+        table.remove(&key::boot_id(node));
         table.touch(Topic::Agents);
     }
 }

@@ -22,6 +22,21 @@ pub struct History {
     pub tokens: BTreeMap<u64, TokenLife>,
     /// The writes with those tokens that succeeded or were refused.
     pub token_uses: Vec<TokenUse>,
+    /// The boot of its host in which each session was requested, by the session's name. Boots are numbered in order.
+    pub session_boots: BTreeMap<String, u128>,
+    /// The heartbeats that were accepted after their agent had stopped.
+    pub late_heartbeats: Vec<LateHeartbeat>,
+}
+
+/// A heartbeat that was accepted after its agent had stopped.
+#[derive(Clone, Debug)]
+pub struct LateHeartbeat {
+    /// The name of its node.
+    pub node: String,
+    /// When its agent stopped.
+    pub agent_stopped: Time,
+    /// The revision of its response.
+    pub revision: Revision,
 }
 
 /// The answer to a question for the addresses of the service.

@@ -29,6 +29,30 @@ pub struct Log {
     pub healthy: BTreeMap<Revision, BTreeSet<Ipv4Addr>>,
     /// The last revision.
     pub revision: Revision,
+    /// The sessions that a heartbeat ended. They are not among the `expiries`.
+    pub ended_by_reboot: Vec<EndedByReboot>,
+    /// The `force-leave` commands that deleted a node.
+    pub forced_leaves: Vec<ForcedLeave>,
+}
+
+/// A session that a heartbeat ended.
+#[derive(Clone, Debug)]
+pub struct EndedByReboot {
+    /// The name of the session.
+    pub session: String,
+    /// The boot ID in the heartbeat.
+    pub reported_boot: Option<u128>,
+}
+
+/// A `force-leave` that deleted a node.
+#[derive(Clone, Debug)]
+pub struct ForcedLeave {
+    /// The name of the node.
+    pub node: String,
+    /// The revision of the deletion.
+    pub revision: Revision,
+    /// When the first node applied it.
+    pub at: Time,
 }
 
 /// A result that differs from the one before.
@@ -102,6 +126,7 @@ impl Living {
         let ended = before.sessions.iter().filter(|row| !self.sessions.contains(row));
         let sessions = ended.filter_map(|row| row.session()).filter(|it| {
             *action != Action::DestroySession(it.id)
+                && !matches!(action, Action::Heartbeat { .. })
                 && it.checks().all(|id| passes(self, &it.node, id))
         });
         let changed = self.agents.iter().filter(|row| !before.agents.contains(row));
@@ -127,10 +152,31 @@ impl Log {
                 responses.push(response);
                 continue;
             }
+            let revision_before = model.revision();
             responses.push(model.apply(&command, log_time));
             let before = core::mem::replace(&mut living, Living::of(&model));
             let ids = living.expired_since(&before, &command.action);
             log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at }));
+            match command.action {
+                Action::Heartbeat { context, .. } => {
+                    let reported_boot = context.boot_id.map(|it| it.0);
+                    let ended = before.sessions.iter().filter(|row| !living.sessions.contains(row));
+                    for session in ended.filter_map(|row| row.session()) {
+                        let session = session.name.clone();
+                        log.ended_by_reboot.push(EndedByReboot { session, reported_boot });
+                    }
+                }
+                Action::ForceLeave { node, .. } if model.revision() > revision_before => {
+                    if before.checks().any(|it| it.node == node) {
+                        log.forced_leaves.push(ForcedLeave {
+                            node,
+                            revision: model.revision(),
+                            at,
+                        });
+                    }
+                }
+                _ => {}
+            }
             log.add_versions(&model, resources, &mut rows, at);
             log.add_healthy(&model);
         }

@@ -2,20 +2,25 @@
 
 mod dns;
 mod history;
+mod hosts;
 mod locks;
 mod log;
 mod queries;
 mod tokens;
 
 use crate::record::Violation;
-pub use history::{DnsAnswer, History, LockHold, Poll, Renewal, TokenLife, TokenUse, Wait};
-pub use log::{Expiry, Log, Version, agent_of, content_of};
+pub use history::{
+    DnsAnswer, History, LateHeartbeat, LockHold, Poll, Renewal, TokenLife, TokenUse, Wait,
+};
+pub use log::{EndedByReboot, Expiry, ForcedLeave, Log, Version, agent_of, content_of};
 pub(crate) use queries::check_missed;
 
 /// A checker describes the first violation that it finds.
 type Checker = fn(&History, &Log) -> Result<(), String>;
 
-const CHECKERS: [(&str, Checker); 9] = [
+const CHECKERS: [(&str, Checker); 11] = [
+    ("consul/reboot", hosts::check_reboots),
+    ("consul/force-leave", hosts::check_forced_leaves),
     ("consul/expiry", locks::check_expiries),
     ("consul/lock", locks::check_exclusion),
     ("consul/delay", locks::check_delays),

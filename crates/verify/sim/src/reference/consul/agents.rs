@@ -3,13 +3,33 @@
 use super::acl::Caller;
 use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::Rows;
+use base::Revision;
 use consul::Liveness::{Alive, Failed, Left, Silent, Suspect};
 use consul::{
-    AgentRun, Check, Enrollment, Failure, Health, Liveness, Node, Op, Presence, Refusal, Resource,
-    Service, Target, Update, Verb,
+    AgentRun, Check, Enrollment, Failure, Health, HeartbeatContext, Liveness, Node, Op, Presence,
+    Refusal, Resource, Service, Target, Update, Uuid, Verb,
 };
 
 const THREE_DAYS_MS: u64 = 259_200_000;
+
+/// Whether the agent that sent a heartbeat may take the name from `old`, judging without boot IDs.
+fn is_free(old: &Presence, heartbeat: &Enrollment) -> bool {
+    let Enrollment { node, started_ms, .. } = heartbeat;
+    let is_same_run = old.id == node.id && old.agent.started_ms == *started_ms;
+    let is_same_host =
+        old.id == node.id && old.address == node.address && old.agent.node == node.name;
+    match old.liveness {
+        Left => !is_same_run,
+        Failed => true,
+        Suspect if old.extensions > 0 => old.id == node.id && old.agent.node == node.name,
+        Suspect | Silent => is_same_host,
+        Alive => is_same_host && old.agent.started_ms <= *started_ms,
+    }
+}
+
+fn is_replaced(old: &Presence, new: &Node) -> bool {
+    old.liveness == Suspect && old.extensions >= 5 && old.id != new.id
+}
 
 impl ConsulModel {
     fn agent(&self, node: &str) -> Option<Presence> {
@@ -49,24 +69,54 @@ impl ConsulModel {
         caller: &Caller,
         heartbeat: &Enrollment,
     ) -> Result<Rows, Refusal> {
-        let Enrollment { node, started_ms, interval_ms } = heartbeat.clone();
+        self.must_write_node(caller, &heartbeat.node.name)?;
+        let old = self.agent(&heartbeat.node.name);
+        require(old.is_none_or(|old| is_free(&old, heartbeat)), CONFLICT)?;
+        Ok(self.admit(heartbeat, None))
+    }
 
+    pub(super) fn heartbeat(
+        &mut self,
+        caller: &Caller,
+        heartbeat: &Enrollment,
+        context: &HeartbeatContext,
+    ) -> Result<Rows, Refusal> {
+        let node = &heartbeat.node;
+        let key = node.name.to_ascii_lowercase();
         self.must_write_node(caller, &node.name)?;
-        let mut sequence = 0;
-        if let Some(old) = self.agent(&node.name) {
-            let is_same_run = old.id == node.id && old.agent.started_ms == started_ms;
-            let is_same_host =
-                old.id == node.id && old.address == node.address && old.agent.node == node.name;
-            let is_free = match old.liveness {
-                Left => !is_same_run,
-                Failed => true,
-                Suspect if old.extensions > 0 => old.id == node.id && old.agent.node == node.name,
-                Suspect | Silent => is_same_host,
-                Alive => is_same_host && old.agent.started_ms <= started_ms,
-            };
-            require(is_free, CONFLICT)?;
-            sequence = if is_same_run { old.sequence } else { 0 };
+        let recorded = self.boot_ids.get(&key).copied();
+        let old = self.agent(&key);
+        let last_change = match &old {
+            Some(old) => {
+                let has_same_data = old.id == node.id && old.agent.node == node.name;
+                let is_same_run = old.id == node.id && old.agent.started_ms == heartbeat.started_ms;
+                let is_same_boot = recorded.is_some() && recorded == context.boot_id;
+                let may_move = has_same_data
+                    && old.liveness != Left
+                    && (is_same_run || is_same_boot && old.liveness != Alive);
+                require(may_move || is_free(old, heartbeat) || is_replaced(old, node), CONFLICT)?;
+                let changes_nothing = is_same_run && old.address == node.address;
+                Revision(if changes_nothing { 0 } else { self.agents.index(&key) })
+            }
+            None => match self.nodes.row(&key).first() {
+                Some(row) => row.created,
+                None => self.deleted_nodes.get(&key).copied().unwrap_or(Revision(1)),
+            },
+        };
+        require(last_change <= context.seen_revision, Refusal::Stale)?;
+        self.fail_if_replaced(node);
+        if recorded.is_some() && context.boot_id.is_some() && recorded != context.boot_id {
+            self.end_sessions_of(&on_node(&key, "serfHealth"));
         }
+        Ok(self.admit(heartbeat, context.boot_id))
+    }
+
+    fn admit(&mut self, heartbeat: &Enrollment, boot_id: Option<Uuid>) -> Rows {
+        let Enrollment { node, started_ms, interval_ms } = heartbeat.clone();
+        let same_run = self
+            .agent(&node.name)
+            .filter(|it| it.id == node.id && it.agent.started_ms == started_ms);
+        let sequence = same_run.map_or(0, |it| it.sequence);
         let key = node.name.to_ascii_lowercase();
         let agent = Presence {
             agent: AgentRun { node: node.name.clone(), started_ms },
@@ -81,7 +131,11 @@ impl ConsulModel {
         self.enter(agent, Alive);
         self.set_node_check(&node.name, Health::Passing);
         self.nodes.set(key.clone(), node, &mut self.clock);
-        Ok(self.agents.row(&key))
+        match boot_id {
+            Some(id) => self.boot_ids.set(key.clone(), id, &mut self.clock),
+            None => _ = self.boot_ids.remove(&key, &mut self.clock),
+        }
+        self.agents.row(&key)
     }
 
     pub(super) fn replace(
@@ -90,16 +144,16 @@ impl ConsulModel {
         heartbeat: &Enrollment,
     ) -> Result<Rows, Refusal> {
         self.must_write_node(caller, &heartbeat.node.name)?;
-        if let Some(old) = self.agent(&heartbeat.node.name)
-            && old.liveness == Suspect
-            && old.extensions >= 5
-            && old.id != heartbeat.node.id
-        {
+        self.fail_if_replaced(&heartbeat.node);
+        self.enroll(caller, heartbeat)
+    }
+
+    fn fail_if_replaced(&mut self, new: &Node) {
+        if let Some(old) = self.agent(&new.name).filter(|old| is_replaced(old, new)) {
             let node = old.agent.node.clone();
             self.enter(old, Failed);
             self.set_node_check(&node, Health::Critical);
         }
-        self.enroll(caller, heartbeat)
     }
 
     pub(super) fn move_agent(&mut self, member: &Node) {

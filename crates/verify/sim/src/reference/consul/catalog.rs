@@ -190,6 +190,8 @@ impl ConsulModel {
         self.end_sessions(|it| it.node.eq_ignore_ascii_case(name));
         if self.nodes.remove(&name.to_ascii_lowercase(), &mut self.clock).is_some() {
             self.agents.remove(&name.to_ascii_lowercase(), &mut self.clock);
+            self.boot_ids.remove(&name.to_ascii_lowercase(), &mut self.clock);
+            self.deleted_nodes.insert(name.to_ascii_lowercase(), self.clock.tick());
         }
     }
 

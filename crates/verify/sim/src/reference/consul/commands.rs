@@ -83,6 +83,9 @@ impl ConsulModel {
             Action::MoveAgents(members) => members.iter().for_each(|it| self.move_agent(it)),
             Action::Enroll(heartbeat) => return Ok(self.enroll(&caller, heartbeat)?),
             Action::Replace(heartbeat) => return Ok(self.replace(&caller, heartbeat)?),
+            Action::Heartbeat { enrollment, context } => {
+                return Ok(self.heartbeat(&caller, enrollment, context)?);
+            }
             Action::Reconcile { agent, sequence, update } => {
                 self.reconcile(&caller, agent, *sequence, update)?
             }

@@ -68,6 +68,13 @@ impl ConsulModel {
                 let check = self.checks.row(&on_node(node, "serfHealth"));
                 return Ok([self.agents.row(&key), self.nodes.row(&key), check].concat());
             }
+            Read::PresenceAndBoot(node) => {
+                self.must_write_node(caller, node)?;
+                let key = node.to_ascii_lowercase();
+                let check = self.checks.row(&on_node(node, "serfHealth"));
+                let boot = self.boot_ids.row(&key);
+                return Ok([self.agents.row(&key), self.nodes.row(&key), check, boot].concat());
+            }
             Read::OwnRights { .. } if self.has_acl() => {
                 return Ok(self.read_acl(caller, &Read::OwnToken)?);
             }

@@ -27,6 +27,10 @@ pub struct ConsulModel {
     pub(super) default_policy: Table<(), DefaultPolicy>,
     /// By the names of their nodes in lower case.
     pub(super) agents: Table<String, Presence>,
+    /// The boot IDs that those agents have reported.
+    pub(super) boot_ids: Table<String, Uuid>,
+    /// When each node was last deleted, by its name in lower case.
+    pub(super) deleted_nodes: BTreeMap<String, Revision>,
     /// The timer of each key's lock delay.
     pub(super) delays: BTreeMap<String, i64>,
     pub(super) timers: Timers,

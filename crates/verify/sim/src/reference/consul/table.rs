@@ -80,7 +80,7 @@ macro_rules! shown {
 shown! {
     Uuid => Session as Session, String => Node as Node, String => Presence as Presence, OnNode => Service as Service, OnNode => Check as Check,
     Revision => Event as Event, Uuid => Token as Token, Uuid => AclPolicy as Policy,
-    Uuid => AclRole as Role
+    Uuid => AclRole as Role, String => Uuid as BootId
 }
 
 impl<K, V> Default for Table<K, V> {

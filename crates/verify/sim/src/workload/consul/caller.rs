@@ -285,6 +285,16 @@ impl Caller {
         self.host_lives_until = self.host_lives_until.max(until);
     }
 
+    /// Dies with its host, and starts again without its session. It waits for the host's agent before it creates one.
+    pub(super) fn on_reboot(&mut self, history: &mut History, world: &mut World) {
+        self.host_lives_until = self.host_lives_until.min(world.now());
+        let queued = self.outbox.len();
+        self.maybe_give_up(history, world);
+        // A dead process cannot destroy its session.
+        self.outbox.truncate(queued);
+        self.outbox.retain(|it| !matches!(it, Asked::Create(_)));
+    }
+
     fn has(&self, id: &str) -> bool {
         self.session.as_ref().is_some_and(|it| it.id.as_deref() == Some(id))
     }

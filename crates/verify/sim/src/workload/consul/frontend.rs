@@ -208,7 +208,12 @@ impl Frontend {
                     false => world.set_timer(wait.pause, Timer::Watch(number, key, wait)),
                 };
             }
-            Step::DescribeCluster | Step::RemoveServer(_) => {
+            // No simulated host is a server.
+            Step::RemoveServer(_) => {
+                let next = open.exchange.on_removed(Ok(false));
+                return self.perform(number, next, world);
+            }
+            Step::DescribeCluster => {
                 return fail(world, "no caller asks about the cluster".into());
             }
             Step::Reply(reply) => {

@@ -1,16 +1,17 @@
-//! A host with the production agent. It crashes, is cut off, and answers its probes at random.
+//! A host with the production agent. It crashes, reboots, changes its address, is cut off, and answers its probes at random.
 
 use super::requests::{Asked, HOSTS_OF_CALLERS, context, node_of};
+use crate::check::consul::LateHeartbeat;
 use crate::world::World;
 use agent::{
     Agent, AttemptId, Call, CallError, CallId, Caller, Change, Options, Outcome, Output, Registry,
     SavedStatus,
 };
-use api::consul::{Local, Reply, link, route_local};
+use api::consul::{Local, Reply, link, node_at, route_local};
 use base::Time;
 use base::codec::{Codec, Reader};
 use base::prng::Prng;
-use consul::{Check, Health, NODE_CHECK, Permit, Response};
+use consul::{Check, Health, NODE_CHECK, Node, Permit, Response, Uuid};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -28,6 +29,13 @@ pub(super) struct Host {
     agent: Option<Agent>,
     /// Counts its starts.
     run: u64,
+    /// When each of its earlier runs stopped.
+    stopped: BTreeMap<u64, Time>,
+    /// Counts its boots, and serves as their ID.
+    pub(super) boot: u128,
+    node: Node,
+    /// A copy of a heartbeat that the network may deliver at any later time.
+    delayed: Option<Asked>,
     /// What its disk has.
     registry: Vec<u8>,
     statuses: Vec<SavedStatus>,
@@ -54,6 +62,10 @@ impl Host {
             interval,
             agent: None,
             run: 0,
+            stopped: BTreeMap::new(),
+            boot: 1,
+            node: node_of(index),
+            delayed: None,
             registry,
             statuses: Vec::new(),
             away_until: Time::ZERO,
@@ -63,11 +75,11 @@ impl Host {
         }
     }
 
-    /// Now and then begins a fault, shorter or longer than the agent's sessions last.
-    pub(super) fn maybe_fail(&mut self, world: &mut World) {
+    /// Now and then begins a fault, shorter or longer than the agent's sessions last. Returns whether it is a reboot.
+    pub(super) fn maybe_fail(&mut self, world: &mut World) -> bool {
         let now = world.now();
         if now < self.away_until || !self.prng.chance(1, 150) {
-            return;
+            return false;
         }
         let intervals = *self.prng.pick(&[1, 8, 40]).unwrap_or(&1);
         self.away_until = now + self.prng.span(Duration::ZERO, self.interval * intervals);
@@ -76,6 +88,34 @@ impl Host {
             self.statuses = agent.statuses(now, millis(now));
             // Callers count on the TTLs of their checks.
             self.statuses.retain(|_| self.index < HOSTS_OF_CALLERS || self.prng.chance(3, 4));
+            self.stopped.insert(self.run, now);
+            if self.prng.chance(1, 2) {
+                self.boot += 1;
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Now and then delivers an old heartbeat. Without callers, it may also get a new address or be forced to leave.
+    pub(super) fn maybe_disrupt(&mut self, now: Time) {
+        let is_away = now < self.away_until;
+        if self.prng.chance(1, if is_away { 8 } else { 60 }) {
+            self.outbox.extend(self.delayed.clone());
+        }
+        if self.index < HOSTS_OF_CALLERS {
+            return;
+        }
+        if is_away && self.prng.chance(1, 6) {
+            self.outbox
+                .push(Asked::ForceLeave { host: self.index, prunes: self.prng.chance(1, 2) });
+        }
+        if self.prng.chance(1, 200) {
+            let address = format!("10.0.{}.{}", self.prng.below(3), self.index + 1);
+            self.node = node_at(&self.node.name, &address);
+            if let Some(agent) = &mut self.agent {
+                agent.set_node(self.node.clone());
+            }
         }
     }
 
@@ -125,12 +165,17 @@ impl Host {
                 Output::Call { id, call, .. } => {
                     self.calls.insert(id, now + self.interval * CALL_INTERVALS);
                     if self.away_until <= now {
-                        self.outbox.push(Asked::OfAgent {
+                        let is_heartbeat = matches!(call, Call::Heartbeat { .. });
+                        let asked = Asked::OfAgent {
                             host: self.index,
                             run: self.run,
                             id,
                             call: call.into(),
-                        });
+                        };
+                        if is_heartbeat && self.prng.chance(1, 3) {
+                            self.delayed = Some(asked.clone());
+                        }
+                        self.outbox.push(asked);
                     }
                 }
                 Output::Probe { attempt, .. } => {
@@ -149,8 +194,10 @@ impl Host {
         self.calls.clear();
         self.attempts.clear();
         let options = Options {
-            node: node_of(self.index),
+            node: self.node.clone(),
             started_ms: self.run,
+            // It is sometimes unreadable.
+            boot_id: self.prng.chance(7, 8).then_some(Uuid(self.boot)),
             interval: self.interval,
             probes_max: 64,
         };
@@ -176,7 +223,19 @@ impl Host {
             run == self.run && self.away_until <= now && self.calls.remove(&id).is_some();
         let Some(agent) = self.agent.as_mut().filter(|_| is_awaited) else { return false };
         agent.on_result(id, link::decode(reply.status, reply.body.clone().into()), now);
-        reply.status == 200 && matches!(call, Call::Heartbeat { .. })
+        accepted_heartbeat(call, reply).is_some()
+    }
+
+    /// Describes a call of this run if it is a heartbeat that was accepted although the run has stopped.
+    pub(super) fn late_heartbeat(
+        &self,
+        run: u64,
+        call: &Call,
+        reply: &Reply,
+    ) -> Option<LateHeartbeat> {
+        let agent_stopped = *self.stopped.get(&run)?;
+        let revision = accepted_heartbeat(call, reply)?.revision;
+        Some(LateHeartbeat { node: self.node.name.clone(), agent_stopped, revision })
     }
 
     /// Serves a request of one of its own programs.
@@ -219,6 +278,13 @@ impl Host {
             && node.rows.iter().filter_map(|row| row.service()).eq(&view.services)
             && checks.into_iter().eq(&view.checks)
     }
+}
+
+/// The response to a call, if it is a heartbeat and the servers have accepted it.
+fn accepted_heartbeat(call: &Call, reply: &Reply) -> Option<Response> {
+    let Call::Heartbeat { .. } = call else { return None };
+    let response: Response = link::decode(reply.status, reply.body.clone().into()).ok()?;
+    response.refusal().is_none().then_some(response)
 }
 
 fn take_due<K: Ord + Copy>(all: &mut BTreeMap<K, Time>, now: Time) -> Vec<K> {

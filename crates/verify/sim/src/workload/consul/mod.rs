@@ -187,6 +187,11 @@ impl ConsulWorkload {
         let mut all = core::mem::take(&mut caller.outbox);
         all.extend(poller.next(&mut self.prng, election));
         for asked in all {
+            if let (Asked::Create(terms), Some(host)) =
+                (&asked, self.hosts.get(index % HOSTS_OF_CALLERS))
+            {
+                self.history.session_boots.insert(terms.name.to_string(), host.boot);
+            }
             match self.hosts.get_mut(index % HOSTS_OF_CALLERS).filter(|_| asked.is_local()) {
                 Some(host) => {
                     let reply = host.serve(&asked, world.now());
@@ -201,7 +206,12 @@ impl ConsulWorkload {
 
     fn on_host_timer(&mut self, index: usize, world: &mut World) {
         if let Some(host) = self.hosts.get_mut(index).filter(|_| !self.is_stopped) {
-            host.maybe_fail(world);
+            if host.maybe_fail(world) && index < HOSTS_OF_CALLERS {
+                for (caller, _) in self.callers.iter_mut().skip(index).step_by(HOSTS_OF_CALLERS) {
+                    caller.on_reboot(&mut self.history, world);
+                }
+            }
+            host.maybe_disrupt(world.now());
             if index >= HOSTS_OF_CALLERS {
                 host.maybe_churn(world.now());
             }
@@ -222,6 +232,7 @@ impl ConsulWorkload {
     fn on_agent_reply(&mut self, open: &Open, reply: &Reply, world: &mut World) {
         let Asked::OfAgent { host: index, run, id, call } = &open.asked else { return };
         let Some(host) = self.hosts.get_mut(*index) else { return };
+        self.history.late_heartbeats.extend(host.late_heartbeat(*run, call, reply));
         if host.on_reply(*run, *id, call, reply, world.now()) {
             let lasts = heartbeat_interval(&world.params) * AGENT_INTERVALS;
             let until = open.sent + shortest_real_duration(lasts, world.params.clocks as u32);

@@ -96,6 +96,10 @@ pub(super) enum Asked {
         service: u64,
         kind: u64,
     },
+    ForceLeave {
+        host: usize,
+        prunes: bool,
+    },
     /// A call of this run of a host's agent.
     OfAgent {
         host: usize,
@@ -189,7 +193,12 @@ impl Asked {
 
     pub(super) fn target(&self) -> String {
         let path = match self {
-            Self::OfAgent { .. } => return link::PATH.into(),
+            Self::OfAgent { call, .. } => {
+                return format!("{}?{}", link::PATH, link::parameters(call));
+            }
+            Self::ForceLeave { host, prunes } => {
+                format!("agent/force-leave/host-{host}{}", if *prunes { "?prune" } else { "" })
+            }
             Self::Disturb { kind: 0 | 1, .. } => "catalog/deregister".into(),
             Self::Disturb { .. } => "catalog/register".into(),
             Self::Create(_) => "session/create".into(),

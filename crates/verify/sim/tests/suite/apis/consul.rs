@@ -6,6 +6,7 @@ use sim::check::consul::{
     DnsAnswer, Expiry, History, LockHold, Log, Poll, Renewal, TokenLife, TokenUse, Version, Wait,
     check,
 };
+use sim::check::consul::{EndedByReboot, ForcedLeave, LateHeartbeat};
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
 use sim::{Options, run};
@@ -111,13 +112,15 @@ fn good() -> (History, Log) {
             token_use(2, 25, false),
             token_use(2, 25, true),
         ],
+        ..History::default()
     };
     let version = |n| Version { revision: Revision(n), at: at(10 * n), content: 100 * n };
     let expiries =
         [("check", 30), ("session", 40)].map(|(id, ms)| Expiry { id: id.into(), at: at(ms) });
     let versions = vec![[1, 3, 5].map(version).into()];
     let healthy = [(Revision(3), hosts(&[1, 2])), (Revision(6), hosts(&[]))].into();
-    (history, Log { versions, healthy, expiries: expiries.into(), revision: Revision(6) })
+    let expiries = expiries.into();
+    (history, Log { versions, healthy, expiries, revision: Revision(6), ..Log::default() })
 }
 
 #[track_caller]
@@ -185,11 +188,39 @@ fn write_of_an_ended_token_or_refusal_of_a_valid_one_is_detected() {
 }
 
 #[test]
+fn reboot_that_ends_a_session_of_the_new_boot_is_detected() {
+    for reported_boot in [Some(2), None] {
+        assert_found("reboot", |history, log| {
+            history.session_boots.insert("7".into(), 2);
+            log.ended_by_reboot.push(EndedByReboot { session: "7".into(), reported_boot });
+        });
+    }
+}
+
+#[test]
+fn delayed_heartbeat_that_undoes_force_leave_is_detected() {
+    assert_found("force-leave", |history, log| {
+        let node = String::from("host-3");
+        log.forced_leaves.push(ForcedLeave {
+            node: node.clone(),
+            revision: Revision(4),
+            at: at(9),
+        });
+        history.late_heartbeats.push(LateHeartbeat {
+            node,
+            agent_stopped: at(8),
+            revision: Revision(5),
+        });
+    });
+}
+
+#[test]
 #[ignore = "long"]
 fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
     let mut sum = Counts::default();
     // Only about one run in fifteen has an agent that stays silent until its sessions end.
-    let marks = [Mark::LockLostWithSession, Mark::LockDelayed, Mark::AgentFailed];
+    let marks =
+        [Mark::LockLostWithSession, Mark::LockDelayed, Mark::AgentFailed, Mark::HostRebooted];
     for (protocol, seed) in ProtocolKind::ALL.iter().copied().cycle().zip(0..150) {
         let report =
             run(Options { seed, theme: Some(Theme::Consul), protocol, ..Options::default() });

@@ -247,13 +247,20 @@ fn update(prng: &mut Prng) -> Update {
     }
 }
 
-fn action_of_agent(prng: &mut Prng) -> Action {
+fn action_of_agent(prng: &mut Prng, revision: Revision) -> Action {
     let started_ms = pick(prng, &[1, 2, 2, 2]);
     let agent = AgentRun { node: text(prng, &NODES), started_ms };
     let heartbeat = |prng: &mut Prng| {
         Box::new(Enrollment { node: node(prng), started_ms, interval_ms: pick(prng, &[1, 100]) })
     };
-    match prng.below(12) {
+    match prng.below(16) {
+        12.. => {
+            let boot_id = pick(prng, &[None, Some(1), Some(1), Some(2)]).map(Uuid);
+            let age = pick(prng, &[0, 0, 0, 1, 5, 50]);
+            let seen_revision = Revision(revision.0.saturating_sub(age));
+            let context = consul::HeartbeatContext { boot_id, seen_revision };
+            Action::Heartbeat { enrollment: heartbeat(prng), context }
+        }
         0..=2 => Action::Enroll(heartbeat(prng)),
         3 => Action::Replace(heartbeat(prng)),
         4 => Action::Leave(agent),
@@ -276,7 +283,7 @@ fn action(prng: &mut Prng, machine: &Machine) -> Action {
         ),
         16..=31 | 120..=139 => acl_action(prng),
         32 => Action::Members(some(prng, 2, |prng| (node(prng), prng.below(2)))),
-        33..=41 | 66..=72 => action_of_agent(prng),
+        33..=41 | 66..=72 => action_of_agent(prng, machine.revision()),
         42..=50 => Action::Expire { ids },
         51..=53 => Action::Renew { new_leader: prng.chance(1, 2), ids },
         54..=65 => Action::Txn {
@@ -319,6 +326,7 @@ fn read(prng: &mut Prng, machine: &Machine) -> Read {
         Read::Permission(pick(prng, &RESOURCES), text(prng, &KEYS)),
         Read::SessionToRenew(id(prng)),
         Read::Presence(text(prng, &NODES)),
+        Read::PresenceAndBoot(text(prng, &NODES)),
         Read::Agents,
         Read::OwnRights { node: text(prng, &NODES), writes: true },
     ];
@@ -440,7 +448,7 @@ fn compare_all(seeds: Range<u64>) {
     let mut reached = Reached::default();
     seeds.for_each(|seed| compare(seed, &mut reached));
     reached.assert_has(
-        "Txn CreateSession DestroySession Fire Bootstrap SetToken DeleteToken SetPolicy DeletePolicy Members Enroll \
+        "Txn CreateSession DestroySession Fire Bootstrap SetToken DeleteToken SetPolicy DeletePolicy Members Enroll Heartbeat \
          Reconcile Leave ForceLeave Expire Filtered Denied UnknownToken AclDisabled Stale Missing Exists Locked LockDelay NotHolder \
          UnknownSession Conflict SetRole DeleteRole CloneToken SetDefaultPolicy",
     );
@@ -448,7 +456,7 @@ fn compare_all(seeds: Range<u64>) {
 
 #[test]
 fn pairs_catalog_and_acls_match_the_reference_model() {
-    compare_all(1..5);
+    compare_all(5..10);
 }
 
 #[test]

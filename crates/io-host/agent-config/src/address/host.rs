@@ -1,0 +1,62 @@
+//! Asks the operating system about this host: its boot ID, its network interfaces and its routes.
+//!
+//! All of the agent's platform-specific knowledge of those is in this module.
+
+use super::interface::Interface;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+
+/// The text of the UUID that the kernel generates at each boot.
+///
+/// # Errors
+/// It cannot be read, for example because `/proc/sys` is hidden from this process.
+pub fn boot_id() -> std::io::Result<String> {
+    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+    Ok(text.trim().to_owned())
+}
+
+/// All addresses of all network interfaces.
+///
+/// # Errors
+/// The interfaces cannot be listed.
+pub fn interfaces() -> Result<Vec<Interface>, String> {
+    let found = if_addrs::get_if_addrs()
+        .map_err(|error| format!("the network interfaces cannot be listed: {error}"))?;
+    let default = default_route();
+    let interfaces = found.into_iter().map(|it| Interface {
+        address: it.ip(),
+        prefix_len: match &it.addr {
+            if_addrs::IfAddr::V4(address) => address.prefixlen,
+            if_addrs::IfAddr::V6(address) => address.prefixlen,
+        },
+        is_up: it.is_oper_up(),
+        is_default: default.as_ref() == Some(&it.name),
+        name: it.name,
+    });
+    Ok(interfaces.collect())
+}
+
+/// The interface of the default route. Linux lists the routes to one destination by their metric.
+fn default_route() -> Option<String> {
+    let routes = std::fs::read_to_string("/proc/net/route").ok()?;
+    routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>().as_slice() {
+        [name, "00000000", _, _, _, _, _, "00000000", ..] => Some((*name).to_owned()),
+        _ => None,
+    })
+}
+
+/// Resolves `HOST:PORT`, or a URL with a port, preferring IPv4. It blocks while DNS is queried.
+#[must_use]
+pub fn resolve(server: &str) -> Option<SocketAddr> {
+    server.rsplit("://").next()?.to_socket_addrs().ok()?.min()
+}
+
+/// The address from which this host would reach `server`, or `None` if it has no route there.
+#[must_use]
+pub fn source_address(server: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    // Connecting a datagram socket selects a route without sending anything.
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(server).ok()?;
+    socket.local_addr().ok().map(|it| it.ip())
+}

@@ -394,9 +394,9 @@ fn has_new_lock(site: &mut Site) -> bool {
     site.get("kv/new")[0]["Session"].is_string()
 }
 
-/// Delivers all heartbeats that the first host has ever sent once more.
+/// Delivers all heartbeats that the first host has ever sent once more, with the oldest last.
 fn deliver_old_heartbeats(site: &mut Site) {
-    for call in site.hosts[0].calls.clone() {
+    for call in site.hosts[0].calls.clone().into_iter().rev() {
         if matches!(call, Call::Heartbeat { .. }) {
             _ = site.link("", &call);
         }

@@ -312,6 +312,18 @@ fn a_second_agent_with_the_same_name_is_refused_and_changes_nothing() {
     assert_eq!(lock_holder(&server.at), session);
 }
 
+/// Such a session used to be created, and ended as soon as the agent was accepted.
+#[test]
+#[ignore = "long"]
+fn an_agent_creates_no_session_for_its_host_until_the_servers_accept_it() {
+    let server = Server::start("agent-unaccepted", &[]);
+    let _first = Agent::up("agent-unaccepted", &server.at);
+    let mut second = Agent::new("agent-unaccepted-second", &server.at);
+    second.start();
+    assert_refused(&second.call("PUT /v1/session/create", ""), 500, "in use by another agent");
+    second.put("session/create", r#"{"Node":"n1"}"#);
+}
+
 #[test]
 fn a_second_agent_with_the_same_directory_does_not_start() {
     let mut first = Agent::new("agent-directory", "127.0.0.1:1");

@@ -166,14 +166,11 @@ impl Log {
                         log.ended_by_reboot.push(EndedByReboot { session, reported_boot });
                     }
                 }
-                Action::ForceLeave { node, .. } if model.revision() > revision_before => {
-                    if before.checks().any(|it| it.node == node) {
-                        log.forced_leaves.push(ForcedLeave {
-                            node,
-                            revision: model.revision(),
-                            at,
-                        });
-                    }
+                Action::ForceLeave { node, .. }
+                    if model.revision() > revision_before
+                        && before.checks().any(|it| it.node == node) =>
+                {
+                    log.forced_leaves.push(ForcedLeave { node, revision: model.revision(), at });
                 }
                 _ => {}
             }

@@ -20,6 +20,13 @@ impl ConsulModel {
         visible.unwrap_or_else(|failures| self.respond(Err(failures)))
     }
 
+    fn presence(&self, caller: &Caller, node: &str) -> Result<Rows, Refusal> {
+        self.must_write_node(caller, node)?;
+        let key = node.to_ascii_lowercase();
+        let check = self.checks.row(&on_node(node, "serfHealth"));
+        Ok([self.agents.row(&key), self.nodes.row(&key), check].concat())
+    }
+
     fn read(&self, caller: &Caller, read: &Read) -> Result<Rows, Vec<Failure>> {
         let nodes = || self.nodes.rows(|_| true);
         let mut rows = match read {
@@ -62,18 +69,10 @@ impl ConsulModel {
                     .read(&Caller::Unrestricted, &Read::Node(node.clone()))
                     .map(without_tags);
             }
-            Read::Presence(node) => {
-                self.must_write_node(caller, node)?;
-                let key = node.to_ascii_lowercase();
-                let check = self.checks.row(&on_node(node, "serfHealth"));
-                return Ok([self.agents.row(&key), self.nodes.row(&key), check].concat());
-            }
+            Read::Presence(node) => return Ok(self.presence(caller, node)?),
             Read::PresenceAndBoot(node) => {
-                self.must_write_node(caller, node)?;
-                let key = node.to_ascii_lowercase();
-                let check = self.checks.row(&on_node(node, "serfHealth"));
-                let boot = self.boot_ids.row(&key);
-                return Ok([self.agents.row(&key), self.nodes.row(&key), check, boot].concat());
+                let boot = self.boot_ids.row(&node.to_ascii_lowercase());
+                return Ok([self.presence(caller, node)?, boot].concat());
             }
             Read::OwnRights { .. } if self.has_acl() => {
                 return Ok(self.read_acl(caller, &Read::OwnToken)?);

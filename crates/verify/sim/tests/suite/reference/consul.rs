@@ -456,7 +456,7 @@ fn compare_all(seeds: Range<u64>) {
 
 #[test]
 fn pairs_catalog_and_acls_match_the_reference_model() {
-    compare_all(5..10);
+    compare_all(1..10);
 }
 
 #[test]

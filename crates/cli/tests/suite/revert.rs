@@ -236,7 +236,8 @@ fn writes_to_a_sharded_copy_are_ignored_through_a_proxy() {
         .script("--keyspace before del ka; --keyspace before put kb 2; --keyspace before put ke 2");
     store.at = url;
     store.script("del k --prefix --each-shard");
-    store.expect("revert k --prefix --from-keyspace before --yes", 0, "4 keys reverted, 0 skipped");
+    store.expect("revert ka --from-keyspace before --yes", 0, "1 key reverted, 0 skipped");
+    store.expect("revert k --prefix --from-keyspace before --yes", 0, "3 keys reverted, 0 skipped");
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
 }
 

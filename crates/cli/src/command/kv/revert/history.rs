@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::mvccpb::KeyValue;
 use client::wire::WatchCreateRequest;
 use client::wire::watch_create_request::FilterType;
-use client::{Error, WatchStream};
+use client::{Client, Error, WatchStream};
 use client_core::Mistake;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -115,10 +115,12 @@ pub(super) async fn note_deletions(
 /// The revision at which a shard was restored, or `None` if its history does not begin with a restore.
 ///
 /// A restore begins the history with a revision that changes no key. Every other revision changes at least one, and a
-/// compaction keeps the changes of the revision at which it stops. The changes may be to any key, so this watches the
-/// whole shard and not only `range`.
-pub(super) async fn restore_revision(range: &RangeAt) -> Result<Option<i64>, Failure> {
-    let mut whole_history = RangeHistory::after(0, range, None);
+/// compaction keeps the changes of the revision at which it stops. Those may be to any key of the shard.
+pub(super) async fn restore_revision(shard: &Client) -> Result<Option<i64>, Failure> {
+    let zero = Bytes::from_static(&[0]);
+    let all_keys = RangeAt { client: shard.clone(), key: zero.clone(), end: zero, revision: 0 };
+    let newest = all_keys.clone().newest().await?;
+    let mut whole_history = RangeHistory::after(0, &newest, None);
     while whole_history.compacted.is_none() {
         match whole_history.next().await? {
             Some(changes) if changes.is_empty() => {}
@@ -128,10 +130,8 @@ pub(super) async fn restore_revision(range: &RangeAt) -> Result<Option<i64>, Fai
     let Some(oldest) = whole_history.compacted else { return Ok(None) };
     drop(whole_history);
 
-    let all_keys = Bytes::from_static(&[0]);
-    let client = range.client.clone();
-    let shard = RangeAt { client, key: all_keys.clone(), end: all_keys, revision: oldest };
-    let mut oldest_changes = RangeHistory::after(oldest - 1, &shard, None);
+    let at_oldest = RangeAt { revision: oldest, ..all_keys };
+    let mut oldest_changes = RangeHistory::after(oldest - 1, &at_oldest, None);
     while let Some(changes) = oldest_changes.next().await? {
         if !changes.is_empty() {
             return Ok(None);

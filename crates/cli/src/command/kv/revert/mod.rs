@@ -144,8 +144,15 @@ async fn restored_ranges(
     context: &ClientContext,
 ) -> Result<Vec<RangeAt>, Failure> {
     let mut ranges = Vec::new();
-    for ShardRange { range, .. } in source_shards(args, name, context).await? {
-        let Some(revision) = history::restore_revision(&range).await? else {
+    for ShardRange { number, range } in source_shards(args, name, context).await? {
+        // A range within one partition does not name its shard, but a restore gives all shards the same revision. If
+        // only the range's own shard was compacted, the first read at that revision fails.
+        let shard = match number {
+            Some(_) => None,
+            None => range.client.shard_clients().await?.into_iter().next(),
+        };
+        let shard = shard.as_ref().unwrap_or(&range.client);
+        let Some(revision) = history::restore_revision(shard).await? else {
             return Err(Failure::error(format!(
                 "nothing was changed: {name} does not have the state of a backup, because it was never restored or was compacted since\n  \
                  try: `trimaran keyspace restore KEYSPACE --from BACKUP --as NEW` with an unused name, and then --from-keyspace NEW"

@@ -53,7 +53,10 @@ fn read_marker(disk: &mut dyn Disk, file: &str) -> Result<Option<String>, DiskEr
 }
 
 /// Writes the marker file and quarantines the lane's log files. An earlier marker and earlier quarantined files are
-/// kept: a log started since then holds nothing of value.
+/// kept.
+///
+/// A log that is damaged again during its repair may have the only copy of some entries too. Its segments get the numbers
+/// after those that are already quarantined, because their own may be taken. Readers find the real number in the head.
 pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
     if !base::mutant!(DataLossNotMarked, marked(disk)?.is_some(), true) {
         disk.sync(write_marker(MARK_FILE, why))?;
@@ -64,9 +67,16 @@ pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskE
         .filter_map(|(name, _)| Some((segment::number_of(lane, name)?, name)))
         .collect();
     segments.sort_unstable();
+    let quarantined = files.iter().filter_map(|(name, _)| name.strip_prefix(QUARANTINE_PREFIX));
+    let mut highest =
+        quarantined.filter_map(|name| segment::number_of(lane, name)).max().unwrap_or(0);
+    for (number, from) in segments {
+        highest = number.max(highest.saturating_add(1));
+        let to = format!("{QUARANTINE_PREFIX}{}", segment::file_name(lane, highest));
+        disk.sync(DiskOp::Rename { from: from.clone(), to })?;
+    }
     let others = [log_start::file_name(lane), durable_position::file_name(lane)];
-    let others = others.iter().filter(|other| files.iter().any(|(name, _)| name == *other));
-    for from in segments.into_iter().map(|(_, name)| name).chain(others).cloned() {
+    for from in others.into_iter().filter(|other| files.iter().any(|(name, _)| name == other)) {
         let to = format!("{QUARANTINE_PREFIX}{from}");
         let taken = files.iter().any(|(name, _)| *name == to);
         disk.sync(if taken { DiskOp::remove(from) } else { DiskOp::Rename { from, to } })?;
@@ -116,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn first_quarantined_log_is_kept_until_it_is_explicitly_removed() {
+    fn quarantined_logs_are_kept_until_they_are_explicitly_removed() {
         let first = segment::file_name(0, 1);
         let mut disk = disk(&[&first, "wal-0.floor", "node.id"]);
         quarantine(&mut disk, 0, "a bit").unwrap();
@@ -127,7 +137,9 @@ mod tests {
         disk.sync(DiskOp::Replace { file: first.clone(), content }).unwrap();
         quarantine(&mut disk, 0, "more").unwrap();
         assert_eq!(marked(&mut disk).unwrap().as_deref(), Some("a bit"));
-        assert_eq!(names(&mut disk), held);
+        let second = format!("lost-{}", segment::file_name(0, 2));
+        assert_eq!(names(&mut disk).len(), held.len() + 1);
+        assert_eq!(disk.read(&second, 100).unwrap(), b"begun since"[..]);
         assert_eq!(disk.read(&quarantined, 100).unwrap(), first.as_bytes());
         let ops = forget(&disk.list().unwrap());
         assert!(matches!(ops.last(), Some(DiskOp::Remove { files }) if files == &[MARK_FILE]));

@@ -22,8 +22,17 @@ const KEYSPACE_TITLES: [&str; 9] = [
     "Requests/s",
 ];
 const NODE_TITLES: [&str; 7] = ["Node", "Zone", "Weight", "Role", "Shards", "Leads", "State"];
-const SURVIVOR_TITLES: [&str; 7] =
-    ["Keyspace", "Shard", "Newest", "Term", "Index", "Revision", "Keys"];
+const SURVIVOR_TITLES: [&str; 9] = [
+    "Keyspace",
+    "Shard",
+    "Newest",
+    "Term",
+    "Index",
+    "Revision",
+    "Keys",
+    "Unconfirmed",
+    "Unrecoverable",
+];
 const SHARD_TITLES: [&str; 8] =
     ["Keyspace", "Shard", "Group", "Leader", "Nodes", "Revision", "Keys", "Size"];
 const BUSIEST_TITLES: [&str; 8] =
@@ -148,13 +157,25 @@ pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
         let shard = it.shard.to_string();
         let Some(held) = &it.held else {
             let none = || "-".to_owned();
-            return [keyspace, shard, "none".into(), none(), none(), none(), none()];
+            return [
+                keyspace,
+                shard,
+                "none".into(),
+                none(),
+                none(),
+                none(),
+                none(),
+                none(),
+                none(),
+            ];
         };
         let term = held.term.to_string();
         let index = held.index.0.to_string();
         let revision = held.revision.0.to_string();
         let keys = held.keys.to_string();
-        [keyspace, shard, held.node.clone(), term, index, revision, keys]
+        let unconfirmed = held.unconfirmed_entries.to_string();
+        let lost = held.lost_entries.to_string();
+        [keyspace, shard, held.node.clone(), term, index, revision, keys, unconfirmed, lost]
     };
     Table::new(SURVIVOR_TITLES, chosen.iter().map(row)).print(format)
 }

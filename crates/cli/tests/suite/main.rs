@@ -57,6 +57,7 @@ mod lifecycle;
 mod links;
 mod locks;
 mod logs;
+mod lost_majority;
 mod machines;
 mod matrix;
 mod members;

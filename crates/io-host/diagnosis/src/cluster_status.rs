@@ -258,13 +258,23 @@ impl ClusterStatus {
         self.held.get(&group)
     }
 
-    /// The member with the newest log of a group without a leader, and its replica. An empty log does not count, and one
-    /// that has lost entries comes last.
+    /// The replicas of a group that know no leader, each with its member.
+    pub fn survivors(&self, group: u64) -> impl Iterator<Item = (u64, &Held)> {
+        let replicas = self.leaderless_replicas.get(&group).into_iter().flatten();
+        replicas.map(|(member, held)| (*member, held))
+    }
+
+    /// The member with the newest log of a group without a leader, and its replica. An empty log does not count.
+    ///
+    /// A non-voting replica competes with the voting ones only if it reports that it awaits a repair. Otherwise the
+    /// metadata counts it as a voter, and would reject a recovery that keeps it together with a real one.
     pub fn best_survivor(&self, group: u64) -> Option<(u64, &Held)> {
-        let replicas =
-            self.leaderless_replicas.get(&group)?.iter().map(|(member, held)| (*member, held));
-        let written = replicas.filter(|(_, held)| held.log_end.is_some_and(|it| it.index > 0));
-        written.max_by_key(|(_, held)| (!held.non_voting, held.log_end.map(recency)))
+        let written =
+            self.survivors(group).filter(|(_, held)| held.log_end.is_some_and(|it| it.index > 0));
+        written.max_by_key(|(_, held)| {
+            let can_stay = !held.non_voting || held.survivor.is_some_and(|it| it.awaits_repair);
+            (can_stay, held.log_end.map(recency), !held.non_voting)
+        })
     }
 
     /// The keyspaces that use the ACLs of their data model, each with the status of its shard.

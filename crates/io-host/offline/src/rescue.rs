@@ -7,7 +7,9 @@ use data_dir::{DirectoryError, NewDirectory, RealDisk};
 pub use metadata::bootstrap::MemberSpec;
 use recovery::rescue;
 use recovery::rescue::RescueOptions;
-pub use recovery::rescue::{Chosen, CopySummary, LostValues, RescueError, Rescued, Survivor};
+pub use recovery::rescue::{
+    Chosen, CopySummary, LostValues, RescueError, RescuePlan, Rescued, Survivor,
+};
 use std::path::{Path, PathBuf};
 
 /// Why an inspection or rescue failed. Existing data is unchanged.
@@ -49,8 +51,8 @@ pub fn look(
     directories.iter().map(look).collect()
 }
 
-/// Selects the best surviving copy of each keyspace and shard.
-pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueFault> {
+/// Reports what a recovery would keep and lose of each keyspace and shard.
+pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueFault> {
     rescue::choose(survivors).map_err(RescueFault::Rescue)
 }
 

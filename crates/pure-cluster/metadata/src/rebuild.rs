@@ -4,7 +4,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::codec::{Codec, Read, Reader, Writer};
+use base::codec::{Codec, Read, Reader, Writer, invalid};
 use base::{GroupId, Index, KeyspaceId, NodeId, record, variants};
 use core::fmt;
 use model::transfer::{Fingerprint, TransferCursor};
@@ -82,23 +82,59 @@ pub struct RebuildPlan {
     pub lost: Vec<LostShard>,
     /// For a recovery: their holders that are stopped for good. They are removed from the cluster.
     pub removed: Vec<NodeId>,
+    /// For a recovery: their holders that are running with a damaged log. They stay members, because they cannot vote in
+    /// a lost shard until a quorum of its other holders has repaired them. Needs cluster version 3.
+    pub non_voting: Vec<NodeId>,
     /// How far the revisions rise beyond the highest one that is known. It is 0 if clients cannot have seen a higher one.
     pub margin: u64,
     /// For how many milliseconds no lock is granted if their holders may have been forgotten; `None` follows from the sessions.
     pub lock_delay_ms: Option<u64>,
 }
 
-record!(RebuildPlan {
-    kind,
-    replaces,
-    upload,
-    backup_revision,
-    quota,
-    lost,
-    removed,
-    margin,
-    lock_delay_ms
-});
+/// The tag of [`RebuildKind::Recover`] in a plan with [`RebuildPlan::non_voting`] members, which follow the tag. Other
+/// plans keep the encoding of cluster version 2.
+const TAG_RECOVER_WITH_NON_VOTING: u8 = 4;
+
+impl Codec for RebuildPlan {
+    fn put(&self, out: &mut Vec<u8>) {
+        if self.kind == RebuildKind::Recover && !self.non_voting.is_empty() {
+            out.put_u8(TAG_RECOVER_WITH_NON_VOTING);
+            self.non_voting.put(out);
+        } else {
+            self.kind.put(out);
+        }
+        self.replaces.put(out);
+        self.upload.put(out);
+        self.backup_revision.put(out);
+        self.quota.put(out);
+        self.lost.put(out);
+        self.removed.put(out);
+        self.margin.put(out);
+        self.lock_delay_ms.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let (kind, non_voting) = match reader.u8()? {
+            TAG_RECOVER_WITH_NON_VOTING => match Vec::<NodeId>::take(reader)? {
+                none if none.is_empty() => return invalid("number of non-voting members", 0_u8),
+                members => (RebuildKind::Recover, members),
+            },
+            tag => (RebuildKind::take(&mut Reader::new(Vec::from([tag]).into()))?, Vec::new()),
+        };
+        Ok(Self {
+            kind,
+            replaces: Codec::take(reader)?,
+            upload: Codec::take(reader)?,
+            backup_revision: Codec::take(reader)?,
+            quota: Codec::take(reader)?,
+            lost: Codec::take(reader)?,
+            removed: Codec::take(reader)?,
+            non_voting,
+            margin: Codec::take(reader)?,
+            lock_delay_ms: Codec::take(reader)?,
+        })
+    }
+}
 
 impl RebuildPlan {
     /// A plan without lost shards, for the keyspace whose first group is `replaces`.
@@ -112,6 +148,7 @@ impl RebuildPlan {
             quota: None,
             lost: Vec::new(),
             removed: Vec::new(),
+            non_voting: Vec::new(),
             margin: 0,
             lock_delay_ms: None,
         }

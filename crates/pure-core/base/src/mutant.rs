@@ -240,6 +240,18 @@ mutants! {
     /// P1.
     IncarnationsNotRestored,
 
+    // Recovery of a lost quorum.
+    /// A recovery does not read quarantined logs.
+    QuarantinedLogIgnored,
+    /// A recovery does not read the records that follow a damaged one, even if a checkpoint covers the damage.
+    RecordsAfterDamageIgnored,
+    /// A recovery prefers the longest log to that of the latest leadership.
+    LongestLogRecovered,
+    /// A recovery applies a log to a checkpoint of another history.
+    LogNotMatchedToCheckpoint,
+    /// A recovery applies Multi-Paxos slots that a later proposer has superseded.
+    StaleSlotRecovered,
+
     // Reads and writes.
     /// A read is served before its read index is applied (the wait in etcd's `linearizableReadLoop`). Breaks P2.
     ReadNotApplied,

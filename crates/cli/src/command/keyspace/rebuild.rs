@@ -266,8 +266,13 @@ fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> 
             && it.partition.unwrap_or_default() == wanted.partition.unwrap_or_default()
     };
     // Its members are removed already.
-    let is_same =
-        |it: &RebuildPlan| *it == RebuildPlan { removed: it.removed.clone(), ..order.plan.clone() };
+    let is_same = |it: &RebuildPlan| {
+        *it == RebuildPlan {
+            removed: it.removed.clone(),
+            non_voting: it.non_voting.clone(),
+            ..order.plan.clone()
+        }
+    };
     rebuild.plan.as_ref().is_some_and(is_same)
         && status.keyspace(&format!("{}{STAGING}", wanted.name)).is_some_and(has_shape)
 }

@@ -13,10 +13,13 @@ use crate::command::snapshot::failure;
 use crate::failure::Failure;
 use crate::output::note;
 use client::own::rebuild_plan::Kind;
-use client::own::{Keyspace, LostShard, Shard};
+use client::own::{Held, Keyspace, LostShard, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, Liveness};
-use diagnosis::plan::recovery::{SavedCopy, choose_source, is_unheard_holder, unsettled_shard};
+use diagnosis::plan::recovery::{
+    SavedCopy, choose_source, is_unheard_holder, members_under_repair, newer_unusable_survivor,
+    unsettled_shard,
+};
 use diagnosis::size::{counted, size};
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
@@ -64,9 +67,12 @@ pub(super) async fn run(
     }
     let mut missing: BTreeSet<u64> =
         lost.iter().flat_map(|it| it.missing.iter().copied()).collect();
-    missing.retain(|id| lost.iter().all(|it| it.plan.survivor != *id));
     let mut plan = plan_of(Kind::Recover, first_group(old), &args.loss);
     plan.lost = lost.iter().map(|it| it.plan).collect();
+    let under_repair = members_under_repair(status, &plan.lost);
+    missing
+        .retain(|id| !under_repair.contains(id) && plan.lost.iter().all(|it| it.survivor != *id));
+    plan.non_voting = under_repair.into_iter().collect();
     plan.removed = missing.iter().copied().collect();
     let numbers: Vec<usize> =
         lost.iter().filter(|it| it.plan.uploaded).map(|it| it.number).collect();
@@ -227,13 +233,39 @@ fn source_if_lost(
         _ if plan.uploaded => {
             Some("from the backup. All writes since it was saved are lost.".into())
         }
-        Some((id, held)) => Some(format!(
-            "from the replica of {}, with {} at revision {} and the rest of its log. Writes that only the other holders had are lost, and one that was never acknowledged may appear.",
-            status.name(id),
-            counted(held.keys, "key"),
-            held.revision
-        )),
+        Some((id, held)) => Some(describe_survivor(status, id, held)),
         None => None,
     };
     Some(LostShardSource { number, plan, missing, source })
+}
+
+/// What a recovery from the replica `held` of member `id` keeps, and what it may lose.
+fn describe_survivor(status: &ClusterStatus, id: u64, held: &Held) -> String {
+    let mut text = format!(
+        "from the replica of {}. Kept: {} at revision {}",
+        status.name(id),
+        counted(held.keys, "key"),
+        held.revision
+    );
+    match held.survivor {
+        // Release 0.2 does not count its entries.
+        None => text += ", and the rest of its log, which may never have been committed",
+        Some(log) if log.entries > 0 => {
+            let kind = if log.quarantined { "quarantined log" } else { "log" };
+            text += &format!(", and {} in its {kind}", counted(log.entries, "later record"));
+            if log.unconfirmed_entries > 0 {
+                let last = log.unconfirmed_entries;
+                text += &format!(", of which the last {last} may never have been committed");
+            }
+        }
+        Some(_) => {}
+    }
+    text += ". May be lost: any write after that, even if it was acknowledged.";
+    if let Some(newer) = newer_unusable_survivor(status, held.group) {
+        text += &format!(
+            " Warning: {} has a newer log, which this command cannot use before `trimaran upgrade finish` or from a replaced disk. `unsafe-recover` can.",
+            status.name(newer)
+        );
+    }
+    text
 }

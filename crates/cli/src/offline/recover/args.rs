@@ -8,8 +8,8 @@ use std::path::PathBuf;
 ///
 /// This is unsafe: acknowledged writes that only the lost members had are lost, and this command cannot detect them.
 ///
-/// Stop the surviving members and copy their data directories to one machine. Their data is not modified. Without
-/// --into or --in-place, the command only shows what they contain.
+/// Stop the surviving members and copy their data directories to one machine, including damaged ones. Their data is
+/// not modified. Without --into or --in-place, the command only shows what it would keep and lose.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran unsafe-recover", args_override_self = true)]
 pub(crate) struct RecoverArgs {

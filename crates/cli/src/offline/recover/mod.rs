@@ -1,6 +1,7 @@
 //! `trimaran unsafe-recover`: creates a new cluster from the data of one that has permanently lost its majority.
 
 pub(crate) mod args;
+mod outcome;
 
 use crate::failure::Failure;
 use crate::help;
@@ -10,7 +11,7 @@ use args::RecoverArgs;
 use diagnosis::address::{address_of, is_loopback, joining};
 use encryption::KeySource;
 use flags::env::ProcessEnv;
-use offline::rescue::{self, Chosen, LostValues, MemberSpec, RescueFault, Survivor};
+use offline::rescue::{self, LostValues, MemberSpec, RescueFault, Survivor};
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -19,9 +20,14 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let format = Format::parse(args.write_out.as_deref())?.text()?;
     let keys = args.keys.load(&ProcessEnv).map_err(Failure::error)?;
     let survivors = rescue::look(&args.directories, keys.as_ref()).map_err(failure)?;
-    let chosen = rescue::choose(&survivors).map_err(failure)?;
-    write(print::survivors(format, &chosen))?;
-    warn(&survivors, &chosen);
+    let plan = rescue::choose(&survivors).map_err(failure)?;
+    write(print::survivors(format, &plan.shards))?;
+    let outcome = outcome::describe(&survivors, &plan).join("\n");
+    note!("{outcome}");
+    note!(
+        "If a majority of the old members starts again, it accepts writes as a second cluster. Keep them stopped or \
+         empty their data directories, and remove their addresses from all clients."
+    );
     let in_place = args.directories.first().filter(|_| args.in_place);
     let kept = in_place.map(|it| folder_for_old_data(it));
     let Some(into) = args.into.as_ref().or(kept.as_ref()) else {
@@ -33,9 +39,9 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let made = rescue::make(&survivors, into, member, args.raise, args.drop_lost_values, keys)
         .map_err(failure)?;
     let report = format!(
-        "{}\nCreated by `trimaran unsafe-recover` from cluster {}, as the first member of cluster {}.\n\
-         Revisions were increased by {}. Writes that only the lost members had are lost.\n",
-        String::from_utf8_lossy(&print::survivors(Format::parse(None)?, &chosen)),
+        "{}\n{outcome}\n\nCreated by `trimaran unsafe-recover` from cluster {}, as the first member of cluster {}.\n\
+         Revisions were increased by {}.\n",
+        String::from_utf8_lossy(&print::survivors(Format::parse(None)?, &plan.shards)),
         survivors.first().map(Survivor::cluster).unwrap_or_default(),
         made.cluster,
         args.raise,
@@ -113,41 +119,6 @@ fn next_steps(args: &RecoverArgs, into: &Path) -> String {
 fn keep(into: &Path, report: &str) -> Result<(), Failure> {
     let file = into.join("unsafe-recover.txt");
     std::fs::write(&file, report).map_err(|why| Failure::file("write", &file, &why))
-}
-
-/// Prints the risks of the recovery.
-fn warn(survivors: &[Survivor], chosen: &[Chosen]) {
-    for survivor in survivors {
-        if let Some(damage) = survivor.damage() {
-            note!(
-                "{}: its data is damaged, so the affected shards have only their intact checkpoints: {damage}",
-                survivor.name()
-            );
-        }
-    }
-    note!("Writes after the revisions shown here are lost, even if they were acknowledged.");
-    note!(
-        "If a majority of the old members starts again, it accepts writes as a second cluster. Keep them stopped or \
-         empty their data directories, and remove their addresses from all clients."
-    );
-    for Chosen { keyspace, shard, held, .. } in chosen.iter().filter(|it| it.is_outdated) {
-        let node = held.as_ref().map_or("", |it| &it.node);
-        note!(
-            "{keyspace} {shard}: {node} had stopped holding it, so this copy may be very old. A backup may be newer."
-        );
-    }
-    let lost = chosen.iter().filter(|it| it.held.is_none());
-    let (default, others): (Vec<&Chosen>, Vec<_>) = lost.partition(|it| it.keyspace == "default");
-    if !default.is_empty() {
-        note!(
-            "The keyspace default is in none of these directories: it would start empty. Only voters hold it."
-        );
-    }
-    match others.len() {
-        0 => {}
-        1 => note!("1 shard is in none of these directories: it would start empty."),
-        lost => note!("{lost} shards are in none of these directories: they would start empty."),
-    }
 }
 
 fn failure(fault: RescueFault) -> Failure {

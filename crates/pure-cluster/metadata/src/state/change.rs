@@ -314,6 +314,7 @@ impl Change {
     /// The version that introduced it. No node proposes it at a lower cluster version.
     pub const fn since(&self) -> Version {
         match self {
+            Self::BeginRebuild(_, plan, _) if !plan.non_voting.is_empty() => Version::V3,
             Self::Protect { .. }
             | Self::InheritProtection(_)
             | Self::Users(UsersChange::Open | UsersChange::Close) => Version::V2,

@@ -179,6 +179,19 @@ mod tests {
     }
 
     #[test]
+    fn a_recovery_that_names_non_voting_holders_needs_version_3_and_keeps_its_bytes() {
+        let plain = RebuildPlan::new(RebuildKind::Recover, None);
+        let plan = RebuildPlan { non_voting: vec![NodeId(7)], ..plain.clone() };
+        let change = |plan: RebuildPlan| Change::BeginRebuild(planned(), plan.into(), None);
+        assert_eq!(change(plain.clone()).since(), Version::V1);
+        assert_eq!(change(plan.clone()).since(), Version::V3);
+        assert!(change(plain).encode().ends_with(&[3, 0, 0, 0, 0, 0, 0, 0, 0]));
+        let entry = change(plan.clone()).encode();
+        assert!(entry.ends_with(&[4, 1, 7, 0, 0, 0, 0, 0, 0, 0, 0]), "{:?}", &entry[..]);
+        assert_eq!(Change::decode(&entry), Ok(change(plan)));
+    }
+
+    #[test]
     fn a_placement_from_before_a_drain_is_refused_if_the_drain_could_never_end() {
         let restore = RebuildPlan {
             kind: RebuildKind::Restore,
@@ -188,6 +201,7 @@ mod tests {
             quota: None,
             lost: vec![],
             removed: vec![],
+            non_voting: vec![],
             margin: 0,
             lock_delay_ms: None,
         };

@@ -124,7 +124,8 @@ impl Rebuilds {
             return Err(KeyspaceError::Default);
         }
         let is_recovery = plan.kind == RebuildKind::Recover;
-        if is_recovery == plan.lost.is_empty() || !is_recovery && !plan.removed.is_empty() {
+        let names_holders = !plan.removed.is_empty() || !plan.non_voting.is_empty();
+        if is_recovery == plan.lost.is_empty() || !is_recovery && names_holders {
             return Err(KeyspaceError::NotLost);
         }
         let Some(old) = keyspaces.get(new.id) else {
@@ -143,9 +144,12 @@ impl Rebuilds {
         }
         // A group that is not sealed must never commit again.
         let remains = |node| members.has(node) && !plan.removed.contains(&node);
+        let votes = |node| remains(node) && !plan.non_voting.contains(&node);
         let is_lost =
-            |group| old.shards.iter().any(|it| it.group == group && !it.has_majority(remains));
-        let is_bounded = plan.lost.len() <= old.shards.len() && plan.removed.len() <= MEMBERS_MAX;
+            |group| old.shards.iter().any(|it| it.group == group && !it.has_majority(votes));
+        let is_bounded = plan.lost.len() <= old.shards.len()
+            && plan.removed.len() <= MEMBERS_MAX
+            && plan.non_voting.len() <= MEMBERS_MAX;
         if is_bounded
             && plan.lost.iter().all(|it| is_lost(it.group) && it.survivor.is_none_or(remains))
         {

@@ -259,7 +259,7 @@ impl ControlPlane {
             let non_voting = !self.repair.may_vote();
             let is_damaged = self.repair.damage().is_some();
             self.shards.start_replica(host, now, kept, non_voting, is_damaged, out);
-            self.repair.on_new_replica(host, now, group, out);
+            self.repair.on_new_replica(host, now, group, &self.shards, out);
         }
         self.membership.on_new_replica();
         self.shards.write_first_checkpoints(host, out);

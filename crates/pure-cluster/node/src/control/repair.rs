@@ -114,16 +114,20 @@ impl Repair {
     /// A replica that is created during a repair may replace one that an older copy of the directory lacks. It is then
     /// repaired too, if the shard's other holders can be a majority. During a move the group may have more voters
     /// than its founders or its assigned nodes, so neither of those decides.
+    ///
+    /// A shard that was created after this process started has had no replica here. It needs no repair, and must not
+    /// wait for one: the shards that replace a lost one may lie on the same damaged nodes.
     pub(super) fn on_new_replica(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
         group: GroupId,
+        shards: &ShardReconciler,
         out: &mut Vec<Action>,
     ) {
         let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
         if matches!(self.damage, Some((_, RepairStage::CatchingUp)))
-            && shard.is_some_and(|shard| shard.holders.len() >= 3)
+            && shard.is_some_and(|shard| shard.holders.len() >= 3 && shards.may_have_held(shard))
         {
             let ctx = host.prng.next();
             host.with_replica(now, out, group, |it, turn| it.lose_vote(turn, ctx, group));
@@ -305,6 +309,7 @@ impl Repair {
         base::sometimes!(RepairedFromPeers);
         base::invariant!(I244, matches!(self.damage, Some((_, RepairStage::RemovingMarker))));
         self.damage = None;
+        host.groups.quarantined.clear();
         out.push(Action::Note(Note::Healed));
         if self.may_vote() {
             host.for_all_replicas(now, out, Replica::regain_vote);

@@ -248,6 +248,11 @@ impl ShardReconciler {
         self.clearing.keys().chain(self.creating.keys()).copied()
     }
 
+    /// Whether an earlier process of this node may have had a replica of the shard.
+    pub(super) fn may_have_held(&self, shard: &Shard) -> bool {
+        self.first_current.is_none_or(|current| shard.made <= current)
+    }
+
     fn is_creating(&self, group: GroupId) -> bool {
         self.creating.contains_key(&group)
     }

@@ -9,6 +9,6 @@ pub(crate) mod fetch;
 pub(crate) mod loads;
 pub mod restore;
 pub(crate) mod space;
-pub(crate) mod stable;
+pub mod stable;
 pub(crate) mod stall;
 pub(crate) mod values;

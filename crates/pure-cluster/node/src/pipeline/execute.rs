@@ -10,12 +10,16 @@ use crate::event::{
 };
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
+use crate::host::groups::survivor::SurvivingLog;
 use crate::host::quota::out_of_memory;
 use crate::host::space::{alarm, blocking_full_disks, copy_size};
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::write::pending::WriteOrigin;
+use crate::request::response::SurvivorStatus;
+use consensus::entry::Place;
+use model::Version;
 
 use crate::request::deferred::Requester;
 use crate::request::rights::check_change;
@@ -434,6 +438,21 @@ pub(crate) fn shards(
     Response::Shards(held.map(|(_, it)| shard_status(host, now, it, scans_sessions)).collect())
 }
 
+/// The rank of a replica's log, and what a recovery would take from it.
+fn survivor_status(host: &ReplicaHost, replica: &Replica) -> (Place, SurvivorStatus) {
+    let awaits_repair = host.version >= Version::V3 && replica.awaits_repair();
+    let Some(log) = SurvivingLog::of(&host.groups, replica) else {
+        return (Place::default(), SurvivorStatus { awaits_repair, ..SurvivorStatus::default() });
+    };
+    let status = SurvivorStatus {
+        entries: log.entries.len() as u64,
+        unconfirmed_entries: log.rank.index.0 - log.committed.0,
+        is_quarantined: log.is_quarantined,
+        awaits_repair,
+    };
+    (log.rank, status)
+}
+
 fn shard_status(
     host: &ReplicaHost,
     now: Time,
@@ -456,11 +475,13 @@ fn shard_status(
     if replica.lacks_value(&host.disk.values) && !host.disk.stall.is_stalled() {
         stalled.push(host.own.me);
     }
+    let (last, survivor) = survivor_status(host, replica);
     ShardStatus {
         group,
         leader: replica.log.leader(),
         term: replica.log.term(),
-        last: host.groups.end_of_survivor(replica).unwrap_or_default(),
+        last,
+        survivor,
         lock_delay_ms,
         lock_lifetime_ms: scanned.map_or(0, |it| it.report().lock_lifetime_ms),
         is_paused: matches!(phase, ShardPhase::Sealed | ShardPhase::Retired),

@@ -704,10 +704,15 @@ impl Replica {
         self.state.is_stuck && self.log.leader().is_some() && !self.log.leads()
     }
 
-    /// The highest position of its log and its state. In Multi-Paxos, entries of an earlier ballot may follow it.
-    pub(crate) fn log_end(&self) -> Place {
-        let applied = self.state.place;
-        self.unapplied_entries().map(|it| it.place(applied.ballot)).fold(applied, Place::max)
+    /// The position of the last entry that it has applied.
+    pub(crate) const fn applied_place(&self) -> Place {
+        self.state.place
+    }
+
+    /// Whether it still needs a quorum of other voters to repair it. Without one, it can never vote again.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        let status = self.log.protocol().status();
+        self.healing.clone().is_some_and(|mut repair| !repair.is_complete(&status))
     }
 
     /// The entries that follow its state without a gap. In Multi-Paxos they include those of earlier ballots, which the

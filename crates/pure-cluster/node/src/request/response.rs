@@ -244,6 +244,20 @@ impl Default for VersionStatus {
     }
 }
 
+/// What a replica without a leader can contribute to the recovery of its shard.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct SurvivorStatus {
+    /// The number of log entries that a recovery would apply to its state.
+    pub entries: u64,
+    /// How many of those, at the end, are not known to be committed.
+    pub unconfirmed_entries: u64,
+    /// Whether the entries come from a quarantined log.
+    pub is_quarantined: bool,
+    /// It cannot vote until a quorum of other voters has repaired it, so it may be listed in
+    /// [`metadata::rebuild::RebuildPlan::non_voting`]. Never set before cluster version 3.
+    pub awaits_repair: bool,
+}
+
 /// The status of a shard, as seen by its local replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardStatus {
@@ -253,8 +267,11 @@ pub struct ShardStatus {
     pub leader: Option<NodeId>,
     /// The term that clients see.
     pub term: u64,
-    /// The end of its log if it could stand for a lost quorum, and otherwise zero. The best survivor has the highest one.
+    /// The rank of its log in an election if it could stand in for a lost quorum, and otherwise zero. The best survivor
+    /// has the highest one.
     pub last: Place,
+    /// What a recovery from this replica would use.
+    pub survivor: SurvivorStatus,
     /// For how many more milliseconds it grants no locks, as its log has recorded last; 0 once it does.
     pub lock_delay_ms: u64,
     /// [`model::contract::Transfer::lock_lifetime_ms`]; 0 unless the caller may restore keyspaces.

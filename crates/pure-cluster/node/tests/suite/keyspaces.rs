@@ -579,7 +579,7 @@ pub(crate) fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<us
                 .expect("it can be read")
         })
         .collect();
-    let chosen = rescue::choose(&survivors).unwrap();
+    let chosen = rescue::choose(&survivors).unwrap().shards;
     let lost = chosen.iter().filter(|it| it.keyspace == ORDERS && it.held.is_none());
     let lost: Vec<usize> = lost.map(|it| it.shard).collect();
     let mut disk = MemoryDisk::new();

@@ -39,6 +39,7 @@ mod placement;
 mod positions;
 mod relay;
 mod removal;
+mod rescue;
 mod rest;
 mod returns;
 mod rollback;

@@ -479,7 +479,7 @@ fn a_rescue_keeps_the_writes_of_a_group_when_another_has_no_usable_checkpoint() 
     let survivors =
         [0, 2].map(|at| rescue::look(Box::new(cluster.disks[at].clone()), None, 1 << 15).unwrap());
     assert!(survivors[0].damage().is_some());
-    assert_eq!(rescue::choose(&survivors).unwrap()[0].held.as_ref().unwrap().revision, last);
+    assert_eq!(rescue::choose(&survivors).unwrap().shards[0].held.as_ref().unwrap().revision, last);
     assert!(matches!(rescue::choose(&survivors[..1]), Err(rescue::RescueError::Damaged(_))));
 }
 

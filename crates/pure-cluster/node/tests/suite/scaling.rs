@@ -443,7 +443,8 @@ fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
         let look = |at: &usize| {
             recovery::rescue::look(Box::new(cluster.disks[*at].clone()), None, 1 << 15).unwrap()
         };
-        let chosen = recovery::rescue::choose(&left.iter().map(look).collect::<Vec<_>>()).unwrap();
+        let chosen =
+            recovery::rescue::choose(&left.iter().map(look).collect::<Vec<_>>()).unwrap().shards;
         (chosen[0].held.is_some(), chosen[0].is_outdated)
     };
     assert_eq!(default_of(&[standby]), (false, false));

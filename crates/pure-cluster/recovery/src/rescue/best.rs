@@ -1,7 +1,8 @@
-//! Selects the most up-to-date state of each group from several data directories.
+//! Recovers the most recent state of each group from several data directories, and reports what is kept and lost.
 
-use super::copy::{self, GroupCopy};
-use super::report::{Chosen, RescueError};
+use super::copy::GroupCopy;
+use super::history::History;
+use super::report::{Chosen, CopySummary, RescueError, RescuePlan};
 use super::survivor::Survivor;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -12,8 +13,12 @@ use metadata::member::{Member, Role};
 use metadata::state::Metadata;
 use node::state::machine::GroupMachine;
 
-/// Reports the state with which each shard of the new cluster would start.
-pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
+/// Reports the state with which the new cluster would start. It changes nothing.
+///
+/// # Errors
+///
+/// Fails if the directories are of different clusters, or if none of them has a readable list of members.
+pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueError> {
     report(&BestCopies::of(survivors)?, survivors)
 }
 
@@ -23,19 +28,20 @@ pub fn state_of(
     keyspace: &str,
 ) -> Result<Option<GroupMachine>, RescueError> {
     let mut best = BestCopies::of(survivors)?;
-    let chosen = report(&best, survivors)?.into_iter().find(|it| it.keyspace == keyspace);
+    let chosen = report(&best, survivors)?.shards.into_iter().find(|it| it.keyspace == keyspace);
     let current = chosen.filter(|it| it.held.is_some() && !it.is_outdated);
-    Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|(_, copy)| copy.machine))
+    Ok(current.and_then(|it| best.groups.remove(&it.group)).map(|copy| copy.machine))
 }
 
-fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
+fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, RescueError> {
     let metadata = best.metadata()?;
     // A directory keeps its first name, and its member may have another.
     let is_named = |member: &Member, name: &str| {
         survivors.iter().any(|it| it.node == member.id && it.name == name)
     };
     let chosen = |keyspace: &str, shard, group| {
-        let held = best.groups.get(&group).and_then(|(node, copy)| copy.held(node));
+        let has_state = best.groups.get(&group).is_some_and(GroupCopy::has_state);
+        let held = best.summaries.get(&group).filter(|_| has_state).cloned();
         let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
             Some(shard) => shard.since(it.id).is_some(),
             None => it.role != Role::Standby,
@@ -53,50 +59,45 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<Vec<Chosen>, Resc
             held,
         }
     };
-    let mut all = Vec::from([chosen("default", 0, GroupId::DEFAULT)]);
+    let mut shards = Vec::from([chosen("default", 0, GroupId::DEFAULT)]);
     for keyspace in metadata.keyspaces().all() {
-        let shards = keyspace.shards.iter().enumerate();
-        all.extend(shards.map(|(number, shard)| chosen(&keyspace.name, number, shard.group)));
+        let numbered = keyspace.shards.iter().enumerate();
+        shards.extend(numbered.map(|(number, shard)| chosen(&keyspace.name, number, shard.group)));
     }
-    Ok(all)
+    let metadata = best.summaries.get(&GroupId::METADATA).ok_or(RescueError::NoMetadata)?.clone();
+    Ok(RescuePlan { metadata, shards, unknown_groups: best.unknown_groups.clone() })
 }
 
-/// The most up-to-date state of each group, with the name of the node that it came from.
+/// The recovered state of each group.
 pub(super) struct BestCopies {
     /// The cluster's initial protocol.
     pub(super) protocol: ProtocolKind,
-    pub(super) groups: BTreeMap<GroupId, (String, GroupCopy)>,
+    pub(super) groups: BTreeMap<GroupId, GroupCopy>,
+    summaries: BTreeMap<GroupId, CopySummary>,
+    /// See [`RescuePlan::unknown_groups`].
+    unknown_groups: Vec<GroupId>,
 }
 
 impl BestCopies {
     pub(super) fn of(survivors: &[Survivor]) -> Result<Self, RescueError> {
         let first = survivors.first().ok_or(RescueError::NoSurvivors)?;
-        if let Some(other) = survivors.iter().find(|it| it.cluster != first.cluster) {
-            return Err(RescueError::DifferentClusters(first.cluster, other.cluster));
-        }
-        let mut copies: BTreeMap<GroupId, Vec<(&Survivor, GroupCopy)>> = BTreeMap::new();
-        for survivor in survivors {
-            for (group, copy) in &survivor.copies {
-                copies.entry(*group).or_default().push((survivor, copy.clone()));
+        check_same_cluster(survivors)?;
+        let mut best = Self {
+            protocol: first.protocol,
+            groups: BTreeMap::new(),
+            summaries: BTreeMap::new(),
+            unknown_groups: Vec::new(),
+        };
+        let mut groups: Vec<GroupId> =
+            survivors.iter().flat_map(|it| it.copies.keys().copied()).collect();
+        groups.sort_unstable();
+        groups.dedup();
+        // The metadata is the first group, and describes the others.
+        for group in groups {
+            let copies = best.copies_of(group, survivors);
+            if let Some(history) = History::choose(&copies) {
+                best.replay(group, history, &copies)?;
             }
-        }
-        let mut best = Self { protocol: first.protocol, groups: BTreeMap::new() };
-        // The metadata is the first group.
-        for (group, mut copies) in copies {
-            if group > GroupId::DEFAULT {
-                let Ok(keyspaces) = best.metadata().map(Metadata::keyspaces) else { break };
-                // The shard may have been deleted, or be newer than the surviving metadata.
-                let Some(keyspace) = keyspaces.of_shard(group) else { continue };
-                if let Some(shard) = keyspaces.shard(group) {
-                    copies.retain(|(survivor, _)| !survivor.has_removed(shard));
-                }
-                for (_, copy) in &mut copies {
-                    copy.adopt(group, keyspace.service, keyspace.protocol);
-                }
-            }
-            let copies: Vec<_> =
-                copies.into_iter().map(|(survivor, copy)| (survivor.name(), copy)).collect();
-            best.groups.extend(copy::best(&copies)?.map(|best| (group, best)));
         }
         match survivors.iter().find_map(Survivor::damage) {
             Some(damage) if best.metadata().is_err() => Err(RescueError::Damaged(damage.into())),
@@ -104,9 +105,82 @@ impl BestCopies {
         }
     }
 
+    /// The copies of a group that the new cluster may use.
+    fn copies_of(&mut self, group: GroupId, survivors: &[Survivor]) -> Vec<GroupCopy> {
+        if group <= GroupId::DEFAULT {
+            return survivors.iter().filter_map(|it| it.copies.get(&group).cloned()).collect();
+        }
+        let Ok(keyspaces) = self.metadata().map(Metadata::keyspaces) else { return Vec::new() };
+        let Some((keyspace, shard)) = keyspaces.of_shard(group).zip(keyspaces.shard(group)) else {
+            if !keyspaces.is_gone(group) {
+                self.unknown_groups.push(group);
+            }
+            return Vec::new();
+        };
+        let mut copies: Vec<_> = survivors.iter().filter_map(|it| it.copy_of(shard)).collect();
+        for copy in &mut copies {
+            copy.adopt(group, keyspace.service, keyspace.protocol);
+        }
+        copies
+    }
+
+    fn replay(
+        &mut self,
+        group: GroupId,
+        history: History<'_>,
+        copies: &[GroupCopy],
+    ) -> Result<(), RescueError> {
+        let mut copy = history.base.with_values_of(copies);
+        let (committed, uncommitted) = history.split_at_commit();
+        copy.apply(committed)?;
+        let committed_revision = copy.revision();
+        copy.apply(uncommitted)?;
+        let index = copy.place.index;
+        let mut last_committed = index;
+        let mut last_written = index;
+        for log in copies.iter().flat_map(|it| it.logs.iter()) {
+            last_committed = last_committed.max(log.committed());
+            // The entries that an earlier leadership left beyond the end of this history were never committed.
+            if let Some(last) = log.last().filter(|it| it.ballot >= history.log.rank.ballot) {
+                last_written = last_written.max(last.index);
+            }
+        }
+        let summary = CopySummary {
+            node: String::from(history.source.node()),
+            is_quarantined: history.is_quarantined,
+            index,
+            term: copy.place.ballot.round,
+            revision: copy.revision(),
+            keys: copy.machine.service().map_or(0, |it| it.summary().keys),
+            committed_revision,
+            unconfirmed_entries: uncommitted.len() as u64,
+            lost_entries: last_written.max(last_committed).0 - index.0,
+        };
+        self.summaries.insert(group, summary);
+        self.groups.insert(group, copy);
+        Ok(())
+    }
+
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {
-        let found = self.groups.get(&GroupId::METADATA).map(|(_, copy)| &copy.machine);
-        let metadata = found.and_then(GroupMachine::metadata);
+        let metadata = self.groups.get(&GroupId::METADATA).and_then(|it| it.machine.metadata());
         metadata.filter(|it| !it.members().is_empty()).ok_or(RescueError::NoMetadata)
     }
+}
+
+/// A cluster ID follows from the initial configuration, so a cluster that was restored or bootstrapped again can have
+/// the ID of its predecessor. The random identity in the metadata tells them apart.
+fn check_same_cluster(survivors: &[Survivor]) -> Result<(), RescueError> {
+    let Some(first) = survivors.first() else { return Ok(()) };
+    if let Some(other) = survivors.iter().find(|it| it.cluster != first.cluster) {
+        return Err(RescueError::DifferentClusters(first.cluster, other.cluster));
+    }
+    let mut known = None;
+    for survivor in survivors {
+        let Some(identity) = survivor.cluster_identity()? else { continue };
+        let (name, expected) = *known.get_or_insert((survivor.name(), identity));
+        if identity != expected {
+            return Err(RescueError::ReusedClusterId(name.into(), survivor.name().into()));
+        }
+    }
+    Ok(())
 }

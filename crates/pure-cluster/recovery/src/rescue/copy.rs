@@ -1,24 +1,23 @@
-//! One data directory's copy of a group, and the merging of several copies.
+//! One data directory's copy of a group, and the replay of log entries on it.
 
-use super::report::{CopySummary, RescueError};
+use super::report::RescueError;
 use super::values::SurvivingValues;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
 use any_model::State;
-use base::{Ballot, GroupId, Index};
-use consensus::contract::Stable;
+use base::{GroupId, Index, Revision, invariant};
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
 use core::cell::OnceCell;
 use metadata::keyspace::ServiceKind;
 use model::value::{LoadedValue, ValueHandle, ValueNeeds};
 use node::disk::restore::Restored;
+use node::disk::stable::readable::ReadableLog;
 use node::state::machine::GroupMachine;
 
-/// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
+/// A state, initially that of a checkpoint, and the logs that were found beside it.
 #[derive(Clone, Debug)]
 pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
@@ -27,9 +26,9 @@ pub(super) struct GroupCopy {
     pub(super) log_time: u64,
     /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
     /// has received nothing does not know what the group held.
-    initialized: bool,
-    /// The entries, each with the ballot under which it was last accepted.
-    entries: Vec<(Ballot, Entry)>,
+    pub(super) initialized: bool,
+    /// The readable parts of the directory's live and quarantined logs.
+    pub(super) logs: Rc<[ReadableLog]>,
     /// Where the large values of the state are; `None` for an empty one.
     values: Option<Rc<SurvivingValues>>,
     /// In the chosen copy: all copies of the group, which may have a value that this one cannot read.
@@ -45,23 +44,19 @@ impl GroupCopy {
         group: GroupId,
         protocol: ProtocolKind,
         state: Restored,
-        stable: Stable,
+        logs: Vec<ReadableLog>,
         values: Rc<SurvivingValues>,
     ) -> Self {
         let protocol = state.protocol.unwrap_or(protocol);
         let Restored { machine, place, log_time, members, .. } = state;
         let initialized = members.is_some() || group <= GroupId::DEFAULT;
-        let accepted = stable.accepted.iter().copied().map(Some).chain(core::iter::repeat(None));
-        let entry =
-            |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
-        let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
         Self {
             protocol,
             machine,
             place,
             log_time,
             initialized,
-            entries,
+            logs: logs.into(),
             values: Some(values),
             others: Vec::new(),
             replayed_others: OnceCell::new(),
@@ -81,7 +76,7 @@ impl GroupCopy {
             place,
             log_time: 0,
             initialized: false,
-            entries: Vec::new(),
+            logs: Rc::default(),
             values: None,
             others: Vec::new(),
             replayed_others: OnceCell::new(),
@@ -97,10 +92,14 @@ impl GroupCopy {
         }
     }
 
-    /// The last log position, ordered as in elections.
-    fn last(&self) -> Place {
-        let last = self.entries.last();
-        last.map_or(self.place, |(ballot, entry)| Place { ballot: *ballot, index: entry.index })
+    /// The name of the node whose directory it is from; empty if no copy survived.
+    pub(super) fn node(&self) -> &str {
+        self.values.as_ref().map_or("", |it| &it.node)
+    }
+
+    /// A clone that reads a large value from `copies` if its own directory has lost it.
+    pub(super) fn with_values_of(&self, copies: &[Self]) -> Self {
+        Self { others: copies.to_vec(), ..self.clone() }
     }
 
     /// Reads large values of the state.
@@ -128,8 +127,14 @@ impl GroupCopy {
 
     /// The other copies after their own logs, which have the values that are newer than their checkpoints.
     fn replayed_others(&self) -> &[Self] {
-        self.replayed_others
-            .get_or_init(|| self.others.iter().filter_map(|it| it.clone().apply().ok()).collect())
+        let replayed = |other: &Self| {
+            let logs =
+                other.logs.iter().filter_map(|it| it.continuation(other.protocol, other.place));
+            let log = logs.max_by_key(|it| it.rank)?;
+            let mut copy = other.clone();
+            copy.apply(log.entries).ok().map(|()| copy)
+        };
+        self.replayed_others.get_or_init(|| self.others.iter().filter_map(replayed).collect())
     }
 
     fn read(&self, value: &ValueHandle) -> Option<LoadedValue> {
@@ -142,16 +147,14 @@ impl GroupCopy {
         self.place.index == Index::ZERO
     }
 
-    /// Summarises the state, unless the replica never received any.
-    pub(super) fn held(&self, node: &str) -> Option<CopySummary> {
-        let state = self.machine.service().filter(|_| self.initialized || !self.is_untouched())?;
-        Some(CopySummary {
-            node: node.into(),
-            index: self.place.index,
-            term: self.place.ballot.round,
-            revision: state.revision(),
-            keys: state.summary().keys,
-        })
+    /// Whether the replica has ever received the group's state.
+    pub(super) fn has_state(&self) -> bool {
+        self.initialized || !self.is_untouched()
+    }
+
+    /// The newest revision; zero for the metadata.
+    pub(super) fn revision(&self) -> Revision {
+        self.machine.service().map_or(Revision(0), State::revision)
     }
 
     /// Reads all values that an entry needs.
@@ -182,18 +185,16 @@ impl GroupCopy {
         dropped
     }
 
-    /// Applies the log as far as it has no gap.
-    fn apply(mut self) -> Result<Self, RescueError> {
-        for (_, entry) in core::mem::take(&mut self.entries) {
-            if entry.index != self.place.index.next() {
-                break;
-            }
+    /// Applies entries that follow the state.
+    pub(super) fn apply(&mut self, entries: &[Entry]) -> Result<(), RescueError> {
+        for entry in entries {
             let index = entry.index;
+            invariant!(I260, index == self.place.index.next(), "{index} after {}", self.place);
             let unknown = |_| {
                 RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
             };
-            match self.load_for(&entry) {
-                Ok(_held) => _ = self.machine.apply(&entry, &|| false).map_err(unknown)?,
+            match self.load_for(entry) {
+                Ok(_held) => _ = self.machine.apply(entry, &|| false).map_err(unknown)?,
                 Err(_) => {
                     self.machine.service_mut().into_iter().for_each(|it| it.skip(index));
                     self.skipped_writes += 1;
@@ -202,40 +203,6 @@ impl GroupCopy {
             self.place = entry.place(self.place.ballot);
             self.log_time = self.log_time.max(entry.log_time);
         }
-        Ok(self)
+        Ok(())
     }
-}
-
-/// Returns the most up-to-date state and the node that supplied most of it. Without gaps, the election rule picks one
-/// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
-/// ballot.
-pub(super) fn best(
-    copies: &[(&str, GroupCopy)],
-) -> Result<Option<(String, GroupCopy)>, RescueError> {
-    let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
-        return Ok(None);
-    };
-    let others: Vec<_> = copies.iter().map(|(_, copy)| copy.clone()).collect();
-    if !longest.protocol.has_gaps() {
-        let best = GroupCopy { others: others.clone(), ..longest.clone() }.apply()?;
-        // Otherwise a later checkpoint may have the result of a write that needs a lost value.
-        if best.skipped_writes == 0 {
-            return Ok(Some(((*node).into(), best)));
-        }
-    }
-    let base = copies.iter().map(|(_, copy)| copy).max_by_key(|copy| copy.place.index);
-    let mut best = GroupCopy { others, ..base.unwrap_or(longest).clone() };
-    let mut entries: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
-    let has_entries =
-        |copy: &&GroupCopy| longest.protocol.has_gaps() || core::ptr::eq(*copy, longest);
-    for (ballot, entry) in
-        copies.iter().map(|(_, copy)| copy).filter(has_entries).flat_map(|copy| &copy.entries)
-    {
-        let known = entries.get(&entry.index).map(|(known, _)| *known);
-        if entry.index > best.place.index && known < Some(*ballot) {
-            entries.insert(entry.index, (*ballot, entry.clone()));
-        }
-    }
-    best.entries = entries.into_values().collect();
-    Ok(Some(((*node).into(), best.apply()?)))
 }

@@ -6,7 +6,6 @@ use super::report::{LostValues, RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::import::{ImportError, NewDirectory, NewReplica};
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Incarnation, NodeId};
@@ -44,15 +43,13 @@ pub fn make(
     for keyspace in metadata.keyspaces().all() {
         for shard in &keyspace.shards {
             // Clients may also have seen revisions of a shard of which no copy survived.
-            let none = || {
-                (String::new(), GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol))
-            };
+            let none = || GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol);
             copies.entry(shard.group).or_insert_with(none);
         }
     }
     let mut groups = Vec::new();
     let mut lost = Vec::new();
-    for (group, (holder, copy)) in copies {
+    for (group, copy) in copies {
         let since = metadata.keyspaces().shard(group).and_then(|shard| shard.since(node));
         let incarnation = since.map_or(incarnation, |since| Incarnation(since.0));
         if group > GroupId::DEFAULT && metadata.keyspaces().shard(group).is_none() {
@@ -64,7 +61,7 @@ pub fn make(
             true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
-        let machine = new_state(&holder, group, &copy, &metadata, options, &mut lost)?;
+        let machine = new_state(group, &copy, &metadata, options, &mut lost)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -92,9 +89,8 @@ pub fn make(
     Ok(Rescued { cluster, node, lost })
 }
 
-/// The state with which a group starts. `holder` is the node that its copy is from.
+/// The state with which a group starts.
 fn new_state(
-    holder: &str,
     group: GroupId,
     copy: &GroupCopy,
     metadata: &Metadata,
@@ -107,7 +103,7 @@ fn new_state(
     };
     let skipped_writes = copy.skipped_writes;
     if skipped_writes > 0 && !options.drops_lost_values {
-        return Err(RescueError::LostValue { node: holder.into() });
+        return Err(RescueError::LostValue { node: copy.node().into() });
     }
     state.raise(options.raise);
     let keys = if options.drops_lost_values { copy.drop_lost_values(state) } else { Vec::new() };

@@ -3,8 +3,11 @@
 //!
 //! ```text
 //!   directory --look--> Survivor --+
-//!   directory --look--> Survivor --+--choose--> of each group the best copy --make--> a new directory
+//!   directory --look--> Survivor --+--choose--> one history for each group --make--> a new directory
 //! ```
+//!
+//! Everything readable is considered: the newest intact checkpoints, and the intact parts of damaged and quarantined
+//! logs. See docs/decisions/0102-recovery-from-damaged-logs.md.
 //!
 //! The lost majority may have acknowledged writes that no survivor has, and that cannot be detected, so a rescue is
 //! never automatic. The old directories are not modified. The new cluster has a new id, so it does not accept the
@@ -12,6 +15,7 @@
 
 mod best;
 mod copy;
+mod history;
 mod make;
 mod report;
 mod survivor;
@@ -19,5 +23,7 @@ mod values;
 
 pub use best::{choose, state_of};
 pub use make::make;
-pub use report::{Chosen, CopySummary, LostValues, RescueError, RescueOptions, Rescued};
+pub use report::{
+    Chosen, CopySummary, LostValues, RescueError, RescueOptions, RescuePlan, Rescued,
+};
 pub use survivor::{Survivor, look};

@@ -26,6 +26,17 @@ pub struct RescueOptions {
     pub master_keys: Option<MasterKeys>,
 }
 
+/// What a recovery would keep and lose.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RescuePlan {
+    /// The state of the metadata group, which has the keyspaces and the users.
+    pub metadata: CopySummary,
+    /// The state of each shard, beginning with `default`.
+    pub shards: Vec<Chosen>,
+    /// The groups whose files are newer than the recovered metadata. No keyspace names them, so their data is lost.
+    pub unknown_groups: Vec<GroupId>,
+}
+
 /// The copy of one shard with which the new cluster starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chosen {
@@ -46,6 +57,8 @@ pub struct Chosen {
 pub struct CopySummary {
     /// The name of the node that it came from.
     pub node: String,
+    /// Whether its last entries come from a log that the node had quarantined.
+    pub is_quarantined: bool,
     /// The last entry of its log.
     pub index: Index,
     /// The term of that entry.
@@ -54,6 +67,13 @@ pub struct CopySummary {
     pub revision: Revision,
     /// How many keys it has.
     pub keys: u64,
+    /// The revision up to which its writes are known to have been committed.
+    pub committed_revision: Revision,
+    /// The number of entries at its end that are kept, although they may never have been committed.
+    pub unconfirmed_entries: u64,
+    /// The number of later entries that the logs prove to have existed, and that cannot be recovered. This is a lower
+    /// bound: destroyed records and missing directories may have had more.
+    pub lost_entries: u64,
 }
 
 /// What a shard has lost with the large values that no directory has.
@@ -99,6 +119,12 @@ pub enum RescueError {
          the other"
     )]
     DifferentClusters(ClusterId, ClusterId),
+    /// The data directories of these two nodes belong to different clusters that share an ID.
+    #[error(
+        "{0} and {1} belong to different clusters with the same ID, for example from before and after \
+         a restore\n  try: run the command on the directories of each cluster separately"
+    )]
+    ReusedClusterId(String, String),
     /// A checkpoint or the log cannot be read.
     #[error("{0}")]
     Unreadable(String),

@@ -1,21 +1,24 @@
 //! Reads the data directory of a stopped node without modifying it.
 
 use super::copy::GroupCopy;
+use super::history::History;
 use super::report::RescueError;
 use super::values::SurvivingValues;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::rc::Rc;
 use alloc::string::String;
+use alloc::vec::Vec;
 use base::cipher::MasterKeys;
-use base::{ClusterId, GroupId, Incarnation, Index, NodeId};
+use base::{ClusterId, ClusterIdentity, GroupId, Incarnation, Index, NodeId};
 use consensus::kind::ProtocolKind;
 use core::cell::RefCell;
 use journal::disk::Disk;
 use journal::disk_view::DiskView;
 use journal::identity;
 use metadata::keyspace::Shard;
+use metadata::state::Metadata;
 use node::lane::boot::{BootError, StoredGroups, read_groups};
 
 /// The contents of a surviving data directory.
@@ -26,9 +29,10 @@ pub struct Survivor {
     pub(super) cluster: ClusterId,
     pub(super) protocol: ProtocolKind,
     pub(super) copies: BTreeMap<GroupId, GroupCopy>,
-    /// The incarnations of the copies that have only a log.
-    orphans: BTreeMap<GroupId, Incarnation>,
+    /// The replicas of which it has only a log.
+    orphans: BTreeSet<(GroupId, Incarnation)>,
     damage: Option<String>,
+    ignored: Vec<String>,
 }
 
 impl Survivor {
@@ -44,16 +48,36 @@ impl Survivor {
         self.cluster
     }
 
-    /// What is damaged, if anything. Of a group whose log is affected, only the checkpoint is used.
+    /// Why the node may be missing entries that it has acknowledged, if it may.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()
     }
 
-    /// Whether all that it has of a shard is the log of a replica that was removed.
-    pub(super) fn has_removed(&self, shard: &Shard) -> bool {
-        let orphan = self.orphans.get(&shard.group);
-        orphan.is_some_and(|it| shard.since(self.node) != Some(Index(it.0)))
+    /// The checkpoints and log files that cannot be used, each with the reason.
+    #[must_use]
+    pub fn ignored(&self) -> &[String] {
+        &self.ignored
+    }
+
+    /// Its copy of a shard, without the logs that removed replicas have left behind.
+    pub(super) fn copy_of(&self, shard: &Shard) -> Option<GroupCopy> {
+        let mut copy = self.copies.get(&shard.group)?.clone();
+        let assigned = shard.since(self.node);
+        let is_removed = |it: Incarnation| {
+            self.orphans.contains(&(shard.group, it)) && assigned != Some(Index(it.0))
+        };
+        copy.logs = copy.logs.iter().filter(|it| !is_removed(it.incarnation)).cloned().collect();
+        Some(copy)
+    }
+
+    /// The identity of its cluster, if its own copy of the metadata has committed one.
+    pub(super) fn cluster_identity(&self) -> Result<Option<ClusterIdentity>, RescueError> {
+        let own = self.copies.get(&GroupId::METADATA).map(core::slice::from_ref);
+        let Some(history) = own.and_then(History::choose) else { return Ok(None) };
+        let mut copy = history.base.clone();
+        copy.apply(history.split_at_commit().0)?;
+        Ok(copy.machine.metadata().and_then(Metadata::identity))
     }
 }
 
@@ -69,7 +93,7 @@ pub fn look(
     let number = known.bootstrap.protocol;
     let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
     let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
-    let StoredGroups { groups, orphans, value_files, damage } =
+    let StoredGroups { groups, orphans, value_files, damage, ignored } =
         read_groups(&mut disk, known.owner, master_keys, protocol, segment_bytes)
             .map_err(unreadable)?;
     let values = Rc::new(SurvivingValues {
@@ -77,8 +101,8 @@ pub fn look(
         disk: RefCell::new(directory),
         files: value_files,
     });
-    let copy = |(group, (state, stable))| {
-        (group, GroupCopy::new(group, protocol, state, stable, Rc::clone(&values)))
+    let copy = |(group, (state, logs))| {
+        (group, GroupCopy::new(group, protocol, state, logs, Rc::clone(&values)))
     };
     let cluster = known.owner.cluster;
     let copies = groups.into_iter().map(copy).collect();
@@ -90,5 +114,6 @@ pub fn look(
         copies,
         orphans,
         damage,
+        ignored,
     })
 }

@@ -28,7 +28,7 @@ pub use cipher::TestCipher;
 use content::FileContent;
 use effect::{FileMap, align, apply, keep, names};
 pub use effect::{SECTOR_BYTES, SectorFate};
-pub use pieces::LogExtent;
+pub use pieces::{EntryHeader, LogExtent};
 use torn_write::TornWrite;
 
 /// Names an operation that was begun.

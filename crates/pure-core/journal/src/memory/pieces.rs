@@ -3,13 +3,13 @@
 use super::content::FileContent;
 use crate::format::log_start;
 use crate::format::log_start::LogStart;
-use crate::format::record::{DecodedRecord, Seal, decode};
+use crate::format::record::{DecodedRecord, Record, RecordKind, Seal, decode};
 use crate::format::segment;
 use crate::format::segment::HEAD_BYTES;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, Lsn};
+use base::{Ballot, GroupId, Index, Lsn};
 use bytes::Bytes;
 
 /// The location of a segment head or a record.
@@ -25,6 +25,34 @@ pub struct LogExtent {
     pub lsn: Lsn,
     /// Everything up to here was durable when it was written.
     pub durable: Lsn,
+    /// The entry in it, if it is a record that has one.
+    pub entry: Option<EntryHeader>,
+}
+
+/// What identifies a logged entry without its body, which may be encrypted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EntryHeader {
+    /// Its group.
+    pub group: GroupId,
+    /// Its index.
+    pub index: Index,
+    /// The ballot under which it was accepted.
+    pub accepted: Ballot,
+    /// Whether it was first proposed under an earlier ballot.
+    pub is_inherited: bool,
+    /// The leader's clock when it was first proposed, in milliseconds.
+    pub log_time: u64,
+}
+
+fn entry_header(record: &Record) -> Option<EntryHeader> {
+    let (index, accepted, is_inherited, log_time) = match record.kind {
+        RecordKind::Entry { index, ballot, log_time, .. } => (index, ballot, false, log_time),
+        RecordKind::Slot { index, accepted, inherited, log_time, .. } => {
+            (index, accepted, inherited, log_time)
+        }
+        _ => return None,
+    };
+    Some(EntryHeader { group: record.group, index, accepted, is_inherited, log_time })
 }
 
 /// Where a lane's log begins, if that can be read.
@@ -62,18 +90,25 @@ fn pieces_of(file: &str, number: u64, content: &FileContent) -> Vec<LogExtent> {
         return Vec::new();
     }
     let seal = Seal::new(&head.owner, head.lane, head.generation);
-    let piece =
-        |begin, end, lsn, durable| LogExtent { file: file.into(), begin, end, lsn, durable };
+    let piece = |begin, end, lsn, durable, entry| LogExtent {
+        file: file.into(),
+        begin,
+        end,
+        lsn,
+        durable,
+        entry,
+    };
     let mut pieces = Vec::new();
     let mut begin = HEAD_BYTES;
     while begin < content.len()
-        && let DecodedRecord::Good { link, stored, .. } = decode(&content.slice(begin..), &seal)
+        && let DecodedRecord::Good { link, record, stored, .. } =
+            decode(&content.slice(begin..), &seal)
     {
-        pieces.push(piece(begin, begin + stored, link.lsn, link.durable));
+        pieces.push(piece(begin, begin + stored, link.lsn, link.durable, entry_header(&record)));
         begin += stored;
     }
     if !pieces.is_empty() {
-        pieces.push(piece(0, HEAD_BYTES, head.first, head.first.prev()));
+        pieces.push(piece(0, HEAD_BYTES, head.first, head.first.prev(), None));
     }
     pieces
 }

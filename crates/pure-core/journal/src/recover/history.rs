@@ -190,49 +190,57 @@ impl Replay {
     fn add(&mut self, link: RecordLink, record: Record) {
         self.recorded = self.recorded.max(link.durable);
         self.segment_index.note(&record);
-        let Record { group, incarnation, era, kind, body } = record;
-        if kind.is_watermark() {
-            let of_it = self.groups.get_mut(&group).filter(|it| it.incarnation == incarnation);
-            if let Some(state) = of_it {
-                state.committed = state.committed.max(kind.committed());
-            }
-            return;
+        if !record.kind.is_watermark() {
+            self.last_data = link.lsn;
         }
-        self.last_data = link.lsn;
-        let fresh = || GroupRecovered { incarnation, era, ..GroupRecovered::default() };
-        let state = self.groups.entry(group).or_insert_with(fresh);
-        if state.incarnation != incarnation {
-            *state = fresh();
+        apply_record(&mut self.groups, &self.checkpointed, link.lsn, record);
+    }
+}
+
+/// Applies the record at `lsn` to the state of its group. Entries below the group's index in `checkpointed` are skipped.
+pub(super) fn apply_record(
+    groups: &mut BTreeMap<GroupId, GroupRecovered>,
+    checkpointed: &BTreeMap<GroupId, Index>,
+    lsn: Lsn,
+    record: Record,
+) {
+    let Record { group, incarnation, era, kind, body } = record;
+    if kind.is_watermark() {
+        let of_it = groups.get_mut(&group).filter(|it| it.incarnation == incarnation);
+        if let Some(state) = of_it {
+            state.committed = state.committed.max(kind.committed());
         }
-        state.era = era;
-        state.committed = state.committed.max(kind.committed());
-        match kind {
-            RecordKind::Entry { index, ballot, entry_kind, log_time, cut, .. } => {
-                if cut {
-                    state.cut(index);
-                }
-                let accepted = ballot;
-                let lsn = link.lsn;
-                let entry =
-                    RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
-                state.put(index, entry, self.checkpointed.get(&group));
+        return;
+    }
+    let fresh = || GroupRecovered { incarnation, era, ..GroupRecovered::default() };
+    let state = groups.entry(group).or_insert_with(fresh);
+    if state.incarnation != incarnation {
+        *state = fresh();
+    }
+    state.era = era;
+    state.committed = state.committed.max(kind.committed());
+    match kind {
+        RecordKind::Entry { index, ballot, entry_kind, log_time, cut, .. } => {
+            if cut {
+                state.cut(index);
             }
-            RecordKind::Slot { index, accepted, entry_kind, log_time, inherited, .. } => {
-                let (ballot, body) =
-                    if inherited { slot::split_original_ballot(&body) } else { (accepted, body) };
-                let lsn = link.lsn;
-                let entry =
-                    RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
-                state.put(index, entry, self.checkpointed.get(&group));
-            }
-            RecordKind::Again { first, last, accepted, .. } => {
-                state.accept_again(first, last, accepted);
-            }
-            RecordKind::Vote { ballot } => state.vote = Some((ballot, own_copy(&body))),
-            RecordKind::Restore { index, ballot, keep } => state.restore(index, ballot, keep),
-            RecordKind::Cut { index } => state.cut(index),
-            RecordKind::Watermark | RecordKind::Committed { .. } => {}
+            let accepted = ballot;
+            let entry = RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
+            state.put(index, entry, checkpointed.get(&group));
         }
+        RecordKind::Slot { index, accepted, entry_kind, log_time, inherited, .. } => {
+            let (ballot, body) =
+                if inherited { slot::split_original_ballot(&body) } else { (accepted, body) };
+            let entry = RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
+            state.put(index, entry, checkpointed.get(&group));
+        }
+        RecordKind::Again { first, last, accepted, .. } => {
+            state.accept_again(first, last, accepted);
+        }
+        RecordKind::Vote { ballot } => state.vote = Some((ballot, own_copy(&body))),
+        RecordKind::Restore { index, ballot, keep } => state.restore(index, ballot, keep),
+        RecordKind::Cut { index } => state.cut(index),
+        RecordKind::Watermark | RecordKind::Committed { .. } => {}
     }
 }
 

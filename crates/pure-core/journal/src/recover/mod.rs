@@ -10,6 +10,7 @@
 mod cut;
 mod error;
 mod files;
+pub mod fragments;
 pub mod history;
 mod lost_tail;
 pub mod salvage;

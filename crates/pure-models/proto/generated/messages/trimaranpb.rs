@@ -211,6 +211,9 @@ pub struct RebuildPlan {
     /// For how long no lock is granted. Without it, that follows from the leases and sessions.
     #[prost(uint64, optional, tag = "9")]
     pub lock_delay_ms: ::core::option::Option<u64>,
+    /// The holders of lost shards that report `awaits_repair`. They stay members. Needs cluster version 3.
+    #[prost(uint64, repeated, tag = "10")]
+    pub non_voting: ::prost::alloc::vec::Vec<u64>,
 }
 /// Nested message and enum types in `RebuildPlan`.
 pub mod rebuild_plan {
@@ -682,12 +685,31 @@ pub struct Held {
     /// `voters` is their union. Release 0.1 does not tell this.
     #[prost(message, repeated, tag = "43")]
     pub joint: ::prost::alloc::vec::Vec<Quorums>,
+    /// Only without a leader. Release 0.2 does not report this.
+    #[prost(message, optional, tag = "50")]
+    pub survivor: ::core::option::Option<Survivor>,
     /// Its data without the history.
     #[prost(message, optional, tag = "31")]
     pub live: ::core::option::Option<DataSize>,
     /// What another replica of its shard would take.
     #[prost(message, optional, tag = "32")]
     pub copy: ::core::option::Option<CopySize>,
+}
+/// What a replica without a leader can contribute to the recovery of its shard.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Survivor {
+    /// The number of log entries that a recovery would apply to its state.
+    #[prost(uint64, tag = "1")]
+    pub entries: u64,
+    /// How many of those, at the end, are not known to be committed.
+    #[prost(uint64, tag = "2")]
+    pub unconfirmed_entries: u64,
+    /// The entries come from a quarantined log.
+    #[prost(bool, tag = "3")]
+    pub quarantined: bool,
+    /// It cannot vote until a quorum of other voters has repaired it. Never set before cluster version 3.
+    #[prost(bool, tag = "4")]
+    pub awaits_repair: bool,
 }
 /// The last entry of a replica's log. The best survivor of a lost quorum has the highest one, compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,11 +1,12 @@
 //! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. The
-//! scripts `clients`, `impatient`, `space` and `startup` cause their own. Uses `workload` and the folders below it.
+//! scripts `clients`, `impatient`, `recovery`, `space` and `startup` cause their own. Uses `workload` and the folders below it.
 
 pub(crate) mod clients;
 mod figure8;
 pub(crate) mod impatient;
 pub(crate) mod playback;
 pub(crate) mod random;
+pub(crate) mod recovery;
 pub mod scenario;
 pub(crate) mod scenario_runner;
 pub(crate) mod space;

@@ -4,6 +4,7 @@ use crate::hardware::corruption::Checkpoints;
 use crate::hardware::disk::{Crash, Moment, SimDisk};
 use crate::hardware::keys;
 use crate::params::{DiskParams, Encryption, Params};
+use base::cipher::MasterKeys;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
@@ -67,6 +68,8 @@ pub(crate) struct Host {
     pub(crate) since: Time,
     /// Which cluster it belongs to.
     pub(crate) cluster: ClusterId,
+    /// When its process started.
+    pub(crate) started_at: Time,
     /// The turn since which it has known everything that earlier processes served; `None` while it does not.
     pub(crate) recovered_at: Option<Time>,
 }
@@ -129,6 +132,7 @@ impl Host {
             lost_as: None,
             since: Time::ZERO,
             cluster: ClusterId(0),
+            started_at: Time::ZERO,
             recovered_at: None,
         }
     }
@@ -169,6 +173,7 @@ impl Host {
             _ if full && why.is_disk_full() => StartError::NoSpace(why.to_string()),
             _ => StartError::Error(why.to_string()),
         })?;
+        self.started_at = now;
         self.id = booted.me;
         self.cluster = booted.cluster;
         self.lane = Some(booted.lane);
@@ -180,8 +185,13 @@ impl Host {
     }
 
     fn renew_master_key(&mut self) {
-        self.options.master_keys = Some(keys::renewed(self.options.master_keys.take()));
-        self.disk.master_keys.clone_from(&self.options.master_keys);
+        self.set_master_keys(Some(keys::renewed(self.options.master_keys.clone())));
+    }
+
+    /// Sets the keys with which its node starts.
+    pub(crate) fn set_master_keys(&mut self, keys: Option<MasterKeys>) {
+        self.disk.master_keys.clone_from(&keys);
+        self.options.master_keys = keys;
     }
 
     /// Gives its node a new master key in its next turn.

@@ -92,6 +92,9 @@ impl fmt::Display for Params {
         if let Some(startup) = &self.startup {
             return startup.fmt(f);
         }
+        if let Some(recovery) = &self.recovery {
+            return recovery.fmt(f);
+        }
         if let Some(space) = &self.space {
             return space.fmt(f);
         }

@@ -6,6 +6,7 @@ mod far;
 mod impatient;
 pub(crate) mod network;
 pub(crate) mod quorums;
+mod recovery;
 mod space;
 mod startup;
 mod theme;
@@ -18,6 +19,7 @@ use core::time::Duration;
 pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
 use node::lane::boot::RepairPolicy;
+pub use recovery::RecoveryParams;
 pub use space::SpaceParams;
 pub use startup::{Dialect, StartupParams};
 
@@ -70,6 +72,8 @@ pub enum Theme {
     Impatient,
     /// Nodes begin on empty disks and find each other by address. They are emptied, moved and copied.
     Startup,
+    /// Most replicas suffer damage to their logs, and the cluster or the shard is then recovered.
+    Recovery,
     /// Disks are finite. They fill, and only the printed remedy frees them.
     Space,
     /// The production client core keeps leases, locks and watches while members hang and are replaced, and tokens expire.
@@ -98,6 +102,7 @@ impl Theme {
         Self::ShardDamage,
         Self::Impatient,
         Self::Startup,
+        Self::Recovery,
         Self::Space,
         Self::Clients,
     ];
@@ -125,6 +130,7 @@ impl Theme {
             Self::ShardDamage => "shard-damage",
             Self::Impatient => "impatient",
             Self::Startup => "startup",
+            Self::Recovery => "recovery",
             Self::Space => "space",
             Self::Clients => "clients",
         }
@@ -159,6 +165,9 @@ impl Theme {
             Self::ShardDamage => "Shards move while their checkpoints and logs are damaged",
             Self::Impatient => "A script that changes the members, and never waits",
             Self::Startup => "Nodes begin on empty disks, and are emptied, moved and copied",
+            Self::Recovery => {
+                "Damaged logs on a majority, then `unsafe-recover` or `shard recover`"
+            }
             Self::Space => "Finite disks fill, and only the printed remedies free them",
             Self::Clients => {
                 "The real client keeps leases, locks and watches while all members are replaced"
@@ -249,6 +258,8 @@ pub struct Params {
     pub impatient: Option<ImpatientParams>,
     /// Set if the script of the theme `startup` does, which also carries the frames.
     pub startup: Option<StartupParams>,
+    /// Set if the script of the theme `recovery` does.
+    pub recovery: Option<RecoveryParams>,
     /// Set if the script of the theme `space` does.
     pub space: Option<SpaceParams>,
     /// Set if the script of the theme `clients` does.
@@ -440,6 +451,7 @@ impl Params {
             faults: FaultParams::new(prng, election),
             impatient: None,
             startup: None,
+            recovery: None,
             space: None,
             clients: None,
         };
@@ -520,6 +532,7 @@ impl Params {
     pub(crate) const fn is_scripted(&self) -> bool {
         self.impatient.is_some()
             || self.startup.is_some()
+            || self.recovery.is_some()
             || self.space.is_some()
             || self.clients.is_some()
     }
@@ -554,6 +567,7 @@ impl Params {
         self.churn = 0;
         self.impatient = None;
         self.startup = None;
+        self.recovery = None;
         self.space = None;
         self.clients = None;
         self.load.large = 0;

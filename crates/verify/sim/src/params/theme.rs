@@ -2,7 +2,8 @@
 
 use super::impatient::{self, ImpatientParams};
 use super::{
-    ClientsParams, Dialect, Params, SpaceParams, StartupParams, TcpParams, Theme, ms, one_of, some,
+    ClientsParams, Dialect, Encryption, Params, RecoveryParams, SpaceParams, StartupParams,
+    TcpParams, Theme, ms, one_of, some,
 };
 use base::prng::Prng;
 use core::time::Duration;
@@ -34,6 +35,7 @@ impl Params {
             Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
             Theme::Impatient => return self.draw_impatient(prng),
             Theme::Startup => return self.draw_startup(prng),
+            Theme::Recovery => return self.draw_recovery(prng),
             Theme::Space => return self.draw_space(prng),
             Theme::Clients => return self.draw_clients(prng),
             Theme::Installs => self.stress_installs(prng),
@@ -374,6 +376,39 @@ impl Params {
             token_ttl: one_of(prng, &[None, Some(ms(3_000)), Some(ms(8_000)), Some(ms(20_000))]),
             are_dead_addresses_silent: prng.chance(1, 3),
             loses_responses: prng.chance(1, 2),
+        });
+    }
+
+    /// No random faults, and logs that span a few segments and checkpoints.
+    fn draw_recovery(&mut self, prng: &mut Prng) {
+        self.heartbeat = ms(200);
+        self.election = ms(1_000);
+        self.request_timeout = ms(3_000);
+        self.quiet();
+        self.faults.notice = one_of(prng, &[0, 10_000]);
+        self.repair.replace_after = Some(Duration::from_secs(3_600));
+        self.segment_bytes = one_of(prng, &[16 << 10, 64 << 10]);
+        self.checkpoint_bytes = one_of(prng, &[4 << 10, 16 << 10, 1 << 30]);
+        if prng.chance(1, 3) {
+            self.encryption = Encryption::FromTheStart;
+        }
+        self.large_value_bytes = one_of(prng, &[self.large_value_bytes, 200]);
+        let is_shard_only = prng.chance(1, 3);
+        let replicas = if is_shard_only {
+            // The metadata must keep its quorum without a majority of the shard's replicas.
+            let replicas = one_of(prng, &[1, 3, 3]);
+            self.nodes = replicas + 2;
+            replicas
+        } else {
+            self.nodes = one_of(prng, &[1, 2, 3, 3, 3, 5]);
+            self.nodes.min(3)
+        };
+        self.recovery = Some(RecoveryParams {
+            is_shard_only,
+            shards: one_of(prng, &[1, 2, 4]),
+            replicas,
+            writes: one_of(prng, &[10, 40, 120]),
+            restarts: one_of(prng, &[0, 0, 1, 3]),
         });
     }
 

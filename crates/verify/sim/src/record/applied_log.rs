@@ -48,16 +48,20 @@ impl AppliedLogs {
         Some(Violation::new("applied", format!("{group}: {} {what}", name(node))))
     }
 
-    /// The group begins with a restored state. An empty entry stands for its index 1, which no node applies.
-    pub(crate) fn on_restored(&mut self, group: GroupId) {
-        let entry = Entry {
-            index: Index(1),
-            ballot: Ballot::default(),
-            kind: EntryKind::Command,
-            log_time: 0,
-            body: Bytes::new(),
+    /// The group begins with a state that was restored at `last`. Empty entries stand for the indexes up to there, which
+    /// no node applies.
+    pub(crate) fn on_restored(&mut self, group: GroupId, last: Index) {
+        let placeholder = |index| {
+            let entry = Entry {
+                index: Index(index),
+                ballot: Ballot::default(),
+                kind: EntryKind::Command,
+                log_time: 0,
+                body: Bytes::new(),
+            };
+            AppliedEntry { entry, at: Timestamp::default() }
         };
-        self.groups.insert(group, vec![AppliedEntry { entry, at: Timestamp::default() }]);
+        self.groups.insert(group, (1..=last.0).map(placeholder).collect());
     }
 
     /// The entries of a group, from index 1 on.

@@ -8,7 +8,7 @@ mod workloads;
 
 use crate::check::live::{self, RecoveryTimes};
 use crate::faults::scenario::Scenario;
-use crate::faults::{clients, impatient, space, startup};
+use crate::faults::{clients, impatient, recovery, space, startup};
 use crate::params::{Network, Params, ProtocolKind, Theme};
 use crate::record::Violation;
 use crate::record::counts::OPERATIONS_MIN;
@@ -168,6 +168,9 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
         }
         if let Some(own) = params.startup {
             return startup::run(&mut driver.world, own, prng);
+        }
+        if let Some(own) = params.recovery {
+            return recovery::run(&mut driver.world, own, prng);
         }
         if let Some(own) = params.space {
             return space::run(&mut driver.world, own, prng);

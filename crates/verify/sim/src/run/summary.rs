@@ -143,6 +143,9 @@ fn guarantees(params: &Params) -> Vec<&'static str> {
         Theme::Startup if params.is_scripted() => {
             "No node left its cluster, and no copy of a disk was admitted."
         }
+        Theme::Recovery if params.is_scripted() => {
+            "The recovery kept every readable write and deletion."
+        }
         Theme::Space if params.is_scripted() => {
             "Full disks were reported, and the printed remedy worked."
         }

@@ -90,6 +90,16 @@ impl Invariants {
         found
     }
 
+    /// Whether a shard was created after the host's process started, so that the host cannot have lost any of its data.
+    fn is_newer_than_process(&self, group: GroupId, host: &Host) -> bool {
+        let metadata = host.lane.as_ref().and_then(|lane| lane.metadata());
+        let Some(shard) = metadata.and_then(|it| it.keyspaces().shard(group)) else { return false };
+        let mut entries = self.logs.of(GroupId::METADATA).iter();
+        entries
+            .rfind(|it| it.entry.index == shard.made)
+            .is_some_and(|it| it.at.time > host.started_at)
+    }
+
     /// The zones may allow fewer voters once members are dead or drained. Each such step may cost one vote.
     fn on_surplus_vote(&mut self, metadata: &Metadata) {
         let voters = metadata.members().with_role(Role::Voter).count();
@@ -114,7 +124,9 @@ impl Invariants {
         let wrong = |checker, what| Some(Violation::new(checker, format!("{} {what}", name(node))));
         match note {
             Note::Lead { group, leader, .. }
-                if *leader == Some(host.id) && host.checkpoints.lost_data =>
+                if *leader == Some(host.id)
+                    && host.checkpoints.lost_data
+                    && !self.is_newer_than_process(*group, host) =>
             {
                 wrong("repair", format!("leads {group} before its log is repaired"))
             }

@@ -6,7 +6,7 @@ use crate::hardware::host::StartError;
 use crate::record::timeline::EventKind;
 use crate::record::trace::Traced;
 use crate::record::{Violation, name};
-use base::{GroupId, NodeId};
+use base::{GroupId, Index, NodeId};
 use journal::memory::CrashLosses;
 use node::event::Member;
 
@@ -105,7 +105,7 @@ impl World {
     pub(crate) fn restore(&mut self, node: usize, state: etcd::Machine) {
         let incarnation = self.scheduler.prng.next();
         self.hosts.at_mut(node).restore(state, incarnation).expect("an empty disk takes a restore");
-        self.invariants.logs.on_restored(GroupId::DEFAULT);
+        self.invariants.logs.on_restored(GroupId::DEFAULT, Index(1));
     }
 
     /// Stops a node and empties its disk, whether or not the cluster can do without it.

@@ -8,6 +8,7 @@ mod impatient;
 mod mutants;
 mod partitions;
 mod paxos;
+mod recovery;
 mod reference;
 mod run_id;
 mod seeds;

@@ -251,6 +251,12 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         anonymous_reads: held.protection.is_some_and(|it| it.anonymous.read),
         anonymous_writes: held.protection.is_some_and(|it| it.anonymous.write),
         log_end: leader.is_none().then_some(log_end(held.last.ballot, held.last.index)),
+        survivor: leader.is_none().then_some(wire::Survivor {
+            entries: held.survivor.entries,
+            unconfirmed_entries: held.survivor.unconfirmed_entries,
+            quarantined: held.survivor.is_quarantined,
+            awaits_repair: held.survivor.awaits_repair,
+        }),
         lock_delay_ms: held.lock_delay_ms,
         lock_lifetime_ms: held.lock_lifetime_ms,
         paused: held.is_paused,

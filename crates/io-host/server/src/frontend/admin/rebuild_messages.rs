@@ -26,6 +26,7 @@ pub(super) fn plan_from_wire(plan: wire::RebuildPlan) -> Result<RebuildPlan, Sta
         quota: given(plan.quota),
         lost: plan.lost.iter().map(lost).collect(),
         removed: plan.removed.into_iter().map(NodeId).collect(),
+        non_voting: plan.non_voting.into_iter().map(NodeId).collect(),
         margin: plan.margin,
         lock_delay_ms: plan.lock_delay_ms,
     })
@@ -50,6 +51,7 @@ fn plan_to_wire(plan: RebuildPlan) -> wire::RebuildPlan {
         quota: plan.quota.unwrap_or(0),
         lost: plan.lost.iter().map(lost).collect(),
         removed: plan.removed.iter().map(|it| it.0).collect(),
+        non_voting: plan.non_voting.iter().map(|it| it.0).collect(),
         margin: plan.margin,
         lock_delay_ms: plan.lock_delay_ms,
     }

@@ -7,6 +7,7 @@
 
 use crate::disk::values::{Suspended, ValueLoad};
 use crate::host::ReplicaHost;
+use crate::host::groups::survivor::SurvivingLog;
 use crate::pipeline::execute::ExecuteResult;
 use crate::request::StateQuery;
 use crate::request::export::ExportQuery;
@@ -46,7 +47,8 @@ impl Salvages {
             .get(group)
             .filter(|it| is_survivor && it.machine().is_loaded())
             .ok_or(Unavailable::Elsewhere)?;
-        let last = host.groups.end_of_survivor(replica).ok_or(Unavailable::Elsewhere)?;
+        let log = SurvivingLog::of(&host.groups, replica).ok_or(Unavailable::Elsewhere)?;
+        let last = log.rank;
         self.0.retain(|known, it| *known != group || it.last == last);
         let Salvage { machine, load, .. } = self.0.entry(group).or_insert_with(|| Salvage {
             last,
@@ -56,7 +58,8 @@ impl Salvages {
         if machine.applied() < replica.machine().applied() {
             *machine = replica.machine().clone();
         }
-        while let Some(entry) = replica.log.unapplied_entry(machine.applied().next()) {
+        let applied = machine.applied();
+        for entry in log.entries.into_iter().skip_while(|it| it.index <= applied) {
             let needs = machine.needs(entry, &|| false);
             if !needs.is_met() {
                 load.take_if(|it| host.disk.values.has_ended(it));

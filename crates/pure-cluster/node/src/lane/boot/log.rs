@@ -10,6 +10,7 @@ use super::error::BootError;
 use super::members::MemberSources;
 use super::v1;
 use crate::disk::restore::Restored;
+use crate::disk::stable::readable::{ReadableLog, readable_logs};
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
 use crate::replica::log::state::{LogState, RetainedVote};
@@ -27,8 +28,12 @@ use journal::identity::NON_VOTING_FILE;
 use journal::keyring::Keyring;
 use journal::lost;
 use journal::record::Owner;
+use journal::recover::fragments::read_fragments;
 use journal::recover::{RecoverError, Recovered, recover};
 use journal::wal::Options;
+
+/// The readable parts of the logs of each group.
+type GroupLogs = BTreeMap<GroupId, Vec<ReadableLog>>;
 
 /// The parameters for opening the log.
 #[derive(Clone, Copy)]
@@ -103,6 +108,43 @@ impl LogOpener<'_> {
         Ok(OpenedLog { last_peers, ..opened })
     }
 
+    /// Reads what remains of the live and the quarantined logs. Also returns the files that could not be used.
+    pub(super) fn readable_logs(
+        self,
+        disk: &mut dyn Disk,
+        owner: Owner,
+        states: &BTreeMap<GroupId, Restored>,
+    ) -> Result<(GroupLogs, Vec<String>), BootError> {
+        let checkpointed = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
+        let found =
+            read_fragments(disk, &self.options(owner), &checkpointed).map_err(BootError::Disk)?;
+        let logs = readable_logs(found.fragments).map_err(|(group, it)| BootError::Log {
+            group,
+            index: it.index,
+            why: it.why,
+            damaged: Vec::new(),
+        })?;
+        Ok((logs, found.ignored))
+    }
+
+    /// The quarantined entries of shards, if the node is under repair. `shard recover` may need them.
+    pub(super) fn quarantined_shards(
+        self,
+        disk: &mut dyn Disk,
+        log: &OpenedLog,
+        states: &BTreeMap<GroupId, Restored>,
+    ) -> Result<GroupLogs, BootError> {
+        if log.healing.is_none() {
+            return Ok(GroupLogs::new());
+        }
+        let (mut all, _) = self.readable_logs(disk, log.owner, states)?;
+        all.retain(|group, logs| {
+            logs.retain(|it| it.is_quarantined);
+            *group > GroupId::DEFAULT && !logs.is_empty()
+        });
+        Ok(all)
+    }
+
     fn options(self, owner: Owner) -> Options {
         let Self { segment_bytes, must_exist, .. } = self;
         Options { owner, lane: 0, segment_bytes, must_exist, keys: self.keys.clone() }
@@ -124,7 +166,8 @@ impl LogOpener<'_> {
         Self { must_exist: false, ..self }.read(disk, owner, states)
     }
 
-    fn read(
+    /// Opens the log as it is, and fails if it is corrupt.
+    pub(super) fn read(
         self,
         disk: &mut dyn Disk,
         owner: Owner,

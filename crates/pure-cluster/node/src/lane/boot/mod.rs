@@ -6,20 +6,21 @@
 //! an identity must therefore have a log. The keys are opened before any checkpoint or log, so that a wrong key does
 //! not pass for damage.
 
+mod checkpoints;
 mod error;
 mod log;
 mod members;
 mod origin;
 mod rejoin;
 mod resolve;
+mod stopped;
 mod v1;
 
 use crate::control::eligibility::Eligibility;
 use crate::control::shards::ShardReconciler;
 use crate::control::{ControlPlane, Repair};
-use crate::disk::restore::{Restored, restore};
+use crate::disk::restore::Restored;
 pub use crate::disk::stable::EntryFault;
-use crate::disk::stable::{BadEntry, base_of, with_log};
 use crate::disk::values::ValueLoader;
 use crate::event::Member;
 pub use crate::event::{Joining, Peer};
@@ -32,7 +33,7 @@ use crate::job::values::listed;
 use crate::lane::Lane;
 use crate::peer::addresses::{self, Peers};
 use crate::replica::Limits;
-use crate::replica::log::state::{LogState, RetainedVote};
+use crate::replica::log::state::RetainedVote;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -40,8 +41,9 @@ use alloc::vec::Vec;
 use base::cipher::MasterKeys;
 use base::{ClusterId, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
+use checkpoints::restore_all;
+use consensus::contract::Retention;
 pub use consensus::contract::Timing;
-use consensus::contract::{Retention, Stable};
 pub use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use consensus::quorum::{Quorum, Voters};
@@ -70,6 +72,7 @@ pub use metadata::member::Site;
 pub use metadata::protection::AccessConfig;
 pub use metadata::version::Supported;
 pub use origin::{Origin, origin_in};
+pub use stopped::{StoredGroups, read_groups};
 
 /// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
 /// ([`boot`] reports why).
@@ -216,6 +219,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist, on_damage };
     let mut log = opener.open(disk, owner, &mut states)?;
     let owner = log.owner;
+    let quarantined = opener.quarantined_shards(disk, &log, &states)?;
     let non_voting = if known.is_none() && bootstrap.members.len() > 1 {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
@@ -255,29 +259,13 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
     let repair = Repair::new(eligibility, log.healing.clone(), divergence);
     let mut lane = assemble(log, states, keys, repair, bootstrap, options, now)?;
+    lane.host.groups.quarantined = quarantined;
     find_missing_values(disk, &mut lane.host)?;
     measure_disk(disk, &mut lane.host, now);
     lane.host.net.peers = Peers::new(peers.clone());
     lane.host.net.peers.remembered = last_peers;
     let incarnation = owner.incarnation;
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report, damaged })
-}
-
-/// Restores the states of all groups from their checkpoints.
-fn restore_all(
-    disk: &mut dyn Disk,
-    owner: &Owner,
-    keys: &Keyring,
-) -> Result<BTreeMap<GroupId, Restored>, BootError> {
-    let mut found = checkpoint::find(disk, owner, keys).map_err(BootError::Checkpoint)?;
-    let mut states = BTreeMap::new();
-    // All other groups have a checkpoint from their creation on.
-    found.entry(GroupId::METADATA).or_default();
-    found.entry(GroupId::DEFAULT).or_default();
-    for (group, found) in found {
-        states.insert(group, restore(disk, owner, group, found)?);
-    }
-    Ok(states)
 }
 
 /// Finds the chunks of values that have no file, so that the node is never taken for healthy, and repairs them at once.
@@ -334,65 +322,6 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
         }
     }
     line
-}
-
-/// What the data directory of a stopped node holds.
-#[derive(Debug)]
-pub struct StoredGroups {
-    /// Each group's checkpointed state, and its log after that.
-    pub groups: BTreeMap<GroupId, (Restored, Stable)>,
-    /// The incarnations of those that have no checkpoint files, unless their log is a repaired one. Their replicas may have been removed.
-    pub orphans: BTreeMap<GroupId, Incarnation>,
-    /// Where their large values are: see [`crate::job::read_values`].
-    pub value_files: ValueFiles,
-    /// What is damaged, if anything. A group whose log is affected has only its checkpoint.
-    pub damage: Option<String>,
-}
-
-/// Reads all groups as a start would, without running them. Like a start, it may write to `disk`.
-pub fn read_groups(
-    disk: &mut dyn Disk,
-    owner: Owner,
-    master_keys: Option<&MasterKeys>,
-    protocol: ProtocolKind,
-    segment_bytes: u64,
-) -> Result<StoredGroups, BootError> {
-    let keys = journal::keys::read(disk, master_keys).map_err(BootError::Keys)?;
-    let mut states = restore_all(disk, &owner, &keys)?;
-    let opener = LogOpener {
-        keys: &keys,
-        protocol,
-        segment_bytes,
-        must_exist: true,
-        on_damage: OnDamage::Skip,
-    };
-    let mut log = opener.open(disk, owner, &mut states)?;
-    let mut orphans = BTreeMap::new();
-    for (group, found) in core::mem::take(&mut log.recovered.groups) {
-        if base_of(&found) > Index::ZERO || found.entries.is_empty() {
-            continue;
-        }
-        let state = LogState::decode(group, found.incarnation, owner.incarnation);
-        if matches!(state, LogState::Assigned(_)) && !states.contains_key(&group) {
-            orphans.insert(group, found.incarnation);
-        }
-        // Without a checkpoint the protocol is unknown. Multi-Paxos keeps all that any of them needs.
-        let stable = with_log(Stable::default(), ProtocolKind::Paxos, found);
-        let unknown = |it: BadEntry| BootError::Log {
-            group,
-            index: it.index,
-            why: it.why,
-            damaged: Vec::new(),
-        };
-        log.stables.insert(group, stable.map_err(unknown)?);
-        states.insert(group, restore(disk, &owner, group, Vec::new())?);
-    }
-    let with_stable =
-        |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
-    let damage =
-        log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"));
-    let groups = states.into_iter().map(with_stable).collect();
-    Ok(StoredGroups { groups, orphans, value_files: ValueFiles::new(owner, &keys), damage })
 }
 
 /// The content of the identity file of a new data directory.

@@ -77,6 +77,11 @@ impl ReplicatedLog {
         self.unapplied.get(index).or_else(|| self.protocol().entry(index))
     }
 
+    /// The body of its last vote record.
+    pub(crate) fn vote(&self) -> Option<&bytes::Bytes> {
+        self.retained.promise.as_ref().map(|(_, body)| body)
+    }
+
     pub(crate) fn new(
         mut protocol: Protocol,
         setup: &Setup,

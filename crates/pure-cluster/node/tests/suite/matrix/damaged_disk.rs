@@ -141,7 +141,7 @@ fn a_rescue_builds_young_shards_from_their_logs() {
     site.cluster.kill(0);
     let chosen = |cluster: &Cluster| {
         let survivor = rescue::look(Box::new(cluster.disks[0].clone()), None, 1 << 15).unwrap();
-        let all = rescue::choose(&[survivor]).unwrap();
+        let all = rescue::choose(&[survivor]).unwrap().shards;
         let keys = |it: rescue::Chosen| it.held.map_or(0, |held| held.keys);
         all.into_iter().map(keys).collect::<Vec<_>>()
     };
@@ -152,6 +152,8 @@ fn a_rescue_builds_young_shards_from_their_logs() {
         site.cluster.start(0);
         lose_shard_checkpoints(&mut site.cluster, 0, are_deleted);
         assert_eq!(chosen(&site.cluster), intact, "deleted: {are_deleted}");
+        journal::lost::quarantine(&mut site.cluster.disks[0], 0, "a test").unwrap();
+        assert_eq!(chosen(&site.cluster), intact, "quarantined; deleted: {are_deleted}");
     }
 }
 
@@ -510,7 +512,7 @@ fn a_rescue_does_not_take_the_log_of_a_removed_replica_for_that_of_its_successor
     wait(cluster, Duration::from_secs(1));
     let look =
         |at: usize| rescue::look(Box::new(cluster.disks[at].clone()), None, 1 << 15).unwrap();
-    let chosen = rescue::choose(&[look(2), look(4)]).unwrap();
+    let chosen = rescue::choose(&[look(2), look(4)]).unwrap().shards;
     assert_eq!(chosen.iter().find(|it| it.group == SHARD).unwrap().held, None);
 }
 

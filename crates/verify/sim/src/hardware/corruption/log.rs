@@ -117,7 +117,7 @@ mod tests {
     fn piece(lsn: u64, durable: u64, begin: usize) -> LogExtent {
         let lsn = base::Lsn(lsn);
         let durable = base::Lsn(durable);
-        LogExtent { file: "log".into(), begin, end: begin + 100, lsn, durable }
+        LogExtent { file: "log".into(), begin, end: begin + 100, lsn, durable, entry: None }
     }
 
     /// The last bytes of record 4 were hit and it is whole; that record 5 was durable

@@ -1,6 +1,9 @@
 //! Holds the replicas of a lane and tracks which need work. A node may have hundreds, so quiescent replicas and those
-//! untouched in a turn cost nothing.
+//! untouched in a turn cost nothing. `survivor` selects the log of a replica whose shard is lost.
 
+pub(crate) mod survivor;
+
+use crate::disk::stable::readable::ReadableLog;
 use crate::event::Served;
 use crate::peer::connectivity::Connectivity;
 use crate::peer::heartbeat::Activity;
@@ -11,13 +14,11 @@ use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::{GroupId, Index, KeyspaceId, Time};
 use consensus::coordinator::Heartbeat;
-use consensus::entry::Place;
 use core::ops::RangeFrom;
 use metadata::keyspace::Keyspace;
 use metadata::state::Metadata;
 use metadata::users::Users;
-use model::machine::entry::is_conclusion;
-use model::machine::rebuild::{RebuildState, ShardPhase};
+use model::machine::rebuild::RebuildState;
 
 /// The replicas of a lane.
 #[derive(Debug, Default)]
@@ -38,6 +39,9 @@ pub(crate) struct Groups {
     unannounced: BTreeSet<GroupId>,
     /// For each group, the highest index that this process has shown to clients other than from a present replica.
     shown: BTreeMap<GroupId, Index>,
+    /// The entries after each shard's checkpoint that a quarantined log still has, until the node is repaired. Only the
+    /// recovery of a lost shard reads them. They take as much memory as they would in an undamaged log.
+    pub(crate) quarantined: BTreeMap<GroupId, Vec<ReadableLog>>,
 }
 
 /// A map from group to replica, as two sorted vectors. Every message looks up a replica, and a binary search of the ids takes
@@ -133,17 +137,6 @@ impl Groups {
                 .is_some_and(|it| it.rebuilds().fills(it.keyspaces(), replica.log.sender.group))
         };
         if rebuild > Index::ZERO { !phase.is_new() } else { !is_expected() }
-    }
-
-    /// The end of the log of a replica that can stand for its lost shard: it knows no leader, and its log has all the data
-    /// with which the shard began.
-    pub(crate) fn end_of_survivor(&self, replica: &Replica) -> Option<Place> {
-        let has_all_items = || {
-            self.is_filled(replica)
-                || replica.machine().rebuild_state().phase == ShardPhase::Filled
-                || replica.unapplied_entries().any(|it| is_conclusion(&it.body))
-        };
-        (replica.log.leader().is_none() && has_all_items()).then(|| replica.log_end())
     }
 
     /// The position of a response that shows this node's state of a group as it is.
@@ -307,6 +300,7 @@ impl Groups {
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
         self.unschedule(group);
         self.quiescent.remove(&group);
+        self.quarantined.remove(&group);
         self.all.remove(group)
     }
 

@@ -1,4 +1,7 @@
-//! Converts what the log holds of a group into the stable state of its protocol.
+//! Converts what the log holds of a group into the stable state of its protocol. `readable` does the same for a
+//! damaged log, which only a recovery may use.
+
+pub mod readable;
 
 use alloc::format;
 use alloc::string::String;

@@ -1,0 +1,94 @@
+//! Describes, for each keyspace, what a recovery keeps, what it may lose, and what may never have been committed.
+
+use diagnosis::size::counted;
+use offline::rescue::{Chosen, CopySummary, RescuePlan, Survivor};
+
+/// The lines that follow the table of shards.
+pub(super) fn describe(survivors: &[Survivor], plan: &RescuePlan) -> Vec<String> {
+    let mut lines = Vec::new();
+    for survivor in survivors {
+        let name = survivor.name();
+        if let Some(damage) = survivor.damage() {
+            lines.push(format!("{name} is damaged, so only its readable entries count: {damage}"));
+        }
+        lines.extend(survivor.ignored().iter().map(|why| format!("{name}: not used: {why}")));
+    }
+    for shards in plan.shards.chunk_by(|one, next| one.keyspace == next.keyspace) {
+        lines.extend(describe_keyspace(shards));
+    }
+    lines.extend(describe_metadata(plan));
+    lines
+}
+
+fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
+    let Some(first) = shards.first() else { return Vec::new() };
+    let held: Vec<&CopySummary> = shards.iter().filter_map(|it| it.held.as_ref()).collect();
+    let mut lines = vec![format!("Keyspace {}:", first.keyspace)];
+    if held.is_empty() {
+        lines.push(
+            "  Lost: all keys. No directory has a usable copy, so it would start empty.".into(),
+        );
+        return lines;
+    }
+    let keys = counted(held.iter().map(|it| it.keys).sum::<u64>(), "key");
+    // Each shard has its own revisions, which the table shows.
+    let only = held.first().filter(|_| shards.len() == 1);
+    let mut kept = match only {
+        Some(it) => format!("  Kept: {keys}, up to revision {}, from {}", it.revision.0, it.node),
+        None => format!("  Kept: {keys} in {}", counted(held.len(), "shard")),
+    };
+    if held.iter().any(|it| it.is_quarantined) {
+        kept += ", using a quarantined log";
+    }
+    lines.push(format!("{kept}."));
+    if held.len() < shards.len() {
+        let missing = counted(shards.len() - held.len(), "shard");
+        lines.push(format!(
+            "  Lost: all keys of {missing} of which no directory has a usable copy."
+        ));
+    }
+    for Chosen { shard, held, .. } in shards.iter().filter(|it| it.is_outdated) {
+        let node = held.as_ref().map_or("", |it| &it.node);
+        lines.push(format!(
+            "  Shard {shard}: {node} no longer held it, so this copy may be very old. A backup may be newer."
+        ));
+    }
+    lines.extend(describe_doubts(&held, "write"));
+    if let Some(it) = only.filter(|it| it.committed_revision < it.revision) {
+        lines.push(format!("  Check the changes after revision {}.", it.committed_revision.0));
+    }
+    lines
+}
+
+fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
+    let CopySummary { node, index, .. } = &plan.metadata;
+    let mut lines = vec![
+        "Keyspace definitions, users and roles:".into(),
+        format!("  Kept: up to log index {}, from {node}.", index.0),
+    ];
+    if !plan.unknown_groups.is_empty() {
+        let shards = counted(plan.unknown_groups.len(), "shard");
+        lines.push(format!(
+            "  Lost: the creation of {shards} after that, with all their data. A keyspace is missing or outdated."
+        ));
+    }
+    lines.extend(describe_doubts(&[&plan.metadata], "change"));
+    lines
+}
+
+/// `what` is the noun for a log entry of these groups.
+fn describe_doubts(copies: &[&CopySummary], what: &str) -> Vec<String> {
+    let lost: u64 = copies.iter().map(|it| it.lost_entries).sum();
+    let unconfirmed: u64 = copies.iter().map(|it| it.unconfirmed_entries).sum();
+    let mut may_be_lost = format!("  May be lost: any later {what}, even if it was acknowledged.");
+    if lost > 0 {
+        let lost = counted(lost, "log record");
+        may_be_lost += &format!(" At least {lost} cannot be recovered.");
+    }
+    let mut lines = vec![may_be_lost];
+    if unconfirmed > 0 {
+        let last = counted(unconfirmed, "log record");
+        lines.push(format!("  Kept, but may never have been committed: {last} at the end."));
+    }
+    lines
+}

@@ -1,0 +1,150 @@
+//! Follows the guides for damage to most replicas, with real processes: `unsafe-recover` after all logs are damaged, and
+//! `shard recover` after two nodes of five are.
+
+use crate::harness::{Cluster, Output, Running, command, port, run, send, text, wait_until};
+use data_dir::files_in;
+use rustix::process::Signal;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hasher};
+use std::io::Read;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+fn cli(endpoint: &str, line: &str) -> Output {
+    run(&[&["--endpoints", endpoint], &line.split(' ').collect::<Vec<_>>()[..]].concat())
+}
+
+fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(files_in(dir)).unwrap().map(|entry| entry.unwrap().path())
+}
+
+/// The segment and the offset at which the log of a node has `value`.
+fn find_in_log(dir: &Path, value: &str) -> Option<(PathBuf, u64)> {
+    files(dir).filter(|file| text(file).ends_with(".seg")).find_map(|file| {
+        let mut start = Vec::new();
+        File::open(&file).ok()?.take(1 << 20).read_to_end(&mut start).ok()?;
+        let offset = start.windows(value.len()).position(|it| it == value.as_bytes())?;
+        Some((file, offset as u64))
+    })
+}
+
+/// Waits until these nodes have logged `value`, stops them, and corrupts that record.
+fn stop_and_damage(cluster: &Cluster, names: &[&str], value: &str) {
+    for name in names {
+        wait_until("it is logged", || find_in_log(&cluster.dir.join(name), value).is_some());
+    }
+    let pids: Vec<i32> = names.iter().map(|name| cluster.node(name).pid.unwrap()).collect();
+    // A clean shutdown records that the whole log is durable, so the damage cannot pass for a torn write.
+    pids.into_iter().for_each(|pid| send(pid, Signal::TERM));
+    for name in names {
+        wait_until("it has stopped", || cluster.node(name).pid.is_none());
+        let (file, offset) = find_in_log(&cluster.dir.join(name), value).unwrap();
+        File::options().write(true).open(file).unwrap().write_all_at(b"#", offset).unwrap();
+    }
+}
+
+fn fingerprints(dirs: &[PathBuf]) -> BTreeMap<PathBuf, u64> {
+    let fingerprint = |file: PathBuf| {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&fs::read(&file).unwrap());
+        (file, hasher.finish())
+    };
+    // Opening a directory removes the temporary files of a killed process.
+    let all = dirs.iter().flat_map(|dir| files(dir)).filter(|file| !text(file).ends_with(".new"));
+    all.map(fingerprint).collect()
+}
+
+/// Release 0.2 used only the checkpoints of a damaged directory. Without one it gave up.
+#[test]
+#[ignore = "long"]
+fn unsafe_recover_loses_only_the_damaged_tail_of_three_logs() {
+    let names = ["n1", "n2", "n3"];
+    let cluster = Cluster::up("lost-majority", 3);
+    let old = cluster.node("n1").endpoint;
+    for line in ["put deleted old", "put kept new", "del deleted", "put last the-damaged-write"] {
+        cli(&old, line).ok();
+    }
+    stop_and_damage(&cluster, &names, "the-damaged-write");
+    // Two of the nodes start once more, which quarantines their logs.
+    let dirs = names.map(|name| cluster.dir.join(name));
+    for dir in &dirs[..2] {
+        let (_server, _) = serve(dir, &free_url());
+        wait_until("the log is quarantined", || files_in(dir).join("lost-wal-0.durable").exists());
+    }
+
+    let before = fingerprints(&dirs);
+    let recover = [&["unsafe-recover"], &dirs.each_ref().map(|it| text(it))[..]].concat();
+    let quarantined_only = run(&recover[..3]);
+    assert!(quarantined_only.err.contains("using a quarantined log"), "{quarantined_only:?}");
+    let new = cluster.dir.join("recovered");
+    let peer = free_url();
+    let into = ["--into", text(&new), "--initial-advertise-peer-urls", &peer];
+    let report = run(&[&recover[..], &into].concat());
+    assert_eq!(report.code, Some(0), "{report:?}");
+    for line in ["Keyspace default:\n", "  Kept: 1 key, up to revision 4", "  May be lost: "] {
+        assert!(report.err.contains(line), "{report:?}");
+    }
+    assert_eq!(fingerprints(&dirs), before);
+
+    let (_server, endpoint) = serve(&new, &peer);
+    wait_until("it serves", || cli(&endpoint, "put again yes").code == Some(0));
+    assert_eq!(cli(&endpoint, "get a z").ok(), "again\nyes\nkept\nnew\n");
+}
+
+fn free_url() -> String {
+    format!("http://127.0.0.1:{}", port())
+}
+
+/// Starts a server on a data directory. Returns it and its client endpoint.
+fn serve(dir: &Path, peer: &str) -> (Running, String) {
+    let client = free_url();
+    let mut server = command();
+    server.args(["server", "--data-dir", text(dir)]);
+    server.args(["--listen-client-urls", &client, "--listen-peer-urls", peer]);
+    server.stderr(File::create(dir.with_extension("log")).unwrap());
+    (Running::start(server), client)
+}
+
+/// Release 0.2 removed both damaged nodes, and lost the writes that the third replica had missed.
+#[test]
+#[ignore = "long"]
+fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
+    let cluster = Cluster::up("two-of-five", 5);
+    let at = cluster.endpoints().join(",");
+    cli(&at, "keyspace create orders --shards 1").ok();
+    cli(&at, "--keyspace orders put deleted old").ok();
+    let shards = cli(&at, "shard ls orders").ok();
+    let holders: Vec<&str> =
+        shards.lines().nth(1).unwrap().split_whitespace().skip(4).take(3).collect();
+    let (damaged, lagging) = (&holders[..2], holders[2]);
+    let other = cluster.ps().into_iter().find(|it| !holders.contains(&it.name.as_str())).unwrap();
+    let at = other.endpoint;
+    cluster.dev(&["kill", lagging]).ok();
+    for line in ["put kept new", "del deleted", "put last the-damaged-write"] {
+        wait_until(line, || cli(&at, &format!("--keyspace orders {line}")).code == Some(0));
+    }
+    stop_and_damage(&cluster, damaged, "the-damaged-write");
+    for name in [lagging, damaged[0], damaged[1]] {
+        // `dev start` waits until the node is ready, which a damaged node is only after its repair.
+        let mut start = command();
+        start.args(["dev", "--dir", text(&cluster.dir), "start", name]).stderr(Stdio::null());
+        let _start = Running::start(start);
+        wait_until("it runs", || cluster.node(name).pid.is_some());
+    }
+
+    let mut plan = String::new();
+    wait_until("the plan uses a quarantined log", || {
+        let output = cli(&at, "shard recover orders --dry-run");
+        plan = output.out + &output.err;
+        plan.contains("in its quarantined log") && !plan.contains("To be removed")
+    });
+    cli(&at, "shard recover orders --yes").ok();
+    assert_eq!(cli(&at, "--keyspace orders get a z").ok(), "kept\nnew\n");
+    for name in damaged {
+        let marker = files_in(&cluster.dir.join(name)).join("node.healing");
+        wait_until("the node is repaired", || !marker.exists());
+    }
+    assert_eq!(cli(&at, "member list").ok().lines().count(), 5);
+}

@@ -1,0 +1,53 @@
+//! Selects the log with which a local replica can stand in for a shard that has lost its quorum.
+//!
+//! A node whose log was damaged restarts from its checkpoints, and quarantines the log. If the shard has no quorum,
+//! nobody sends it the newer entries again, and the quarantined log may be the only place that has them.
+
+use crate::disk::stable::readable::election_rank;
+use crate::host::groups::Groups;
+use crate::replica::Replica;
+use alloc::vec::Vec;
+use base::Index;
+use consensus::entry::{Entry, Place};
+use model::machine::entry::is_conclusion;
+use model::machine::rebuild::ShardPhase;
+
+/// The entries that a recovery would apply to the state of a replica.
+#[derive(Debug)]
+pub(crate) struct SurvivingLog<'a> {
+    /// They follow the state without a gap.
+    pub(crate) entries: Vec<&'a Entry>,
+    /// The index up to which they are known to be committed.
+    pub(crate) committed: Index,
+    /// See [`election_rank`].
+    pub(crate) rank: Place,
+    /// Whether they come from a quarantined log.
+    pub(crate) is_quarantined: bool,
+}
+
+impl<'a> SurvivingLog<'a> {
+    /// The most recent of the replica's own log and its quarantined ones. `None` if the replica knows a leader, or has
+    /// not received all the data with which its shard began.
+    pub(crate) fn of(groups: &'a Groups, replica: &'a Replica) -> Option<Self> {
+        if replica.log.leader().is_some() {
+            return None;
+        }
+        let protocol = replica.log.protocol().kind();
+        let base = replica.applied_place();
+        let entries: Vec<&Entry> = replica.unapplied_entries().collect();
+        let rank = election_rank(protocol, base, entries.iter().copied(), replica.log.vote());
+        let committed = replica.log.protocol().status().commit.clamp(base.index, rank.index);
+        let mut best = Self { entries, committed, rank, is_quarantined: false };
+        for log in groups.quarantined.get(&replica.log.sender.group).into_iter().flatten() {
+            if let Some(it) = log.continuation(protocol, base).filter(|it| it.rank > best.rank) {
+                let entries = it.entries.iter().collect();
+                best =
+                    Self { entries, committed: it.committed, rank: it.rank, is_quarantined: true };
+            }
+        }
+        let has_all_items = groups.is_filled(replica)
+            || replica.machine().rebuild_state().phase == ShardPhase::Filled
+            || best.entries.iter().any(|it| is_conclusion(&it.body));
+        has_all_items.then_some(best)
+    }
+}

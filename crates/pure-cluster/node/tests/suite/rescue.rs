@@ -1,0 +1,194 @@
+//! `unsafe-recover` on directories whose logs are damaged, quarantined, outdated or foreign.
+
+use crate::harness::{Cluster, revision};
+use crate::scaling::wait;
+use journal::disk::{Disk, DiskOp};
+use journal::memory::MemoryDisk;
+use recovery::rescue::{self, CopySummary, RescueError, RescuePlan, Survivor};
+use std::time::Duration;
+
+const SEGMENT_BYTES: u64 = 1 << 15;
+
+fn look(disk: &MemoryDisk) -> Survivor {
+    rescue::look(Box::new(disk.clone()), None, SEGMENT_BYTES).unwrap()
+}
+
+fn plan(disks: &[MemoryDisk]) -> RescuePlan {
+    rescue::choose(&disks.iter().map(look).collect::<Vec<_>>()).unwrap()
+}
+
+fn default_of(disks: &[MemoryDisk]) -> CopySummary {
+    plan(disks).shards.remove(0).held.unwrap()
+}
+
+/// Three running nodes with these keys, each with the value `<key>`.
+fn cluster_with(keys: impl IntoIterator<Item = String>) -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    for key in keys {
+        let value = format!("<{key}>");
+        revision(&cluster.put(0, key.leak(), value.leak()));
+    }
+    wait(&mut cluster, Duration::from_secs(2));
+    cluster
+}
+
+fn keys(count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(|number| format!("k{number}"))
+}
+
+fn stop_all(cluster: &mut Cluster) {
+    (0..3).for_each(|at| cluster.kill(at));
+}
+
+/// Corrupts the record that has the value of `key`.
+fn damage(disk: &mut MemoryDisk, key: &str) {
+    let value = format!("<{key}>");
+    let position =
+        |content: &[u8]| content.windows(value.len()).position(|it| it == value.as_bytes());
+    let segments = disk.contents().filter(|(file, _)| file.starts_with("wal-"));
+    let mut found =
+        segments.filter_map(|(file, content)| Some((file.to_owned(), position(content)?)));
+    let (file, offset) = found.next().expect("the key is in the log");
+    drop(found);
+    assert!(disk.rot(&file, offset as u64, 1));
+}
+
+/// Copies the log of `from` into `to` as a quarantined one.
+fn plant_quarantined(from: &MemoryDisk, to: &mut MemoryDisk) {
+    for (file, content) in from.contents().filter(|(file, _)| file.starts_with("wal-")) {
+        let content = content.to_vec().into();
+        to.sync(DiskOp::Replace { file: format!("lost-{file}"), content }).unwrap();
+    }
+}
+
+#[test]
+fn a_rescue_loses_only_the_damaged_tail_however_often_the_nodes_have_restarted() {
+    let mut cluster = cluster_with(keys(20));
+    stop_all(&mut cluster);
+    cluster.disks.iter_mut().take(3).for_each(|disk| damage(disk, "k19"));
+    for restarts in 0..3 {
+        let kept = default_of(&cluster.disks[..3]);
+        assert_eq!((kept.keys, kept.is_quarantined), (19, restarts > 0));
+        (0..3).for_each(|at| cluster.start(at));
+        wait(&mut cluster, Duration::from_secs(2));
+        stop_all(&mut cluster);
+    }
+}
+
+#[test]
+fn a_rescue_uses_one_log_up_to_its_gap_and_reports_the_entries_beyond_it() {
+    let mut cluster = cluster_with(keys(20));
+    stop_all(&mut cluster);
+    // Together the logs have every entry.
+    for (at, key) in ["k5", "k12", "k8"].into_iter().enumerate() {
+        damage(&mut cluster.disks[at], key);
+    }
+    let kept = default_of(&cluster.disks[..3]);
+    assert_eq!((kept.keys, kept.lost_entries), (12, 8));
+    assert_eq!(kept.node, look(&cluster.disks[1]).name());
+}
+
+#[test]
+fn a_rescue_reports_the_entries_that_may_never_have_been_committed() {
+    let mut cluster = cluster_with(keys(3));
+    let leads = |at: &usize| crate::scaling::lane(&cluster, *at).leads(base::GroupId::DEFAULT);
+    let leader = (0..3).find(leads).unwrap();
+    (0..3).filter(|at| *at != leader).for_each(|at| _ = cluster.kill_unheard(at));
+    cluster.ask(leader, crate::harness::put("unacknowledged", "value"));
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster.kill(leader);
+    let kept = default_of(&cluster.disks[..3]);
+    assert_eq!((kept.keys, kept.unconfirmed_entries), (4, 1));
+    assert_eq!(kept.committed_revision.0 + 1, kept.revision.0);
+}
+
+#[test]
+fn damage_to_the_records_of_one_group_costs_the_others_nothing() {
+    let mut cluster = cluster_with(keys(5));
+    crate::scaling::create(&mut cluster, 0, 1, 3);
+    wait(&mut cluster, Duration::from_secs(2));
+    stop_all(&mut cluster);
+    let intact = plan(&cluster.disks[..1]);
+    damage(&mut cluster.disks[0], "k2");
+    let damaged = plan(&cluster.disks[..1]);
+    assert_eq!(damaged.shards[0].held.as_ref().unwrap().keys, 2);
+    assert_eq!((&damaged.metadata, &damaged.shards[1..]), (&intact.metadata, &intact.shards[1..]));
+}
+
+#[test]
+fn a_log_that_a_crash_left_half_quarantined_is_read_as_one() {
+    let mut cluster = cluster_with(keys(300));
+    stop_all(&mut cluster);
+    let intact = default_of(&cluster.disks[..1]);
+    let disk = &mut cluster.disks[0];
+    let mut segments = disk.pieces(0).into_iter().map(|it| it.file).collect::<Vec<_>>();
+    segments.dedup();
+    assert!(segments.len() > 1, "{segments:?}");
+    let from = segments.remove(0);
+    disk.sync(DiskOp::Rename { to: format!("lost-{from}"), from }).unwrap();
+    assert_eq!(default_of(&cluster.disks[..1]).keys, intact.keys);
+}
+
+#[test]
+fn an_old_quarantined_log_does_not_replace_newer_data() {
+    let mut cluster = cluster_with(keys(5));
+    let old = cluster.disks[0].clone();
+    for key in keys(1500) {
+        revision(&cluster.put(0, key.leak(), "newer"));
+    }
+    wait(&mut cluster, Duration::from_secs(2));
+    stop_all(&mut cluster);
+    let intact = default_of(&cluster.disks[..1]);
+    plant_quarantined(&old, &mut cluster.disks[0]);
+    assert_eq!(default_of(&cluster.disks[..1]), intact);
+}
+
+#[test]
+fn the_quarantined_log_of_another_data_directory_is_ignored_and_reported() {
+    let mut cluster = cluster_with(keys(5));
+    cluster.kill(0);
+    cluster.run(Cluster::led);
+    revision(&cluster.put(1, "later", "value"));
+    wait(&mut cluster, Duration::from_secs(2));
+    let foreign = cluster.disks[1].clone();
+    plant_quarantined(&foreign, &mut cluster.disks[0]);
+    assert_eq!(default_of(&cluster.disks[..1]).keys, 5);
+    assert!(look(&cluster.disks[0]).ignored()[0].contains("belongs to another data directory"));
+}
+
+#[test]
+fn directories_of_two_clusters_with_the_same_id_are_rejected() {
+    let first = cluster_with(keys(1));
+    let mut second = Cluster::started(|name, seed| crate::harness::options(name, seed + 1_000));
+    second.run(Cluster::led);
+    wait(&mut second, Duration::from_secs(2));
+    let survivors = [look(&first.disks[0]), look(&second.disks[1])];
+    assert_eq!(survivors[0].cluster(), survivors[1].cluster());
+    assert!(matches!(rescue::choose(&survivors), Err(RescueError::ReusedClusterId(..))));
+}
+
+#[test]
+fn a_log_that_is_damaged_again_during_its_repair_is_kept_beside_the_first() {
+    let mut cluster = cluster_with(keys(5));
+    cluster.kill(0);
+    damage(&mut cluster.disks[0], "k1");
+    cluster.run(Cluster::led);
+    revision(&cluster.put(1, "later", "<later>"));
+    revision(&cluster.put(1, "last", "<last>"));
+    cluster.start(0);
+    // The repair would end as soon as the node has caught up, so its marker and the first log are put back.
+    let under_repair = cluster.disks[0].clone();
+    wait(&mut cluster, Duration::from_secs(3));
+    stop_all(&mut cluster);
+    let is_of_repair = |file: &str| file.starts_with("lost-") || file == "node.healing";
+    for (file, content) in under_repair.contents().filter(|(file, _)| is_of_repair(file)) {
+        let content = content.to_vec().into();
+        cluster.disks[0].sync(DiskOp::Replace { file: file.into(), content }).unwrap();
+    }
+    damage(&mut cluster.disks[0], "last");
+    cluster.start(0);
+    cluster.kill(0);
+    let kept = default_of(&cluster.disks[..1]);
+    assert_eq!((kept.keys, kept.is_quarantined), (6, true));
+}

@@ -35,7 +35,7 @@ Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
 
 const SWARM_HELP: &str = "\
 Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--results FILE]
-                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan|consistency|repair|zookeeper|consul|apis|impatient|startup|space|clients]
+                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan|consistency|repair|zookeeper|consul|apis|impatient|health|startup|space|clients]
                          [--network tcp|lossy]
 
   --minutes  runs the simulator for this long, starting at seed 1000000 (--from), two seeds

@@ -19,7 +19,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("placement", &["base"]),
     ("journal", &["base"]),
     ("proto", &[]),
-    ("api", &["base", "model", "etcd", "zookeeper", "consul", "agent", "proto"]),
+    ("api", &["base", "placement", "model", "etcd", "zookeeper", "consul", "agent", "proto"]),
     ("any-model", &["base", "model", "etcd", "zookeeper", "consul"]),
     ("metadata", &["base", "consensus", "placement", "journal", "model", "any-model"]),
     ("node", &["base", "consensus", "placement", "journal", "model", "any-model", "metadata"]),
@@ -38,7 +38,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "proto",
         ],
     ),
-    ("startup", &["base", "model", "metadata", "node", "proto"]),
+    ("startup", &["base", "placement", "model", "metadata", "node", "proto"]),
     ("tls", &[]),
     ("encryption", &["base"]),
     ("agent", &["base", "consul"]),
@@ -49,7 +49,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &["base", "model", "consul", "agent", "api", "agent-config", "ingress", "proto", "tls"],
     ),
     ("ingress", &["proto"]),
-    ("diagnosis", &["placement", "proto", "treatment"]),
+    ("diagnosis", &["base", "placement", "proto", "treatment"]),
     ("dashboard", &["diagnosis", "proto"]),
     ("data-dir", &["base", "journal", "node", "recovery", "startup", "agent-runtime"]),
     (
@@ -109,6 +109,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "server",
         &[
             "base",
+            "placement",
             "config",
             "data-dir",
             "agent",
@@ -135,6 +136,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "sim",
         &[
             "base",
+            "diagnosis",
             "agent",
             "client-core",
             "consensus",

@@ -39,7 +39,9 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     wait_until("two are gone", || cluster.pids().len() == 1);
     let output = status(&cluster, &["-w", "json"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert!(output.out.starts_with("{\"state\":\"no quorum\",\"spare\":0,"), "{output:?}");
+    // The last member cannot tell this from a network partition.
+    assert!(output.out.starts_with("{\"state\":\"unknown\",\"spare\":0,"), "{output:?}");
+    assert!(output.out.contains(&format!("{leader} is cut off from")), "{output:?}");
 
     others.iter().for_each(|node| drop(cluster.dev(&["start", &node.name]).ok()));
     let output = status(&cluster, &["--wait"]).ok();
@@ -149,26 +151,20 @@ fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
     cluster.never_alarms(&["doctor"], "shards of orders is unknown");
 }
 
-/// Nothing said which voters were missing, and nothing reported on the metadata.
+/// Nothing said which voters were missing. Later, `status` declared the whole cluster down on the word of one member.
 #[test]
 #[ignore = "long"]
-fn a_group_without_a_leader_names_the_voters_that_it_waits_for() {
+fn a_member_that_reaches_no_other_names_them_and_does_not_declare_the_cluster_down() {
     let mut cluster = Firewalled::start("status-awaited", &["n2", "n3"]);
     cluster.servers.truncate(1);
     wait_until("n1 has no leader", || cluster.call(&["status"]).out.contains("n1: etcdserver"));
-    assert!(cluster.call(&["status"]).out.contains("it waits for n2, n3"));
     wait_until("the log names them for both groups", || {
         let log = std::fs::read_to_string(cluster.home.join("n1.log")).expect("it has a log");
         let lines = log.lines().filter(|line| line.contains("waits for these voters"));
         lines.filter(|line| line.contains("n2") && line.contains("n3")).count() >= 2
     });
-    let status = cluster.call(&["status"]).out;
-    let doctor = cluster.call(&["doctor", "--command-timeout", "1s"]).out;
-    for group in ["default", "the metadata"] {
-        let waits = "it waits for n2, n3";
-        assert!(status.contains(&format!("{group}: no quorum is reachable; {waits}")), "{status}");
-        assert!(doctor.contains(&format!("reachable for {group}; {waits}")), "{doctor}");
-    }
+    cluster.never_alarms(&["status"], "unknown: n1 is cut off, so");
+    cluster.never_alarms(&["doctor", "--command-timeout", "1s"], "n1 is cut off from n2, n3");
 }
 
 /// It judged shards by the members that were to hold them, and advised to throw data away.

@@ -1,9 +1,11 @@
 //! Merges the shard status that the members report.
 
+use base::{NodeId, mutant};
+use placement::tolerance::{Group, VoterSet};
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::{
-    EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Rebuild,
-    Shard,
+    EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Quorums,
+    Rebuild, Shard,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +25,7 @@ pub enum Liveness {
     Heard,
     /// Some member expects its heartbeats, and none gets them.
     Silent,
-    /// No member that answers expects its heartbeats.
+    /// No member that answers expects its heartbeats, or those that answer are cut off themselves.
     Unknown,
 }
 
@@ -66,12 +68,10 @@ pub struct ClusterStatus {
     reporters: BTreeSet<u64>,
     /// What they know of the members whose heartbeats they get or expect.
     liveness: BTreeMap<u64, Liveness>,
-    /// The reported replicas, as (member, group).
-    holders: BTreeSet<(u64, u64)>,
-    /// The replicas that count towards no quorum.
-    non_voting: BTreeSet<(u64, u64)>,
-    /// The voters that each (member, group) reaches.
-    reached: BTreeMap<(u64, u64), Vec<u64>>,
+    /// The reported replicas, by (member, group).
+    replicas: BTreeMap<(u64, u64), Held>,
+    /// The members of release 0.1. They report a joint configuration as if it were a single set of voters.
+    legacy_reporters: BTreeSet<u64>,
     /// What the replicas of each group together serve per second.
     loads: BTreeMap<u64, Load>,
     /// The moves that some replica reports as stalled, by group.
@@ -150,6 +150,9 @@ impl ClusterStatus {
 
     /// Adds what a member reports of itself and of its peers.
     pub fn add_report(&mut self, member: u64, report: KeyspacesResponse) {
+        if report.metadata.is_none() {
+            self.legacy_reporters.insert(member);
+        }
         let mut replicas = report.held;
         replicas.extend(report.metadata);
         for held in &replicas {
@@ -187,19 +190,45 @@ impl ClusterStatus {
         // The leader of the metadata expects the heartbeats of all members.
         let is_expected = self.of(METADATA).is_some_and(|it| self.has_reported(it.leader));
         match self.liveness.get(&member.id) {
+            Some(Liveness::Heard) => Liveness::Heard,
+            _ if self.is_cut_off() => Liveness::Unknown,
             Some(known) => *known,
             None if is_expected || member.is_dead => Liveness::Silent,
             None => Liveness::Unknown,
         }
     }
 
+    /// Whether the members that have reported reach no leader, while the others could have a quorum without them.
+    ///
+    /// A member cannot tell whether its peers have stopped or the network to them has failed. So its reports then
+    /// prove nothing about the rest of the cluster.
+    pub fn is_cut_off(&self) -> bool {
+        let Some(held) = self.of(METADATA).or_else(|| self.of(DEFAULT)) else { return false };
+        let group = Group::intact(voter_sets(held));
+        let is_reached = |node: NodeId| held.reached.contains(&node.0);
+        // A leader that has just lost its followers has not stepped down yet.
+        let is_led = if self.has_reported(held.leader) {
+            held.reaches_quorum || group.can_commit(is_reached)
+        } else {
+            is_reached(NodeId(held.leader))
+        };
+        let others_may_serve = group.can_commit(|node| !self.has_reported(node.0));
+        mutant!(CutOffMemberReportsOutage, !is_led && others_may_serve, false)
+    }
+
+    /// The quorums of a group, with all its voters counted as available. If no replica has reported them, they are the
+    /// majorities of the `planned` voters.
+    pub fn configuration(&self, group: u64, planned: &[u64]) -> Group {
+        match self.of(group).map(voter_sets).filter(|it| !it.is_empty()) {
+            Some(reported) => Group::intact(reported),
+            None => Group::intact(vec![VoterSet::majority(planned.iter().copied().map(NodeId))]),
+        }
+    }
+
     /// Adds the replicas that a member reports. `member` is `None` if the sender is unknown.
     pub fn add(&mut self, held: Vec<Held>, member: Option<u64>) {
         for held in held {
-            let copy = member.map(|member| (member, held.group));
-            self.holders.extend(copy);
-            self.non_voting.extend(copy.filter(|_| held.non_voting));
-            self.reached.extend(copy.map(|copy| (copy, held.reached.clone())));
+            self.replicas.extend(member.map(|member| ((member, held.group), held.clone())));
             // A report from an unknown sender repeats that of a member.
             if let Some(load) = held.load.filter(|_| member.is_some()) {
                 let sum = self.loads.entry(held.group).or_default();
@@ -228,8 +257,8 @@ impl ClusterStatus {
     /// link also keeps a command at one end from asking the other. `None` if neither has reported.
     pub fn reaches(&self, group: u64, from: u64, to: u64) -> Option<bool> {
         let report = |member: u64, of: u64| {
-            let reached = self.reached.get(&(member, group)).filter(|it| !it.is_empty())?;
-            Some(reached.contains(&of))
+            let reached = &self.replica(member, group)?.reached;
+            (!reached.is_empty()).then(|| reached.contains(&of))
         };
         report(from, to).or_else(|| report(to, from))
     }
@@ -237,7 +266,7 @@ impl ClusterStatus {
     /// The pairs of members that both run, hold a group together and do not reach each other.
     pub fn broken_links(&self) -> BTreeSet<(u64, u64)> {
         let mut links = BTreeSet::new();
-        for (from, group) in self.reached.keys().copied() {
+        for (from, group) in self.replicas.keys().copied() {
             if group == METADATA {
                 // A standby has this replica too, and needs no link to most voters.
                 continue;
@@ -384,19 +413,30 @@ impl ClusterStatus {
         all
     }
 
+    /// A member's own report of its replica of this group.
+    pub(crate) fn replica(&self, id: u64, group: u64) -> Option<&Held> {
+        self.replicas.get(&(id, group))
+    }
+
+    /// Whether a member has reported the whole configuration of its replica, and which voters it reaches.
+    pub(crate) fn has_full_report(&self, id: u64, group: u64) -> bool {
+        self.replica(id, group).is_some_and(|it| !it.voters.is_empty() && !it.reached.is_empty())
+            && !self.legacy_reporters.contains(&id)
+    }
+
     /// Whether a member reports a replica of this group.
     pub fn holds(&self, id: u64, group: u64) -> bool {
-        self.holders.contains(&(id, group))
+        self.replica(id, group).is_some()
     }
 
     /// Whether a member reports that its replica of this group does not vote.
     pub fn is_non_voting(&self, id: u64, group: u64) -> bool {
-        self.non_voting.contains(&(id, group))
+        self.replica(id, group).is_some_and(|it| it.non_voting)
     }
 
     /// How many shards a member holds or is assigned.
     pub fn shards_at(&self, id: u64) -> usize {
-        let at = |group| self.holders.contains(&(id, group));
+        let at = |group| self.holds(id, group);
         self.shards().filter(|shard| at(shard.group) || shard.nodes.contains(&id)).count()
     }
 
@@ -425,7 +465,51 @@ pub fn member_name(members: &[Member], id: u64) -> String {
     member.map_or_else(|| format!("{id:x}"), |it| it.name.clone())
 }
 
+/// The sets of voters in which a replica needs a quorum: two during a joint change, and none if it knows no voters.
+pub(crate) fn voter_sets(held: &Held) -> Vec<VoterSet> {
+    let weighted = |quorums: &Quorums| {
+        let weights = quorums.weights.iter().map(|it| *it as usize);
+        VoterSet {
+            votes: quorums.members.iter().copied().map(NodeId).zip(weights).collect(),
+            elect: quorums.elect as usize,
+            commit: quorums.commit as usize,
+        }
+    };
+    match &held.quorums {
+        _ if !held.joint.is_empty() => held.joint.iter().map(weighted).collect(),
+        Some(quorums) => vec![weighted(quorums)],
+        None if held.voters.is_empty() => Vec::new(),
+        None => vec![VoterSet::majority(held.voters.iter().copied().map(NodeId))],
+    }
+}
+
 /// Orders the ends of the logs of one group: the newer log has the higher one.
 pub(crate) const fn recency(end: LogEnd) -> impl Ord + Copy {
     [end.round, end.proposer, end.index]
+}
+
+#[cfg(test)]
+impl ClusterStatus {
+    /// Adds the reports that a test has left out. Each of the `responding` members agrees with the newest report of a
+    /// group, and a group without a reported configuration has its planned voters.
+    pub(crate) fn with_remaining_reports(mut self, voters: &[u64], responding: &[u64]) -> Self {
+        let mut groups = vec![(METADATA, voters.to_vec()), (DEFAULT, voters.to_vec())];
+        groups.extend(self.shards().map(|it| (it.group, it.nodes.clone())));
+        for (group, planned) in groups {
+            let mut newest =
+                self.of(group).cloned().unwrap_or(Held { group, leader: 1, ..Held::default() });
+            if newest.voters.is_empty() {
+                newest.reached =
+                    planned.iter().copied().filter(|it| responding.contains(it)).collect();
+                newest.voters = planned;
+            }
+            for id in newest.voters.iter().filter(|it| responding.contains(it)) {
+                if !self.has_full_report(*id, group) {
+                    self.add(vec![newest.clone()], Some(*id));
+                }
+            }
+            self.reporters.extend(responding);
+        }
+        self
+    }
 }

@@ -26,14 +26,14 @@ impl ClusterStatus {
     }
 
     /// The members that a recovery of this shard gives up: its voters that report no replica that votes. `None` if the others
-    /// are a majority.
+    /// are a quorum.
     pub fn lost_holders(&self, shard: &Shard) -> Option<Vec<u64>> {
-        let layout = self.shard_layout(shard);
+        let group = self.configuration(shard.group, &shard.nodes);
         let votes = |id| self.holds(id, shard.group) && !self.is_non_voting(id, shard.group);
-        if layout.has_majority(|node| votes(node.0)) {
+        if group.has_quorum(|node| votes(node.0)) {
             return None;
         }
         let members = self.members.iter().map(|it| it.id);
-        Some(members.filter(|id| layout.holders.contains(&NodeId(*id)) && !votes(*id)).collect())
+        Some(members.filter(|id| group.voters().contains(&NodeId(*id)) && !votes(*id)).collect())
     }
 }

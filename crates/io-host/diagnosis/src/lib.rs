@@ -1,7 +1,7 @@
 //! Judges the health of a cluster or a machine: facts in, findings out.
 //!
 //! The crate does no I/O and knows neither the client nor the server. Its caller collects the facts and formats the
-//! result, as `trimaran status`, `trimaran doctor` and the dashboard do.
+//! result, as `trimaran status`, `trimaran doctor` and the dashboard do. The simulator runs it too, and checks its answers.
 
 pub mod address;
 pub mod cluster_status;

@@ -38,7 +38,13 @@ impl ClusterHealth {
     /// The state and what it means, such as `healthy: any one node can be lost`.
     pub fn sentence(&self) -> String {
         let meaning = match (self.state, self.spare) {
-            (HealthState::Unknown, _) => "cannot determine whether all keys can be written",
+            (HealthState::Unknown, _) => &match &self.cut_off {
+                Some(cut_off) => format!(
+                    "{}, so the state of the rest of the cluster cannot be determined",
+                    cut_off.subject()
+                ),
+                None => "cannot determine whether all keys can be written".to_owned(),
+            },
             (HealthState::Split, _) => "clients may write to different clusters",
             (state, _) if state > HealthState::Unknown => "some or all keys cannot be written",
             (_, 0) if self.may_have_more_spare() => "it is unknown whether a node can be lost",

@@ -1,7 +1,13 @@
-//! Converts keyspaces to and from the messages of the Keyspaces service, which also describe those of a backup.
+//! Converts keyspaces, replicas and members to the messages that describe them to clients and in backups.
+//!
+//! The server and the simulator both use these, so `status` gets the same reports from either.
 
-use base::{Ballot, Index};
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use base::{Ballot, Index, NodeId};
 use metadata::keyspace::{Keyspace, Partition};
+use metadata::member::{Presence, Role};
+use node::event::{self, Quorum, ShardStatus, Voters};
 use proto::trimaranpb as wire;
 
 /// The position of the last entry of a log.
@@ -36,5 +42,85 @@ pub fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
         protocol,
         replicas,
         quota,
+    }
+}
+
+fn quorums_to_wire(voters: &Voters) -> wire::Quorums {
+    let (members, weights) = voters.votes().iter().map(|(node, weight)| (node.0, *weight)).unzip();
+    let elect = voters.least(Quorum::Claim);
+    let commit = voters.least(Quorum::Commit);
+    wire::Quorums { elect, commit, members, weights }
+}
+
+/// Describes one replica.
+pub fn held_to_wire(held: ShardStatus) -> wire::Held {
+    let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
+        held;
+    let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
+    let event::Load { reads, writes, written_bytes } = held.load;
+    let quorums = held.voter_sets.first().filter(|it| !it.is_majority()).map(quorums_to_wire);
+    let joint = match held.voter_sets.as_slice() {
+        [_] => Vec::new(),
+        sets => sets.iter().map(quorums_to_wire).collect(),
+    };
+    wire::Held {
+        group: group.0,
+        leader: leader.map_or(0, |leader| leader.0),
+        term,
+        revision: i64::try_from(revision.0).unwrap_or(i64::MAX),
+        keys,
+        bytes,
+        voters: ids(held.voters),
+        reached: ids(held.reached),
+        reaches_quorum: held.reaches_quorum,
+        non_voting,
+        read_only,
+        quota: held.quota,
+        stored: held.stored,
+        live: Some(wire::DataSize { small: held.live.small, large: held.live.large }),
+        copy: Some(wire::CopySize { disk: held.copy.disk, memory: held.copy.memory }),
+        out_of_memory: held.out_of_memory.map_or(0, |node| node.0),
+        has_acls: held.protection.is_some_and(|it| it.has_acls),
+        anonymous_administers: held.protection.is_some_and(|it| it.anonymous_administers),
+        anonymous_reads: held.protection.is_some_and(|it| it.anonymous.read),
+        anonymous_writes: held.protection.is_some_and(|it| it.anonymous.write),
+        log_end: leader.is_none().then_some(log_end(held.last.ballot, held.last.index)),
+        survivor: leader.is_none().then_some(wire::Survivor {
+            entries: held.survivor.entries,
+            unconfirmed_entries: held.survivor.unconfirmed_entries,
+            quarantined: held.survivor.is_quarantined,
+            awaits_repair: held.survivor.awaits_repair,
+        }),
+        lock_delay_ms: held.lock_delay_ms,
+        lock_lifetime_ms: held.lock_lifetime_ms,
+        paused: held.is_paused,
+        stalled: ids(held.stalled),
+        behind: ids(held.behind),
+        full: ids(held.full),
+        quorums,
+        joint,
+        intended_voters: held.intended_voters.and_then(|it| it.try_into().ok()).unwrap_or(0),
+        load: (reads + writes > 0).then_some(wire::Load { reads, writes, written_bytes }),
+        stalled_move: held.stalled_move.map(|it| wire::StalledMove {
+            seconds: it.waited.as_secs(),
+            obstacle: it.obstacle.to_string(),
+        }),
+    }
+}
+
+/// Describes a member.
+pub fn member_to_wire(member: event::Member) -> proto::etcdserverpb::Member {
+    let event::Member { id, name, peer_urls, client_urls, role, presence, site, .. } = member;
+    proto::etcdserverpb::Member {
+        id: id.0,
+        name,
+        peer_urls,
+        client_urls,
+        is_learner: role == Role::Learner,
+        is_standby: role == Role::Standby,
+        is_offline: presence == Presence::Offline,
+        is_dead: presence == Presence::Dead,
+        zone: site.zone,
+        weight: if site.weight == 1 { 0 } else { site.weight },
     }
 }

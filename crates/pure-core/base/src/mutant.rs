@@ -362,6 +362,22 @@ mutants! {
     /// A member is ready before it votes where it should.
     ReadyWithoutVote,
 
+    // Health reports.
+    /// The fault tolerance of a joint configuration is that of its incoming voters.
+    ToleranceIgnoresOutgoingVoters,
+    /// The fault tolerance does not anticipate a requested shrink.
+    ToleranceIgnoresShrink,
+    /// The fault tolerance assumes that all voters reach each other.
+    ToleranceIgnoresLinks,
+    /// The fault tolerance of the cluster leaves out the metadata group.
+    ToleranceIgnoresMetadata,
+    /// A voter that has not reported its replica counts towards the fault tolerance.
+    UnreportedVoterCounts,
+    /// A voter that lags, or whose disk is stalled or full, counts towards the fault tolerance.
+    ImpairedVoterCounts,
+    /// A member that is cut off reports that the cluster has lost its quorum.
+    CutOffMemberReportsOutage,
+
     // Starts and addresses.
     /// A node founds a cluster although it has heard of its own.
     FoundsAfterHearing,

@@ -19,3 +19,4 @@ pub mod plan;
 pub mod ring;
 pub mod risk;
 pub mod sizing;
+pub mod tolerance;

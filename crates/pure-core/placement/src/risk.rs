@@ -3,6 +3,7 @@
 //! The metadata, the planner and the commands each describe the cluster as a [`Layout`], and say which nodes count as up.
 //! See docs/decisions/0089-risks.md.
 
+use crate::tolerance::VoterSet;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 pub use base::{GroupId, KeyspaceId, NodeId};
@@ -54,7 +55,7 @@ impl Risks {
     }
 
     fn require_majority(&mut self, risk: Risk, nodes: &[NodeId], is_up: impl Fn(NodeId) -> bool) {
-        self.require(risk, nodes.len() / 2 + 1, nodes.iter().filter(|it| is_up(**it)).count());
+        self.require(risk, VoterSet::majority(nodes.iter().copied()).shortfall(is_up), 0);
     }
 }
 

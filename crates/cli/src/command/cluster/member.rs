@@ -1,6 +1,6 @@
 //! `member`: lists and changes the cluster's membership.
 
-use super::removal::{remove, repeat_until_done};
+use super::removal::{explain_rejection, remove, repeat_until_done};
 use crate::args::{MemberAddArgs, MemberCommand, MemberUpdateArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::command::number;
@@ -61,7 +61,10 @@ async fn add(args: &MemberAddArgs, context: &ClientContext) -> Result<(), Failur
         is_learner: args.learner,
         is_running: false,
     };
-    let response = context.client.send(request).await?;
+    let response = match context.client.send(request).await {
+        Ok(response) => response,
+        Err(why) => return Err(explain_rejection(why, context).await),
+    };
     write(print::added(context.printer()?, name, &response))
 }
 

@@ -10,6 +10,7 @@ use crate::print::{Format, Lines};
 use client::own::{Keyspace, ListKeyspacesRequest, Shard};
 use client::wire::{Member, MemberListRequest, MemberListResponse, MemberRemoveRequest};
 use client::{Cause, Error};
+use diagnosis::health::StatusError;
 use diagnosis::plan::room::shortfall_of_drain;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
@@ -112,6 +113,7 @@ pub(crate) async fn repeat_until_done(
 ) -> Result<MemberListResponse, Failure> {
     let mut has_begun = false;
     let mut reported = BTreeSet::new();
+    let mut blocker = BlockerNote::default();
     loop {
         let why = match change().await {
             Ok(changed) => return Ok(changed),
@@ -119,6 +121,7 @@ pub(crate) async fn repeat_until_done(
         };
         let goes_on =
             why.has_cause(Cause::ChangeUnderWay) || matches!(why, Error::UnknownOutcome { .. });
+        blocker.print(&why);
         if has_begun && goes_on {
             report_obstacles(context, &mut reported).await;
         }
@@ -130,9 +133,46 @@ pub(crate) async fn repeat_until_done(
             }
         }
         if !goes_on {
-            return Err(why.into());
+            return Err(explain_rejection(why, context).await);
         }
     }
+}
+
+/// Tells the user which member blocks a change, once for each answer that differs from the last.
+#[derive(Default)]
+pub(crate) struct BlockerNote {
+    printed: String,
+}
+
+impl BlockerNote {
+    /// Prints this error of an attempt if it names a blocker. Only those errors include a fix.
+    pub(crate) fn print(&mut self, why: &Error) {
+        let text = why.to_string();
+        let StatusError { problem, remedy: Some(remedy), .. } = StatusError::read(&text) else {
+            return;
+        };
+        if why.has_cause(Cause::ChangeUnderWay) && text != self.printed {
+            note!("still waiting: {problem}\n  try: {remedy}");
+            self.printed = text;
+        }
+    }
+}
+
+/// Names the members that are down if a membership change was rejected, and returns the rejection.
+///
+/// The cluster rejects a change that needs such a member with one of etcd's errors. Clients compare their texts, so
+/// those cannot name the member. Scripts read the error from the last line, so the notes come first.
+pub(crate) async fn explain_rejection(why: Error, context: &ClientContext) -> Failure {
+    if why.has_cause(Cause::Rejected)
+        && let Ok(health) = collect_facts(context).await
+    {
+        for node in health.nodes.iter().filter(|it| !it.may_run()) {
+            let Some(trouble) = node.trouble() else { continue };
+            let id = node.member.id;
+            note!("{trouble}\n  try: start it, or remove it: trimaran member remove {id:016x}");
+        }
+    }
+    why.into()
 }
 
 /// Prints the errors of the members that are not `reported` yet. Votes move one at a time, so any member can hold a change up.

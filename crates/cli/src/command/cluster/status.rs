@@ -63,17 +63,10 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     let reports =
         responses.iter().map(async |it| shards::report(context, it.as_ref().ok()?, false).await);
     let cluster_status = ClusterStatus::as_reported(members.clone(), join_all(reports).await);
-    let knows_leader = responses.iter().flatten().any(|it| it.status.leader != 0);
-    let has_answer = responses.iter().any(Result::is_ok);
     let mut nodes = Vec::with_capacity(members.len());
     let mut protocol = None;
     for (member, response) in members.into_iter().zip(responses) {
-        let liveness = match &cluster_status {
-            Some(status) => status.liveness(&member),
-            // The members would elect a leader if they heard enough of the others.
-            None if has_answer && !knows_leader => Liveness::Silent,
-            None => Liveness::Unknown,
-        };
+        let liveness = cluster_status.as_ref().map_or(Liveness::Unknown, |it| it.liveness(&member));
         let mut node = NodeHealth { member, status: None, misrouted_url: None, liveness };
         match response {
             Ok(reached) => {

@@ -6,6 +6,7 @@ mod reshape;
 mod restore;
 
 use super::cluster::member::find;
+use super::cluster::removal::BlockerNote;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::cluster::shards::{cluster_status, collect_status, require_room};
 use crate::args::{
@@ -297,11 +298,12 @@ pub(super) async fn node(command: &NodeCommand, context: &ClientContext) -> Resu
 
 /// Drains a member, without a time limit.
 async fn drain(id: u64, context: &ClientContext) -> Result<(), Failure> {
+    let mut blocker = BlockerNote::default();
     loop {
         match context.client.send(DrainRequest { member: id, on: true }).await {
             Ok(_) => break,
             Err(client::Error::UnknownOutcome { .. }) => {}
-            Err(why) if why.has_cause(Cause::ChangeUnderWay) => {}
+            Err(why) if why.has_cause(Cause::ChangeUnderWay) => blocker.print(&why),
             Err(why) => return Err(why.into()),
         }
     }

@@ -4,7 +4,8 @@ use super::etcd::{self, etcdctl};
 use super::fleet::{Fleet, run_tool};
 use super::{consul, trimaran, zookeeper};
 use crate::harness::network::{Network, Shape, in_namespaces};
-use crate::harness::{self, wait_until};
+use crate::harness::{self, Running, wait_until};
+use crate::startup::remedies::find_command;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -94,6 +95,52 @@ fn a_learner_of_a_restored_node_is_not_promoted_during_the_copy() {
     });
 }
 
+/// The error only said to repeat the call until it succeeds, which it never did.
+#[test]
+#[ignore = "needs etcdctl and network namespaces"]
+fn a_removal_names_the_new_member_that_died_during_its_copy() {
+    in_namespaces("", |_| {
+        let network = Network::new(4);
+        let mut fleet = Fleet::new("blocked", &etcd::DIALECT);
+        fleet.is_in_network = true;
+        fleet.found(3);
+        put_large_values(&mut fleet, 2);
+        let newcomer = fleet.new_voter();
+        network.shape(network.members(), Shape { rate: 200_000, ..Shape::default() });
+        etcd::add_member(&mut fleet, newcomer, "");
+        fleet.start(newcomer);
+        let url = fleet.client_url(1);
+        wait_until("the copy has begun", || {
+            (1..=3).any(|from| network.bytes((from, newcomer)) > VALUE_BYTES / 2)
+        });
+        fleet.destroy(newcomer);
+        network.shape(network.members(), Shape::default());
+
+        let removal = format!("member remove {}", etcd::member_id(&fleet, 1, 3));
+        let error = fleet.retry("etcdctl gets an answer", || {
+            let error = etcdctl(&url, &removal).expect_err("it is blocked");
+            if error.contains("under way") && !error.contains("copying") {
+                Ok(error)
+            } else {
+                Err(error)
+            }
+        });
+        assert!(error.contains("blocked by n4, a new member that stopped"), "{error}");
+
+        // Our own command keeps waiting, and finishes once the printed fix has been applied.
+        let mut command = harness::command();
+        command.args(["--endpoints", &url, "member", "remove", "n3"]);
+        command.stderr(std::fs::File::create("notes").expect("a file"));
+        let _removal = Running::start(command);
+        let notes = || std::fs::read_to_string("notes").expect("it was created");
+        wait_until("the command names n4", || notes().contains("member remove"));
+        trimaran::call(&fleet, 1, &find_command(&notes(), "member remove"));
+        wait_until("both are removed", || {
+            etcdctl(&url, "member list").is_ok_and(|it| it.lines().count() == 2)
+        });
+    });
+}
+
 fn narrow_network() -> Network {
     let network = Network::new(2);
     network.shape(network.members(), Shape { rate: LINK_BYTES_PER_SECOND, ..Shape::default() });
@@ -106,16 +153,7 @@ fn restored_node(name: &str) -> Fleet {
     fleet.is_in_network = true;
     fleet.found(1);
     let url = fleet.client_url(1);
-    for key in 0..VALUES {
-        // Equal values would be sent only once.
-        let value: Vec<_> = (0..VALUE_BYTES).map(|_| fleet.prng.next() as u8).collect();
-        std::fs::write("value", value).expect("a file");
-        fleet.retry("put a large value", || {
-            let mut put = harness::etcdctl();
-            put.stdin(std::fs::File::open("value").expect("it was written"));
-            run_tool(put, &format!("--endpoints {url} put large-{key}"))
-        });
-    }
+    put_large_values(&mut fleet, VALUES);
     etcdctl(&url, "snapshot save backup").expect("a backup");
     fleet.empty(1);
     let peer = etcd::peer_url(&fleet, 1);
@@ -126,6 +164,20 @@ fn restored_node(name: &str) -> Fleet {
     run_tool(restore, &member).expect("it is restored");
     fleet.start_until_ready(&[1]);
     fleet
+}
+
+fn put_large_values(fleet: &mut Fleet, count: u64) {
+    let url = fleet.client_url(1);
+    for key in 0..count {
+        // Equal values would be sent only once.
+        let value: Vec<_> = (0..VALUE_BYTES).map(|_| fleet.prng.next() as u8).collect();
+        std::fs::write("value", value).expect("a file");
+        fleet.retry("put a large value", || {
+            let mut put = harness::etcdctl();
+            put.stdin(std::fs::File::open("value").expect("it was written"));
+            run_tool(put, &format!("--endpoints {url} put large-{key}"))
+        });
+    }
 }
 
 /// Kills the second server. Its link is fast afterwards, to keep the test short.

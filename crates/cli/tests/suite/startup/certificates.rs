@@ -1,10 +1,15 @@
 //! Members change their addresses under TLS. Each certificate covers one address.
 
 use super::remedies::find_command;
-use super::{assert_serves, members, wait_until_logged, wait_until_recorded};
+use super::{assert_serves, members, wait_for_doctor, wait_until_logged, wait_until_recorded};
+use crate::harness::run;
 use crate::lifecycle::fleet::{self, Dialect, Fleet, Step};
 use crate::lifecycle::{consul, etcd, moves, trimaran, zookeeper};
+use crate::tls::certs;
 use rustix::process::Signal;
+
+/// What a member says if its certificate is valid, but covers only its new address.
+const OLD_ADDRESS: &str = "still knows it by its old address";
 
 fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
     let mut fleet = Fleet::new(name, dialect);
@@ -25,7 +30,7 @@ fn a_certificate_for_a_new_address_is_refused_until_the_receivers_flags_name_tha
     let mut fleet = with_tls("tls-named", &etcd::DIALECT, 3);
     fleet.change_ip(3);
     fleet.start(3);
-    wait_until_logged(&fleet, 3, "does not accept the certificate");
+    wait_until_logged(&fleet, 3, OLD_ADDRESS);
     assert!((fleet.dialect.probe)(&fleet, 3).is_err());
     assert!(!members(&fleet).contains(&fleet.ip(3)));
 
@@ -77,6 +82,8 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     }
     fleet.start(3);
     wait_until_logged(&fleet, 3, "give it a certificate for that address");
+    let doctor = wait_for_doctor(&fleet, 3, "give it a certificate for that address");
+    assert_eq!(doctor.matches("try: ").count(), 1, "{doctor}");
     let confirmation = format!("member update {id} --peer-urls {}", etcd::peer_url(&fleet, 3));
     fleet.retry("the confirmation names its obstacle", || {
         let error = trimaran::attempt(&fleet, 3, &confirmation).unwrap_err();
@@ -87,15 +94,60 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     assert_serves(&fleet);
 }
 
+/// `status` and `doctor` blamed the valid certificate, the network and the disk, and advised to restart no node.
 #[test]
 #[ignore = "long"]
-fn a_certificate_for_a_new_address_counts_after_the_member_update_that_its_node_prints() {
+fn a_member_that_waits_with_a_valid_certificate_reports_one_problem_and_its_fix_works() {
     let mut fleet = with_tls("tls-updated", &etcd::DIALECT, 3);
     fleet.change_ip(3);
     fleet.start(3);
-    wait_until_logged(&fleet, 3, "does not accept the certificate");
-    let log = fleet.log(3);
-    let (_, advice) = log.split_once("does not accept the certificate").unwrap();
-    trimaran::call(&fleet, 1, &find_command(advice, "member update"));
+    let doctor = wait_for_doctor(&fleet, 3, "this member has moved");
+    let status = run(&["--endpoints", &fleet.client_url(3), "status"]).out;
+    for report in [&doctor, &status] {
+        for wrong in ["accept", "5 s", "receives nothing", "cannot reach", "unsafe-recover"] {
+            assert!(!report.contains(wrong), "{wrong}: {report}");
+        }
+        assert!(report.contains(OLD_ADDRESS), "{report}");
+        assert_eq!(report.matches("try: ").count(), 1, "{report}");
+    }
+    trimaran::call(&fleet, 1, &find_command(&status, "member update"));
     assert_serves(&fleet);
+    trimaran::call(&fleet, 3, "status --wait");
+    let log = fleet.log(3);
+    assert!(!log.contains("does not accept its own peer certificate"), "{log}");
+}
+
+/// The two ways that docs/guides/addresses.md describes. The other members keep running with their old flags.
+#[test]
+#[ignore = "long"]
+fn a_member_moves_under_tls_after_member_update_or_with_a_certificate_for_both_addresses() {
+    let mut fleet = with_tls("tls-guide", &etcd::DIALECT, 3);
+    fleet.change_ip(3);
+    let update = format!("member update n3 --peer-urls {}", etcd::peer_url(&fleet, 3));
+    trimaran::call(&fleet, 1, &update);
+    fleet.start(3);
+    assert_serves(&fleet);
+
+    let old_ip = fleet.ip(2);
+    fleet.change_ip(2);
+    let new_ip = fleet.ip(2);
+    certs(&fleet.dir, &["node", &new_ip.replace('.', "-"), &new_ip, &old_ip]).ok();
+    fleet.start(2);
+    assert_serves(&fleet);
+    wait_until_recorded(&fleet);
+}
+
+/// The member said that its peers ran release 0.1.
+#[test]
+#[ignore = "long"]
+fn a_moved_member_whose_certificate_the_others_reject_reports_their_reason() {
+    let mut fleet = with_tls("tls-rejected", &trimaran::DIALECT, 1);
+    fleet::join(&mut fleet);
+    fleet.change_ip(2);
+    // The others accept only certificates with the cluster's common name.
+    let ip = fleet.ip(2);
+    certs(&fleet.dir, &["node", &ip.replace('.', "-"), &ip]).ok();
+    fleet.start_with(2, etcd::with_identity(etcd::own_server(&fleet, 2), &fleet, 2));
+    let doctor = wait_for_doctor(&fleet, 2, "this member has moved");
+    assert!(doctor.contains("n1 rejects it because its certificate was issued to"), "{doctor}");
 }

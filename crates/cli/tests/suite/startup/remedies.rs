@@ -12,6 +12,7 @@ use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 /// The command that contains `part`, which the first server's log and `doctor` must both advise.
 fn wait_for_remedy(fleet: &Fleet, part: &str) -> String {
@@ -235,4 +236,28 @@ fn a_cluster_whose_majority_was_emptied_says_how_to_begin_again() {
     }
     fleet.start_until_ready(&super::ALL);
     fleet.write();
+}
+
+/// The first member names no other in its flags. When it was restarted without its peers, it advised `unsafe-recover`.
+#[test]
+#[ignore = "long"]
+fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
+    let mut fleet = Fleet::new("grown-cut-off", &trimaran::DIALECT);
+    fleet.found(1);
+    let first_command = trimaran::command(&fleet, 1);
+    crate::lifecycle::fleet::join(&mut fleet);
+    crate::lifecycle::fleet::join(&mut fleet);
+    stop_all(&mut fleet);
+    fleet.start_with(1, first_command);
+    wait_until_logged(&fleet, 1, "waits for these voters");
+    // A node gives advice of its own after it has had no leader for ten seconds.
+    let started = Instant::now();
+    loop {
+        let is_last = started.elapsed() > Duration::from_secs(10);
+        let report = wait_for_doctor(&fleet, 1, "n1 is cut off from n2, n3");
+        assert!(!report.contains("unsafe-recover"), "{report}");
+        if is_last {
+            break;
+        }
+    }
 }

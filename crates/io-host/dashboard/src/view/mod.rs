@@ -94,18 +94,8 @@ impl Survey {
             let is_holder = self.members.iter().any(|it| it.id == *id && !it.is_standby);
             hashes.extend(report.hash.filter(|_| is_holder).map(|hash| (*id, hash)));
         }
-        let mut health = self.health(|_| true);
-        // The others may have reported just before they noticed that a member is gone. It counts towards no reserve.
-        if self.reports.len() < self.members.len() {
-            let certain = self.health(|id| self.reports.contains_key(id));
-            health.spare = certain.spare;
-            health.spare_at_best = certain.spare_at_best;
-            for (keyspace, certain) in health.keyspaces.iter_mut().zip(certain.keyspaces) {
-                keyspace.spare = certain.spare;
-            }
-        }
         ClusterFacts {
-            health,
+            health: self.health(),
             metrics,
             hashes,
             // Every user sees this view, and only root may list users. Without authentication, roles do not matter.
@@ -119,16 +109,11 @@ impl Survey {
         }
     }
 
-    /// The health if only the members that `counts` accepts are believed to be reached by others.
-    fn health(&self, counts: impl Fn(&u64) -> bool) -> ClusterHealth {
+    fn health(&self) -> ClusterHealth {
         let mut shards =
             ClusterStatus::new(self.keyspaces.clone(), self.members.clone(), self.drained.clone());
         for (id, (_, report)) in &self.reports {
-            let mut report = report.keyspaces.clone();
-            for held in report.held.iter_mut().chain(&mut report.metadata) {
-                held.reached.retain(&counts);
-            }
-            shards.add_report(*id, report);
+            shards.add_report(*id, report.keyspaces.clone());
         }
         let node = |member: &Member| NodeHealth {
             member: member.clone(),
@@ -161,7 +146,7 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use diagnosis::cluster_status::DEFAULT;
+    use diagnosis::cluster_status::{DEFAULT, METADATA};
     use proto::trimaranpb::Held;
 
     /// Just after a member was cut off, the view said "any one node can be lost" beside "n3 is unreachable".
@@ -183,9 +168,12 @@ mod tests {
             reached: all,
             ..Held::default()
         }];
-        for (answering, sentence) in
-            [(3, "healthy: any one node can be lost"), (2, "degraded: no node can be lost")]
-        {
+        report.keyspaces.metadata =
+            Some(Held { group: METADATA, ..report.keyspaces.held[0].clone() });
+        for (answering, sentence) in [
+            (3, "healthy: any one node can be lost"),
+            (2, "degraded: it is unknown whether a node can be lost"),
+        ] {
             let reports = (1..=answering).map(|id| (id, (0, report.clone()))).collect();
             let survey = Survey {
                 me: 1,
@@ -195,5 +183,22 @@ mod tests {
             };
             assert_eq!(survey.facts().health.sentence(), sentence);
         }
+    }
+
+    /// The dashboard asks the others over the peer links, so it cannot see past a partition.
+    #[test]
+    fn a_member_that_is_cut_off_says_so() {
+        let member = |id| Member { id, name: format!("n{id}"), ..Member::default() };
+        let alone =
+            |group| Held { group, voters: vec![1, 2, 3], reached: vec![1], ..Held::default() };
+        let mut report = MemberReport::default();
+        report.keyspaces.metadata = Some(alone(METADATA));
+        report.keyspaces.held = vec![alone(DEFAULT)];
+        let members = (1..=3).map(member).collect();
+        let survey =
+            Survey { me: 1, members, reports: [(1, (0, report))].into(), ..Survey::default() };
+        let view = survey.view();
+        assert!(view.contains("unknown: n1 is cut off"), "{view}");
+        assert!(!view.contains("no quorum") && !view.contains("unsafe-recover"), "{view}");
     }
 }

@@ -64,7 +64,7 @@ export default class Locks {
       heading("Locks and leases",
         search("Search by key prefix", escaped(this.#prefix), (prefix) => go("locks", { keyspace, prefix })),
         select("Keyspace", keyspaces().map((it) => it.name), keyspace, (it) => go("locks", { keyspace: it }))),
-      ["no quorum", "no leader"].includes(state) && notice("warn", `${capital(state)}.`, "Only a leader knows leases."),
+      ["no quorum", "no leader", "unknown"].includes(state) && notice("warn", `${capital(state)}.`, "Only a leader knows leases."),
       pollError(this.#live),
       page ? [limits(page), this.#locks(page), this.#leases(page)] : !this.#live.error && empty("Loading…"),
       this.#revocation?.draw(),

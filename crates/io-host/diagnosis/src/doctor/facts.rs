@@ -2,6 +2,7 @@
 
 use super::metrics::MemberMetrics;
 use crate::address::{address_of, is_loopback, joining};
+use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::health::{ClusterHealth, NodeHealth};
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
@@ -79,6 +80,16 @@ impl ClusterFacts {
 
     pub(super) fn voters(&self) -> impl Iterator<Item = &NodeHealth> {
         self.health.nodes.iter().filter(|node| !node.member.is_learner && !node.member.is_standby)
+    }
+
+    /// Whether the voters of the metadata group and of `default` keep their quorums without these members, provided that
+    /// all others work.
+    pub(super) fn voters_survive(&self, is_lost: impl Fn(u64) -> bool) -> bool {
+        let listed: Vec<u64> = self.voters().map(|node| node.member.id).collect();
+        let unreported = ClusterStatus::default();
+        let status = self.health.cluster_status.as_ref().unwrap_or(&unreported);
+        let survives = |group| status.configuration(group, &listed).survives(|it| is_lost(it.0));
+        survives(METADATA) && survives(DEFAULT)
     }
 
     /// The members that returned metrics.
@@ -200,7 +211,17 @@ pub(super) mod tests {
 
     /// These members, and one shard that the first three hold.
     pub(in crate::doctor) fn cluster(nodes: Vec<NodeHealth>) -> ClusterFacts {
-        let cluster_status = cluster_status(&nodes, &[(1, &[1, 2, 3])]);
+        let ids = |is: fn(&NodeHealth) -> bool| {
+            Vec::from_iter(nodes.iter().filter(|it| is(it)).map(|it| it.member.id))
+        };
+        let voters =
+            ids(|it| !it.member.is_learner && !it.member.is_standby && !it.member.name.is_empty());
+        let mut cluster_status = cluster_status(&nodes, &[(1, &[1, 2, 3])]);
+        let responding = ids(|it| it.status.is_some());
+        // The remaining reports describe a cluster that serves.
+        if responding.len() + 1 >= nodes.len() && !nodes.iter().all(NodeHealth::has_no_leader) {
+            cluster_status = cluster_status.with_remaining_reports(&voters, &responding);
+        }
         holding(nodes, cluster_status)
     }
 

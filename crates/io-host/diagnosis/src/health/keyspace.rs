@@ -1,10 +1,12 @@
 //! Derives the health of a keyspace from the replicas and leaders of its shards.
 
 use super::node::{NodeHealth, leader};
-use super::quorum::{FLEXIBLE_PROTOCOL, majorities, tolerated_losses, weight};
+use super::tolerance::{FLEXIBLE_PROTOCOL, Tolerance};
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::size::span;
-use proto::trimaranpb::{Keyspace, Shard};
+use base::{NodeId, mutant};
+use placement::tolerance::Group;
+use proto::trimaranpb::{Held, Keyspace, Shard};
 use std::collections::BTreeSet;
 
 /// The overall health, ordered from best to worst.
@@ -61,12 +63,27 @@ pub struct KeyspaceHealth {
     pub lock_delay_ms: u64,
     /// How many arbitrary nodes are known to be able to fail with all shards still writable.
     pub spare: usize,
-    /// The upper bound of `spare`, which assumes that every unreported link works.
+    /// The upper bound of `spare`, which assumes that every unreported voter and link works.
     pub spare_at_best: usize,
     /// The data size, as reported by the shard leaders.
     pub bytes: u64,
     /// The names of the voters that its shards without a leader or a quorum wait for.
     pub awaited: BTreeSet<String>,
+    /// What is known to work in each shard.
+    pub(super) groups: Vec<Group>,
+}
+
+/// Whether a shard has a quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum QuorumState {
+    /// Enough voters are reachable and can vote.
+    Present,
+    /// That depends on voters about which nothing is known.
+    Unknown,
+    /// Enough voters are reachable, but too many of their disks are stalled.
+    Stalled,
+    /// Too few voters are reachable and can vote.
+    Lost,
 }
 
 /// What is known of the replicas of a shard.
@@ -75,46 +92,73 @@ struct Replicas {
     wanted: usize,
     /// How many voters are not known to be missing.
     present: usize,
-    /// The weight that a write needs now: a commit quorum, and without a leader an election quorum too.
-    needed: u32,
-    /// The weight of the voters that are reachable and count towards a quorum.
-    there: u32,
-    /// The weight of the voters whose reachability is unknown.
-    unknown: u32,
-    /// The weight of further reachable voters whose disks are stalled.
-    stalled: u32,
+    quorum: QuorumState,
+    tolerance: Tolerance,
     /// Whether a reachable voter lags, and needs time before it can replace another.
     behind: bool,
-    /// How many arbitrary replicas can be lost.
-    spare: usize,
-    /// The upper bound of `spare`, which assumes that every unreported link works.
-    spare_at_best: usize,
     /// Whether the disk of a reachable voter is full.
     full: bool,
-    /// Whether broken links between replicas lower `spare`.
-    divided: bool,
     /// The names of the voters in the reported configuration that are not reached or cannot vote.
     missing: Vec<String>,
     led: bool,
     read_only: bool,
 }
 
+/// The voters of a shard, sorted by what is known about them. Those that are missing are in no list.
+#[derive(Default)]
+struct Voters {
+    /// They are reachable, and count towards a quorum.
+    there: Vec<u64>,
+    /// They are reachable, but their disks are stalled.
+    stalled: Vec<u64>,
+    /// It is unknown whether they are reachable.
+    unknown: Vec<u64>,
+    /// They have not reported, and may be running. They can also be in another list.
+    hidden: Vec<u64>,
+}
+
+impl Voters {
+    /// `held` is the newest report of the group.
+    fn quorum(&self, group: &Group, held: Option<&Held>, is_led: bool) -> QuorumState {
+        let suffice = |lists: &[&Vec<u64>]| {
+            let counts = |node: NodeId| lists.iter().any(|it| it.contains(&node.0));
+            // A leader may already use a newer configuration than the one that its successor would need.
+            let is_confirmed = held.is_some_and(|it| {
+                let mut reached = it.voters.iter().filter(|id| it.reached.contains(id));
+                it.reaches_quorum && reached.all(|id| counts(NodeId(*id)))
+            });
+            is_confirmed || if is_led { group.can_commit(counts) } else { group.has_quorum(counts) }
+        };
+        let may_be_led_elsewhere = !is_led && group.can_commit(|it| self.hidden.contains(&it.0));
+        if may_be_led_elsewhere {
+            QuorumState::Unknown
+        } else if suffice(&[&self.there]) {
+            QuorumState::Present
+        } else if suffice(&[&self.there, &self.unknown]) {
+            QuorumState::Unknown
+        } else if suffice(&[&self.there, &self.unknown, &self.stalled]) {
+            QuorumState::Stalled
+        } else {
+            QuorumState::Lost
+        }
+    }
+}
+
 impl Replicas {
     /// `planned` are the members that should hold the group. During a move the actual voters differ and count
-    /// instead: the leader reports them, and which of them it reaches.
+    /// instead: the leader reports them, and which of them it reaches. `intended` is the number of voters that the
+    /// group will have, if the caller knows it.
     fn of(
         group: u64,
         planned: &[u64],
+        intended: Option<usize>,
         status: Option<&ClusterStatus>,
         nodes: &[NodeHealth],
     ) -> Self {
         let held = status.and_then(|status| status.of(group));
         let reported = held.filter(|held| !held.voters.is_empty());
-        let voters = reported.map_or(planned, |held| &held.voters);
-        let quorums = held.and_then(|held| held.quorums.clone());
-        let quorums = quorums.unwrap_or_else(|| majorities(voters));
-        let joint = held.map(|held| held.joint.as_slice()).filter(|it| !it.is_empty());
-        let voter_sets = joint.unwrap_or(std::slice::from_ref(&quorums));
+        let mut configuration =
+            status.unwrap_or(&ClusterStatus::default()).configuration(group, planned);
         let is = |id: u64, has: fn(&NodeHealth) -> bool| {
             nodes.iter().any(|node| node.member.id == id && has(node))
         };
@@ -126,23 +170,6 @@ impl Replicas {
             status.is_some_and(|status| status.is_non_voting(id, group))
                 || group == DEFAULT && is(id, NodeHealth::has_no_vote)
         };
-        let there = voters.iter().filter(|id| is_there(**id) && !is_non_voting(**id));
-        let (stalled, there): (Vec<u64>, Vec<u64>) =
-            there.partition(|id| reported.is_some_and(|held| held.stalled.contains(id)));
-        let (full, usable): (Vec<u64>, Vec<u64>) =
-            there.iter().partition(|id| reported.is_some_and(|held| held.full.contains(id)));
-        let (behind, mut in_sync): (Vec<u64>, Vec<u64>) =
-            usable.iter().partition(|id| reported.is_some_and(|held| held.behind.contains(id)));
-        // These can acknowledge a write now: they hear a leader, keep up, and have a working disk with space.
-        in_sync.retain(|id| !is(*id, NodeHealth::has_no_leader));
-        let reaches = |from, to| status?.reaches(group, from, to);
-        let spare_at_best =
-            tolerated_losses(&in_sync, voter_sets, |from, to| reaches(from, to) != Some(false));
-        // An unreported link counts as working if one of its ends answers, because that end may still be creating its replica.
-        let answers = |id| is(id, |node| node.status.is_some());
-        let spare = tolerated_losses(&in_sync, voter_sets, |from, to| {
-            reaches(from, to).unwrap_or_else(|| answers(from) || answers(to))
-        });
         let leader = match held {
             None if group == DEFAULT => leader(nodes).unwrap_or_default(),
             _ => held.map_or(0, |held| held.leader),
@@ -150,30 +177,42 @@ impl Replicas {
         let led = leader != 0 && (held.is_none() || is_there(leader));
         // The leader may reach voters that one of its followers does not.
         let is_from_follower = led && status.is_some_and(|it| !it.holds(leader, group));
-        let is_unknown = |id: &u64| match reported {
-            Some(_) => is_from_follower && !is_there(*id),
-            None => is(*id, NodeHealth::has_no_usable_url) || is(*id, NodeHealth::may_run),
-        };
-        let unknown: Vec<u64> = voters.iter().copied().filter(is_unknown).collect();
-        let mut needed = if led { quorums.commit } else { quorums.elect.max(quorums.commit) };
-        if let Some(held) = held.filter(|it| it.reaches_quorum) {
-            needed = needed.min(weight(&quorums, &held.reached));
+        let cut_off = status.filter(|it| it.is_cut_off());
+        let mut voters = Voters::default();
+        let mut missing = Vec::new();
+        for id in reported.map_or(planned, |held| &held.voters).iter().copied() {
+            let is_hidden =
+                is(id, NodeHealth::may_run) || cut_off.is_some_and(|it| !it.has_reported(id));
+            voters.hidden.extend(is_hidden.then_some(id));
+            let is_unknown = match reported {
+                Some(_) => is_from_follower || is_hidden && (!led || cut_off.is_some()),
+                None => is_hidden || is(id, NodeHealth::has_no_usable_url),
+            };
+            let is_stalled = reported.is_some_and(|held| held.stalled.contains(&id));
+            if !is_there(id) || is_non_voting(id) {
+                voters.unknown.extend((is_unknown && !is_there(id)).then_some(id));
+                missing.extend(reported.map(|_| voter_name(id, nodes)));
+            } else if mutant!(ImpairedVoterCounts, is_stalled, false) {
+                voters.stalled.push(id);
+            } else {
+                voters.there.push(id);
+            }
         }
-        let configured = reported.iter().flat_map(|held| &held.voters);
-        let missing = configured.filter(|id| !is_there(**id) || is_non_voting(**id));
+        let quorum = voters.quorum(&configuration, held, led);
+        configuration.intended_voters = intended;
+        configuration
+            .available
+            .retain(|it| voters.there.contains(&it.0) && !is(it.0, NodeHealth::has_no_leader));
+        let is_full = |id: &u64| reported.is_some_and(|held| held.full.contains(id));
+        let is_behind = |id: &u64| reported.is_some_and(|held| held.behind.contains(id));
         Self {
             wanted: planned.len(),
-            present: there.len() + unknown.len() + stalled.len(),
-            needed,
-            missing: missing.map(|id| voter_name(*id, nodes)).collect(),
-            there: weight(&quorums, &there),
-            unknown: weight(&quorums, &unknown),
-            stalled: weight(&quorums, &stalled),
-            behind: !behind.is_empty(),
-            spare,
-            spare_at_best,
-            full: !full.is_empty(),
-            divided: spare_at_best < tolerated_losses(&in_sync, voter_sets, |_, _| true),
+            present: voters.there.len() + voters.unknown.len() + voters.stalled.len(),
+            quorum,
+            tolerance: Tolerance::new(group, configuration, status),
+            behind: voters.there.iter().any(|id| is_behind(id) && !is_full(id)),
+            full: voters.there.iter().any(is_full),
+            missing,
             led,
             read_only: held.is_some_and(|held| held.read_only),
         }
@@ -194,25 +233,23 @@ impl KeyspaceHealth {
     }
 
     /// Adds a shard to the counts.
-    fn add(&mut self, it: &Replicas) {
-        let needed = it.needed;
-        let perhaps = it.there + it.unknown;
-        let lost = perhaps < needed;
-        let unknown = it.there < needed && needed <= perhaps;
+    fn add(&mut self, it: Replicas) {
+        let lost = matches!(it.quorum, QuorumState::Lost | QuorumState::Stalled);
         self.shards += 1;
         self.lost += usize::from(lost);
-        self.stalled += usize::from(lost && needed <= perhaps + it.stalled);
-        self.unknown += usize::from(unknown);
+        self.stalled += usize::from(it.quorum == QuorumState::Stalled);
+        self.unknown += usize::from(it.quorum == QuorumState::Unknown);
         self.led += usize::from(it.led && !lost);
         self.under_replicated += usize::from(it.present < it.wanted);
         self.read_only += usize::from(it.read_only);
         self.behind += usize::from(it.behind);
         self.full += usize::from(it.full);
-        self.divided += usize::from(it.divided);
-        self.spare = self.spare.min(it.spare);
-        self.spare_at_best = self.spare_at_best.min(it.spare_at_best);
+        self.divided += usize::from(it.tolerance.is_divided());
+        self.spare = self.spare.min(it.tolerance.known.spare());
+        self.spare_at_best = self.spare_at_best.min(it.tolerance.at_best.spare());
+        self.groups.push(it.tolerance.known);
         if lost || !it.led {
-            self.awaited.extend(it.missing.iter().cloned());
+            self.awaited.extend(it.missing);
         }
     }
 
@@ -277,37 +314,35 @@ pub(super) fn default(
     cluster_status: Option<&ClusterStatus>,
 ) -> KeyspaceHealth {
     let mut health = KeyspaceHealth::new("default", protocol);
-    let voters = nodes.iter().filter(|node| node.votes()).map(|node| node.member.id);
-    let voters: Vec<u64> = voters.collect();
-    let mut replicas = Replicas::of(DEFAULT, &voters, cluster_status, nodes);
+    let mut replicas = Replicas::of(DEFAULT, &listed_voters(nodes), None, cluster_status, nodes);
     if protocol == FLEXIBLE_PROTOCOL && cluster_status.and_then(|it| it.of(DEFAULT)).is_none() {
         // Any quorums are possible: no loss is known to be safe, and a leader may commit without a majority.
-        replicas.spare = 0;
-        replicas.spare_at_best = 0;
-        if replicas.led {
-            replicas.unknown = replicas.needed;
+        replicas.tolerance = Tolerance::default();
+        if replicas.led && replicas.quorum != QuorumState::Present {
+            replicas.quorum = QuorumState::Unknown;
         }
     }
-    health.add(&replicas);
+    health.add(replicas);
     let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
     health.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
     health
 }
 
-/// The health of the metadata group, if it is known to have no leader, or other voters than `default`. Otherwise the
-/// health of `default` stands for it: a standby may have reported the metadata, and it monitors only some of the voters.
+/// The health of the metadata group.
 pub(super) fn metadata(
-    cluster_status: &ClusterStatus,
     nodes: &[NodeHealth],
-) -> Option<KeyspaceHealth> {
-    let held = cluster_status.of(METADATA).filter(|held| !held.voters.is_empty())?;
-    let has_same_voters = cluster_status.of(DEFAULT).is_some_and(|it| it.voters == held.voters);
-    if held.leader != 0 && held.joint.is_empty() && has_same_voters {
-        return None;
-    }
+    cluster_status: Option<&ClusterStatus>,
+) -> KeyspaceHealth {
     let mut health = KeyspaceHealth::new("the metadata", "");
-    health.add(&Replicas::of(METADATA, &[], Some(cluster_status), nodes));
-    Some(health)
+    let replicas = Replicas::of(METADATA, &listed_voters(nodes), None, cluster_status, nodes);
+    // `default` has the same voters, and reports those that are missing.
+    health.add(Replicas { wanted: 0, ..replicas });
+    health
+}
+
+/// The members that the member list shows as voters.
+pub(super) fn listed_voters(nodes: &[NodeHealth]) -> Vec<u64> {
+    nodes.iter().filter(|node| node.votes()).map(|node| node.member.id).collect()
 }
 
 /// The health of a keyspace other than `default`.
@@ -318,7 +353,10 @@ pub(super) fn sharded(
 ) -> KeyspaceHealth {
     let mut health = KeyspaceHealth::new(&keyspace.name, &keyspace.protocol);
     for Shard { group, nodes: planned, moving, .. } in &keyspace.shards {
-        health.add(&Replicas::of(*group, planned, Some(cluster_status), nodes));
+        // Members of release 0.2 do not report the intended size, and a smaller one is requested before it is planned.
+        let requested = Some(keyspace.replicas as usize).filter(|it| *it > 0);
+        let intended = requested.unwrap_or(usize::MAX).min(planned.len());
+        health.add(Replicas::of(*group, planned, Some(intended), Some(cluster_status), nodes));
         health.bytes += cluster_status.of(*group).map_or(0, |held| held.bytes);
         health.moving += usize::from(*moving);
     }

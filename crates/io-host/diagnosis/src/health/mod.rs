@@ -5,20 +5,23 @@ mod clusters;
 pub mod exposure;
 mod keyspace;
 mod node;
-mod quorum;
+mod tolerance;
 
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::upgrade::Upgrade;
+use base::{NodeId, mutant};
 pub use clusters::Responder;
 use exposure::{AwaitedBootstrap, ClusterExposure};
 pub use keyspace::{HealthState, KeyspaceHealth, lock_delay};
-use keyspace::{default, metadata, sharded};
+use keyspace::{default, listed_voters, metadata, sharded};
 use node::leader;
 pub use node::{NodeHealth, newest_with_leader};
-use proto::cause::condition::{MemberCondition, StatusError};
+use placement::tolerance::{Group, VoterSet};
+use proto::cause::condition::MemberCondition;
+pub use proto::cause::condition::StatusError;
 use proto::trimaranpb::Held;
-pub use quorum::FLEXIBLE_PROTOCOL;
 use std::collections::BTreeMap;
+pub use tolerance::FLEXIBLE_PROTOCOL;
 
 /// What to do if the members of two clusters are mixed up.
 pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
@@ -33,7 +36,7 @@ pub struct ClusterHealth {
     pub state: HealthState,
     /// How many arbitrary nodes can fail with the metadata and all shards still writable.
     pub spare: usize,
-    /// The upper bound of `spare`, which assumes that every unreported link works.
+    /// The upper bound of `spare`, which assumes that every unreported voter and link works.
     pub spare_at_best: usize,
     /// The problems, the worst first.
     pub problems: Vec<String>,
@@ -55,6 +58,60 @@ pub struct ClusterHealth {
     pub leaderless_metadata: Option<KeyspaceHealth>,
     /// The status of the shards; `None` if no member could report it.
     pub cluster_status: Option<ClusterStatus>,
+    /// Set if the members that respond are cut off from the rest of the cluster.
+    pub cut_off: Option<CutOff>,
+    /// What is known to work in the metadata group and in each shard.
+    pub groups: Vec<Group>,
+}
+
+/// The members that respond reach no leader, and the others could have a quorum without them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CutOff {
+    /// The names of the members that respond.
+    pub responding: Vec<String>,
+    /// The names of the voters that do not.
+    pub others: Vec<String>,
+}
+
+impl CutOff {
+    fn find(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> Option<Self> {
+        let is_cut_off = cluster_status.map_or_else(
+            || {
+                let may_run =
+                    |id: NodeId| nodes.iter().any(|it| it.member.id == id.0 && it.may_run());
+                let voters = VoterSet::majority(listed_voters(nodes).into_iter().map(NodeId));
+                nodes.iter().all(|it| it.status.is_none() || it.has_no_leader())
+                    && voters.has_quorum(may_run)
+            },
+            ClusterStatus::is_cut_off,
+        );
+        let responding = nodes.iter().filter(|it| it.status.is_some());
+        let responding: Vec<String> = responding.map(NodeHealth::name).collect();
+        let others = nodes.iter().filter(|it| it.status.is_none() && it.votes());
+        let others: Vec<String> = others.map(NodeHealth::name).collect();
+        (is_cut_off && !responding.is_empty() && !others.is_empty())
+            .then_some(Self { responding, others })
+    }
+
+    /// Names the members that are cut off, as in `n1 is cut off`.
+    pub fn subject(&self) -> String {
+        let verb = if self.responding.len() == 1 { "is" } else { "are" };
+        format!("{} {verb} cut off", self.responding.join(", "))
+    }
+
+    /// States both explanations, because the reports fit either.
+    pub fn problem(&self) -> String {
+        let others = self.others.join(", ");
+        format!("{} from {others}, which may be down or may be serving clients", self.subject())
+    }
+
+    /// How to find out which of them is true.
+    pub fn remedy(&self) -> String {
+        format!(
+            "run trimaran status on the machines of {}; start those that are stopped, and check the network to the others",
+            self.others.join(", ")
+        )
+    }
 }
 
 impl ClusterHealth {
@@ -68,22 +125,27 @@ impl ClusterHealth {
         if let Some(status) = &cluster_status {
             keyspaces.extend(status.keyspaces.iter().map(|it| sharded(it, status, &nodes)));
         }
-        let metadata = cluster_status.as_ref().and_then(|it| metadata(it, &nodes));
-        let groups = || keyspaces.iter().chain(&metadata);
-        let spare = groups().map(|it| it.spare).min().unwrap_or_default();
-        let spare_at_best = groups().map(|it| it.spare_at_best).min().unwrap_or_default();
-        // A change of the metadata's voters is no problem while it has a leader.
-        let is_led = cluster_status.as_ref().is_some_and(|it| it.is_led(METADATA));
-        let metadata = metadata.filter(|_| !is_led);
-        let mut problems: Vec<String> =
-            keyspaces.iter().chain(&metadata).flat_map(KeyspaceHealth::problems).collect();
+        let metadata = metadata(&nodes, cluster_status.as_ref());
+        let all =
+            || keyspaces.iter().chain(mutant!(ToleranceIgnoresMetadata, Some(&metadata), None));
+        let spare = all().map(|it| it.spare).min().unwrap_or_default();
+        let spare_at_best = all().map(|it| it.spare_at_best).min().unwrap_or_default();
+        let groups = all().flat_map(|it| it.groups.clone()).collect();
+        let cut_off = CutOff::find(&nodes, cluster_status.as_ref());
+        let mut problems = Vec::from_iter(cut_off.as_ref().map(CutOff::problem));
+        problems.extend(keyspaces.iter().flat_map(KeyspaceHealth::problems));
+        let held = cluster_status.as_ref().and_then(|it| it.of(METADATA));
+        let is_leaderless = held.is_some_and(|it| it.leader == 0 && !it.voters.is_empty());
+        if is_leaderless {
+            problems.extend(metadata.problems());
+        } else if metadata.full > 0 && keyspaces.iter().all(|it| it.full == 0) {
+            // Other faults of its voters show in `default`, or in the lines about the members.
+            problems.push(format!("{}: a replica has no disk space", metadata.name));
+        }
+        let metadata = is_leaderless.then_some(metadata);
         problems.extend(lost_zones(&nodes).map(|zone| format!("no member in zone {zone} answers")));
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
-        let lags =
-            |node: &&NodeHealth| cluster_status.as_ref().is_some_and(|it| it.lags(node.member.id));
-        let lagging =
-            nodes.iter().filter(|it| it.status.is_some() && !it.has_diverged()).filter(lags);
-        problems.extend(lagging.map(|node| format!("{} is more than 5 s behind", node.name())));
+        problems.extend(left_behind(&nodes, cluster_status.as_ref()));
         problems.extend(errors(&nodes));
         let is_stale = cluster_status.as_ref().is_none_or(|it| it.is_stale);
         if cluster_status.is_none() {
@@ -95,7 +157,7 @@ impl ClusterHealth {
         let locked =
             cluster_status.as_ref().and_then(AwaitedBootstrap::find).filter(|it| it.are_acls_lost);
         problems.extend(locked.as_ref().map(|it| it.problem().into()));
-        let least = if is_stale || metadata.is_some() {
+        let least = if is_stale || metadata.is_some() || cut_off.is_some() {
             HealthState::Unknown
         } else if problems.is_empty() {
             HealthState::Healthy
@@ -103,8 +165,11 @@ impl ClusterHealth {
             HealthState::Degraded
         };
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
-        let hint = match locked {
-            Some(locked) if state == HealthState::Degraded => Some(locked.remedy),
+        let move_remedy = nodes.iter().find_map(|it| it.awaited_move()?.remedy);
+        let hint = match (locked, move_remedy, &cut_off) {
+            (_, Some(remedy), _) => Some(remedy.to_owned()),
+            (_, _, Some(cut_off)) => Some(cut_off.remedy()),
+            (Some(locked), ..) if state == HealthState::Degraded => Some(locked.remedy),
             _ => hint(state, &nodes),
         };
         Self {
@@ -121,6 +186,8 @@ impl ClusterHealth {
             keyspaces,
             leaderless_metadata: metadata,
             cluster_status,
+            cut_off,
+            groups,
         }
     }
 
@@ -188,9 +255,14 @@ impl ClusterHealth {
         names.chain(removed.iter().map(|id| format!("{id:x}"))).collect()
     }
 
-    /// Whether [`Self::spare`] could be higher, because neither end of some link can be queried.
+    /// Whether [`Self::spare`] could be higher, because some voter has not reported its replica.
     pub const fn may_have_more_spare(&self) -> bool {
         self.spare_at_best > self.spare
+    }
+
+    /// Whether the metadata and all shards are known to stay writable if these members fail together.
+    pub fn survives(&self, is_lost: impl Fn(u64) -> bool) -> bool {
+        self.groups.iter().all(|group| group.survives(|node| is_lost(node.0)))
     }
 
     /// The leader of `default`, if it answers or other members hear it.
@@ -239,6 +311,29 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     })
 }
 
+/// The members that respond, but have lost the leader or do not keep up with it.
+fn left_behind(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> Vec<String> {
+    let leader = leader(nodes).and_then(|id| nodes.iter().find(|it| it.member.id == id));
+    let mut problems = Vec::new();
+    for node in nodes {
+        // These say themselves why they do not follow.
+        if node.status.is_none() || node.has_diverged() || node.awaited_move().is_some() {
+            continue;
+        }
+        let id = node.member.id;
+        let unreached = leader.filter(|leader| {
+            let reaches = cluster_status.and_then(|it| it.reaches(METADATA, id, leader.member.id));
+            node.has_no_leader() && reaches == Some(false)
+        });
+        if let Some(leader) = unreached {
+            problems.push(format!("{} is cut off from the leader, {}", node.name(), leader.name()));
+        } else if cluster_status.is_some_and(|it| it.lags(id)) {
+            problems.push(format!("{} is more than 5 s behind", node.name()));
+        }
+    }
+    problems
+}
+
 /// The zones in which every member is silent.
 fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
     let mut answers: BTreeMap<&str, bool> = BTreeMap::new();
@@ -252,9 +347,12 @@ fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
 fn errors(nodes: &[NodeHealth]) -> Vec<String> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
-        for error in node.status.iter().flat_map(|status| &status.errors) {
-            let mut named = error.clone();
-            if let MemberCondition::Alarm { member, kind } = StatusError::read(error).condition
+        for error in node.error_texts() {
+            // The remedy for a move becomes the hint.
+            let read = StatusError::read(error);
+            let is_move = read.condition == MemberCondition::AwaitsMove;
+            let mut named = if is_move { read.problem } else { error }.to_owned();
+            if let MemberCondition::Alarm { member, kind } = read.condition
                 && let Some(raiser) = nodes.iter().find(|it| it.member.id == member)
             {
                 named = format!("{} alarm:{kind}", raiser.name());
@@ -333,10 +431,16 @@ mod tests {
         Held { group, leader: reached[0], voters, reached, ..Held::default() }
     }
 
+    /// The verdict if the members that respond agree with these reports.
     fn judged(
         nodes: Vec<NodeHealth>,
         cluster_status: Option<ClusterStatus>,
     ) -> (HealthState, usize, Vec<String>) {
+        let voters = listed_voters(&nodes);
+        let responding =
+            Vec::from_iter(nodes.iter().filter(|it| it.status.is_some()).map(|it| it.member.id));
+        let cluster_status =
+            cluster_status.map(|it| it.with_remaining_reports(&voters, &responding));
         let health = ClusterHealth::new(nodes, "raft", cluster_status);
         (health.state, health.spare, health.problems)
     }
@@ -408,7 +512,16 @@ mod tests {
         let mut voters = [outgoing, incoming].concat();
         voters.sort_unstable();
         voters.dedup();
-        let joint = vec![quorum::majorities(outgoing), quorum::majorities(incoming)];
+        let majorities = |ids: &[u64]| {
+            let needed = ids.len() as u32 / 2 + 1;
+            Quorums {
+                elect: needed,
+                commit: needed,
+                members: ids.into(),
+                weights: vec![1; ids.len()],
+            }
+        };
+        let joint = vec![majorities(outgoing), majorities(incoming)];
         Held { joint, ..led(group, &voters, &voters) }
     }
 
@@ -441,7 +554,12 @@ mod tests {
             ClusterHealth::new(nodes(3, 3), "raft", Some(status))
         };
         assert_eq!(with(led(METADATA, &all, &all)).sentence(), "healthy: any one node can be lost");
-        assert_eq!(with(led(METADATA, &all, &[1])).spare, 1, "`default` has the same voters");
+        // The metadata was skipped whenever `default` had the same voters.
+        let behind = with(Held { behind: vec![3], ..led(METADATA, &all, &all) });
+        assert_eq!(behind.sentence(), "degraded: no node can be lost");
+        let full = with(Held { full: vec![3], ..led(METADATA, &all, &all) });
+        assert_eq!(full.sentence(), "degraded: no node can be lost");
+        assert_eq!(full.problems, ["the metadata: a replica has no disk space"]);
         for metadata in [led(METADATA, &[1, 2], &all), changing(METADATA, &[1, 2], &all)] {
             let health = with(metadata);
             assert_eq!(health.sentence(), "healthy: no node can be lost");
@@ -494,11 +612,71 @@ mod tests {
     #[test]
     fn a_link_counts_only_if_one_of_its_ends_has_reported_it() {
         let mut status = planned(&[1, 2, 3]);
-        status.add(vec![led(DEFAULT, &[1, 2, 3], &[1, 2, 3])], Some(1));
-        status.add(vec![led(2, &[1, 2, 3], &[1, 2, 3])], Some(1));
+        for group in [METADATA, DEFAULT, 2] {
+            status.add(vec![led(group, &[1, 2, 3], &[1, 2, 3])], Some(1));
+        }
         assert!(status.broken_links().is_empty());
         let health = ClusterHealth::new(nodes(3, 1), "raft", Some(status));
         assert_eq!(health.sentence(), "degraded: it is unknown whether a node can be lost");
+    }
+
+    /// Three members, which all respond. `edit` changes the report of each, and `orders` wants so many replicas.
+    fn reported(replicas: u32, edit: impl Fn(u64, &mut KeyspacesResponse)) -> ClusterHealth {
+        let all = [1, 2, 3];
+        let mut status = planned(&all);
+        status.keyspaces[0].replicas = replicas;
+        for id in all {
+            let metadata = Some(led(METADATA, &all, &all));
+            let held = vec![led(DEFAULT, &all, &all), led(2, &all, &all)];
+            let mut report = KeyspacesResponse { metadata, held, ..Default::default() };
+            edit(id, &mut report);
+            status.add_report(id, report);
+        }
+        ClusterHealth::new(nodes(3, 3), "raft", Some(status))
+    }
+
+    /// The link between n2 and n3 counted as working, although neither had reported it.
+    #[test]
+    fn a_member_that_responds_but_has_not_reported_a_shard_does_not_count() {
+        assert_eq!(reported(3, |_, _| ()).spare, 1);
+        let health = reported(3, |id, report| report.held.retain(|it| id == 1 || it.group != 2));
+        assert_eq!(health.sentence(), "healthy: it is unknown whether a node can be lost");
+    }
+
+    #[test]
+    fn a_requested_shrink_lowers_the_fault_tolerance_before_it_begins() {
+        assert_eq!(reported(2, |_, _| ()).spare, 0);
+        // Only one member has applied the removal of a voter so far.
+        let removal = |id, report: &mut KeyspacesResponse| {
+            report.held[0].intended_voters = if id == 2 { 2 } else { 3 };
+        };
+        assert_eq!(reported(3, removal).spare, 0);
+    }
+
+    /// Release 0.1 reports neither the metadata nor joint configurations.
+    #[test]
+    fn the_fault_tolerance_is_unknown_with_members_of_release_0_1() {
+        let health = reported(3, |_, report| report.metadata = None);
+        assert_eq!(health.sentence(), "healthy: it is unknown whether a node can be lost");
+    }
+
+    /// It said "no quorum: some or all keys cannot be written" while the others served.
+    #[test]
+    fn a_member_that_is_cut_off_does_not_declare_the_cluster_down() {
+        // A leader takes a moment to step down.
+        for leader in [0, 1] {
+            let held = |group| Held { leader, ..led(group, &[1, 2, 3, 4, 5], &[1]) };
+            let health = seen_by_n1(held(METADATA), held(DEFAULT));
+            assert!(
+                health.sentence().starts_with("unknown: n1 is cut off"),
+                "{}",
+                health.sentence()
+            );
+            assert!(health.hint.unwrap().contains("on the machines of n2, n3, n4, n5"));
+        }
+        let held = |group| Held { leader: 0, ..led(group, &[1, 2], &[1]) };
+        let of_two = seen_by_n1(held(METADATA), held(DEFAULT));
+        assert_eq!(of_two.state, HealthState::NoQuorum, "n2 cannot serve alone");
     }
 
     /// Two of three logs were damaged, and the advice was to wait.
@@ -555,7 +733,9 @@ mod tests {
         young[1..].iter_mut().for_each(|node| node.member.client_urls.clear());
         assert_eq!(judged(young.clone(), None).0, HealthState::Unknown);
         let mut cluster_status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
-        cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));
+        for group in [METADATA, DEFAULT] {
+            cluster_status.add(vec![led(group, &[1, 2, 3], &[2, 1, 3])], Some(1));
+        }
         let (state, spare, problems) = judged(young, Some(cluster_status));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
         assert_eq!(problems[0], "n2 has no known client URL");
@@ -638,7 +818,7 @@ mod tests {
         nodes[0].status = None;
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1, 2, 3])));
         assert_eq!(state, HealthState::NoLeader);
-        assert_eq!(problems[0], "default: no leader");
+        assert_eq!(problems[0], "default: no leader; it waits for n1");
         assert!(problems.contains(&"orders: no leader".into()), "{problems:?}");
     }
 
@@ -681,13 +861,15 @@ mod tests {
             let reached: Vec<u64> = (1..=up).collect();
             let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
             let held = Held { leader, quorums, ..led(DEFAULT, &[1, 2, 3, 4, 5], &reached) };
-            status.add(vec![held], Some(1));
+            status.add(vec![Held { group: METADATA, ..held.clone() }, held], Some(1));
+            let status = status.with_remaining_reports(&[1, 2, 3, 4, 5], &reached);
             let health = ClusterHealth::new(nodes(5, up), "paxos", Some(status));
             (health.state, health.spare)
         };
         assert_eq!(with(5, (4, 2), &[1; 5], 1), (HealthState::Healthy, 1));
         assert_eq!(with(2, (4, 2), &[1; 5], 1), (HealthState::Degraded, 0));
-        assert_eq!(with(3, (4, 2), &[1; 5], 0), (HealthState::NoQuorum, 0));
+        assert_eq!(with(3, (4, 2), &[1; 5], 0), (HealthState::Unknown, 0), "two can commit");
+        assert_eq!(with(3, (4, 3), &[1; 5], 0), (HealthState::NoQuorum, 0));
         assert_eq!(with(5, (4, 4), &[3, 1, 1, 1, 1], 1), (HealthState::Healthy, 1));
         assert_eq!(with(2, (4, 4), &[3, 1, 1, 1, 1], 1), (HealthState::Degraded, 0));
         let unreported = ClusterHealth::new(nodes(5, 2), "paxos", None);

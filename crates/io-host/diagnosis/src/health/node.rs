@@ -93,9 +93,24 @@ impl NodeHealth {
         self.reports(MemberCondition::Diverged)
     }
 
-    /// The errors that its status lists.
+    /// The errors that its status lists. A member that waits at a new address says why, and the symptoms are left out: it
+    /// has no leader, and in release 0.2 it checks its new certificate against its old address.
+    pub(super) fn error_texts(&self) -> impl Iterator<Item = &str> {
+        let all = self.status.iter().flat_map(|status| &status.errors).map(String::as_str);
+        let is_move = |text: &str| StatusError::read(text).condition == MemberCondition::AwaitsMove;
+        let is_moving = all.clone().any(is_move);
+        all.filter(move |text| {
+            let is_symptom = matches!(
+                StatusError::read(text).condition,
+                MemberCondition::NoLeader | MemberCondition::RefusesOwnCertificate
+            );
+            !(is_moving && is_symptom)
+        })
+    }
+
+    /// The same errors, parsed.
     pub(crate) fn errors(&self) -> impl Iterator<Item = StatusError<'_>> {
-        self.status.iter().flat_map(|status| &status.errors).map(|it| StatusError::read(it))
+        self.error_texts().map(StatusError::read)
     }
 
     /// Whether its status lists this condition.
@@ -107,6 +122,12 @@ impl NodeHealth {
     pub fn awaited_admission(&self) -> Option<StatusError<'_>> {
         self.errors()
             .find(|it| it.condition == MemberCondition::AwaitsAdmission && self.has_no_leader())
+    }
+
+    /// Its error, if it runs at a new address at which its peers have not admitted it. It has no links meanwhile, which
+    /// explains all its other symptoms.
+    pub(crate) fn awaited_move(&self) -> Option<StatusError<'_>> {
+        self.errors().find(|it| it.condition == MemberCondition::AwaitsMove)
     }
 
     /// Whether it responds and knows no leader.

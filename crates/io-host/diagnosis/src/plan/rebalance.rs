@@ -75,7 +75,8 @@ pub fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<
             let old = cluster_status.names(&shard.nodes);
             let new = cluster_status.names(&to);
             if old != new {
-                let can_move = cluster_status.shard_layout(shard).has_majority(is_up);
+                let can_move =
+                    cluster_status.configuration(shard.group, &shard.nodes).has_quorum(is_up);
                 let remark = if can_move { "" } else { " (once it has a majority again)" };
                 let _ = writeln!(text, "{name}: {old} -> {new}{remark}");
             }

@@ -24,6 +24,7 @@ pub(crate) fn failure(response: &Response) -> Option<Status> {
             response.refusal().map(consul_status)
         }
         Response::Unchanged(why) => Some(member_status(*why)),
+        Response::Blocked(blocked) => Some(blocked_status(blocked)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),
         Response::RevocationPending(shards) => Some(pending_status(shards)),
@@ -86,6 +87,26 @@ pub(crate) const fn member_status(why: MemberError) -> Status {
         MemberError::ListChanging => Status::LIST_CHANGING,
         MemberError::ListWithoutQuorum => Status::LIST_WITHOUT_QUORUM,
     }
+}
+
+/// The error of a membership change that waits for a particular member.
+///
+/// Released clients recognize the error by its first words, so those stay. The rest of the usual text is advice to
+/// repeat the call, which would not help.
+pub(crate) fn blocked_status(blocked: &node::event::BlockedChange) -> Status {
+    let status = member_status(blocked.why);
+    let text = match blocked.why {
+        MemberError::UnderWay => {
+            format!("etcdserver: the change of members is under way: stop no member yet; {blocked}")
+        }
+        MemberError::HoldsShards => {
+            format!(
+                "etcdserver: member still holds shards, and the removal cannot finish: {blocked}"
+            )
+        }
+        _ => format!("{}: {blocked}", status.text),
+    };
+    Status { text: text.into(), ..status }
 }
 
 pub(crate) const fn users_status(why: UsersError) -> Status {

@@ -62,9 +62,11 @@ pub(crate) async fn keep_rehearsing(probe: Probe) {
         let Ok((_, members)) = probe.members().await else { continue };
         let me = dispatcher.header().member_id;
         let Some(own) = members.iter().find(|it| it.id == me) else { continue };
+        // After a move, the metadata has the old URLs for a while. The new certificate need not cover those.
+        let Some(urls) = current_urls(&probe, &own.peer_urls) else { continue };
         // Nobody dials a member that is alone, or a wildcard.
         let is_dialled = |url: &&String| members.len() > 1 && !is_wildcard(url);
-        let urls = Vec::from_iter(own.peer_urls.iter().filter(is_dialled).cloned());
+        let urls = Vec::from_iter(urls.iter().filter(is_dialled).cloned());
         let outcome = rehearse(&dispatcher.peer_tls, &urls);
         let was_refused = is_refused.set(outcome.is_err().into()) != 0;
         if let Err(Refused::Server(why) | Refused::Client(why)) = outcome
@@ -76,6 +78,13 @@ pub(crate) async fn keep_rehearsing(probe: Probe) {
             );
         }
     }
+}
+
+/// The peer URLs at which this node runs or waits to be admitted; `None` while the metadata is about to record them.
+fn current_urls(probe: &Probe, recorded: &[String]) -> Option<Vec<String>> {
+    let machine = probe.dispatcher.node_view().starter.machine();
+    let recorded = machine.runs_at(recorded).then_some(recorded);
+    machine.unrecorded_urls().or(recorded).map(<[_]>::to_vec)
 }
 
 fn rehearse(tls: &PeerTls, urls: &[String]) -> Result<(), Refused> {

@@ -80,11 +80,12 @@ async fn ping(tls: &PeerTls, url: &str) -> Option<AskOutcome> {
     Some(timeout(PING_TIMEOUT, ask(tls, &Target::new(url), &question)).await.ok()?.outcome)
 }
 
-/// Those of these members that answer at a peer URL under their own ids, and are not about to stop. It returns early with `enough`.
+/// Those of these members that answer at a peer URL under their own ids, and are not about to stop. It returns as soon
+/// as they `suffice`.
 pub(crate) async fn ping_members(
     tls: &PeerTls,
     members: &[Member],
-    enough: usize,
+    suffice: impl Fn(&BTreeSet<NodeId>) -> bool,
 ) -> BTreeSet<NodeId> {
     let mut attempts = FuturesUnordered::new();
     for member in members {
@@ -97,7 +98,7 @@ pub(crate) async fn ping_members(
         }
     }
     let mut answered = BTreeSet::new();
-    while answered.len() < enough
+    while !suffice(&answered)
         && let Some(node) = attempts.next().await
     {
         answered.extend(node);

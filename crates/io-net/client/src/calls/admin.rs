@@ -29,17 +29,36 @@ macro_rules! calls {
     )+};
 }
 
+/// Implements [`Call`] for the requests that wait until the replication groups have followed.
+macro_rules! membership_changes {
+    ($($(#[$doc:meta])* $stub:ident::$method:ident($request:ty) -> $response:ty;)+) => {$(
+        $(#[$doc])*
+        impl Call for $request {
+            type Response = $response;
+
+            async fn send(self, client: &Client) -> Result<$response, Error> {
+                client.change_members(rpc!($stub::$method(Clone::clone(&self)))).await
+            }
+        }
+    )+};
+}
+
+membership_changes! {
+    /// Removes a member permanently.
+    ClusterClient::member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
+    /// Promotes a learner to a voter.
+    ClusterClient::member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
+    /// Marks a member as draining, so that its shards move away, or clears the mark.
+    KeyspacesClient::drain(own::DrainRequest) -> own::KeyspacesResponse;
+}
+
 calls! {
     /// Lists the members. Unless it is `linearizable`, it works without a leader.
     SlowRead ClusterClient::member_list(wire::MemberListRequest) -> wire::MemberListResponse;
     /// Adds a member. Its node must be started afterwards.
     IfDeclined ClusterClient::member_add(wire::MemberAddRequest) -> wire::MemberAddResponse;
-    /// Removes a member permanently.
-    IfDeclined ClusterClient::member_remove(wire::MemberRemoveRequest) -> wire::MemberRemoveResponse;
     /// Updates a member's peer URLs.
     IfDeclined ClusterClient::member_update(wire::MemberUpdateRequest) -> wire::MemberUpdateResponse;
-    /// Promotes a learner to a voter.
-    IfDeclined ClusterClient::member_promote(wire::MemberPromoteRequest) -> wire::MemberPromoteResponse;
 
     /// Grants a lease. The server picks the id if none is given. Unlike [`Client::lease`], it is not renewed.
     IfDeclined LeaseClient::lease_grant(wire::LeaseGrantRequest) -> wire::LeaseGrantResponse;
@@ -99,8 +118,6 @@ calls! {
     IfDeclined KeyspacesClient::create(own::CreateKeyspaceRequest) -> own::KeyspacesResponse;
     /// Deletes a keyspace, with everything in it.
     IfDeclined KeyspacesClient::remove(own::RemoveKeyspaceRequest) -> own::KeyspacesResponse;
-    /// Marks a member as draining, so that its shards move away, or clears the mark.
-    IfDeclined KeyspacesClient::drain(own::DrainRequest) -> own::KeyspacesResponse;
     /// Begins or ends the maintenance of a member. Meanwhile it keeps its vote and its shards, however long it is down.
     IfDeclined KeyspacesClient::offline(own::OfflineRequest) -> own::KeyspacesResponse;
     /// Sets the number of replicas of each shard of a keyspace.

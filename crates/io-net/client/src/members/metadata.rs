@@ -23,8 +23,8 @@ pub(crate) struct CallMetadata {
     number: Option<MetadataValue<Ascii>>,
     consistency: Option<MetadataValue<Ascii>>,
     session: Option<MetadataValue<Ascii>>,
-    /// Whether the server may wait for a weak level without a limit, so that it needs the deadline to say that the
-    /// level was not met.
+    /// Whether the server needs the deadline to say in time what it is waiting for: a weak level without a limit, or
+    /// a membership change.
     needs_deadline: bool,
     timeout: Option<MetadataValue<Ascii>>,
     /// The credentials for password authentication.
@@ -62,6 +62,11 @@ impl CallMetadata {
     /// made invalid must not fail other calls.
     pub(crate) fn in_session(self) -> Self {
         Self { session: Some(MetadataValue::from_static("")), ..self }
+    }
+
+    /// Tells the server the deadline of each attempt.
+    pub(crate) fn with_deadline(self) -> Self {
+        Self { needs_deadline: true, ..self }
     }
 
     /// Adds the levels of a read, and the session's token if one of them needs it.

@@ -44,6 +44,17 @@ impl Client {
         Ok(*message.downcast().expect("the call returns its own type of message"))
     }
 
+    /// Requests a membership change. The member holds the request while the change is in progress, and says shortly
+    /// before the deadline what it is waiting for.
+    pub(crate) async fn change_members<T, F: Future<Output = RpcResult<T>>>(
+        &self,
+        call: impl Fn(MemberConnection) -> F,
+    ) -> Result<T, Error> {
+        let plan = CallPlan::new(Placement::Sticky, Repeat::IfDeclined);
+        let metadata = self.context.metadata.clone().with_deadline();
+        Ok(self.run(plan, &metadata, &call).await?.value.into_inner())
+    }
+
     /// Has no type parameters, so that the retries are compiled once, and not for each of fifty requests.
     fn unary_erased<'a>(
         &'a self,

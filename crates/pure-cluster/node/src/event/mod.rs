@@ -5,9 +5,9 @@ mod start_status;
 
 use crate::job::{Job, JobDone, JobKind};
 pub use crate::request::response::{
-    Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load, MoveObstacle, NO_TERM, Queues,
-    Response, Served, ShardName, ShardStatus, StalledMove, Status, ValueCounts, VersionStatus,
-    WatchEvent,
+    BlockedChange, ChangeObstacle, Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load,
+    MoveObstacle, NO_TERM, Queues, Response, Served, ShardName, ShardStatus, StalledMove, Status,
+    ValueCounts, VersionStatus, WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;

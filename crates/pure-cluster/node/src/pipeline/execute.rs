@@ -13,6 +13,7 @@ use crate::host::groups::Groups;
 use crate::host::groups::survivor::SurvivingLog;
 use crate::host::quota::out_of_memory;
 use crate::host::space::{alarm, blocking_full_disks, copy_size};
+use crate::host::status::tolerance::intended_voters;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
@@ -503,6 +504,7 @@ fn shard_status(
         behind: replica.lagging_voters(now),
         full: host.disk.space.full_of(host.own.me, group, members),
         voter_sets: members.voter_sets().cloned().collect(),
+        intended_voters: intended_voters(host, group),
         load: host.meter.per_second(now, group),
         stalled_move: replica
             .move_wait

@@ -163,7 +163,8 @@ impl<Q: Into<Query>> From<Q> for StateQuery {
 /// A requested membership change.
 ///
 /// A promotion, removal, drain or reconfiguration succeeds when every affected group has committed it. If the deadline
-/// comes first, the response is [`metadata::member::MemberError::UnderWay`].
+/// comes first, the response is [`metadata::member::MemberError::UnderWay`], or
+/// [`response::Response::Blocked`] if the change waits for a particular member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberChange {
     /// Add a node under a new id. Once it has started and caught up, it gets a vote if one is free.
@@ -190,7 +191,8 @@ pub enum MemberChange {
     Promote(NodeId),
     /// Remove a member permanently.
     Remove(NodeId),
-    /// Begin the removal of a member, if enough others stay. The response comes when that is recorded. It is for a node that
+    /// Begin the removal of a member, if enough others stay. The response comes when that is recorded, unless another
+    /// member blocks it. It is for a node that
     /// removes itself: that node learns of the end by [`crate::event::Halt::Removed`].
     Retire {
         /// Which member.

@@ -87,6 +87,8 @@ pub enum Response {
     Exported(Box<Exported>),
     /// The users have changed, but these shards have no leader, and may still accept what the change forbids.
     RevocationPending(Vec<ShardName>),
+    /// A membership change is not complete, and waits for a particular member.
+    Blocked(Box<BlockedChange>),
     /// This node's replicas: that of the metadata, then those of shards.
     Shards(Vec<ShardStatus>),
     /// What this node has served of each keyspace, `default` first.
@@ -121,6 +123,63 @@ pub enum Response {
     Done,
     /// The request failed, or its outcome is unknown.
     Error(RequestError),
+}
+
+/// A membership change that cannot finish before something happens to one member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BlockedChange {
+    /// The state of the request: [`MemberError::UnderWay`], [`MemberError::HoldsShards`] or
+    /// [`MemberError::ListChanging`].
+    pub why: MemberError,
+    /// The member that the change waits for.
+    pub member: Member,
+    /// What is wrong with that member.
+    pub obstacle: ChangeObstacle,
+}
+
+/// Why a member holds up a membership change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ChangeObstacle {
+    /// It is due to get a vote, and has stopped responding before it had copied the data.
+    NewMemberDown,
+    /// It is due to get a vote, and is still copying the data.
+    NewMemberCopying,
+    /// The change needs its vote or a replica on it, and it does not respond.
+    Down,
+    /// It must store a replica, and its disk or memory is full, or its disk is stalled.
+    CannotStore,
+    /// An earlier request to remove or demote it is not complete.
+    StillLeaving,
+}
+
+/// Names the member, and says how to unblock the change.
+impl core::fmt::Display for BlockedChange {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        let Member { id, name, peer_urls, .. } = &self.member;
+        let id = id.0;
+        if name.is_empty() {
+            write!(f, "it is blocked by the member at {}, ", peer_urls.join(","))?;
+        } else {
+            write!(f, "it is blocked by {name}, ")?;
+        }
+        let (problem, fix) = match self.obstacle {
+            ChangeObstacle::NewMemberDown => {
+                ("a new member that stopped responding before it had copied the data", "start it")
+            }
+            ChangeObstacle::NewMemberCopying => {
+                ("a new member that is still copying the data", "wait for the copy")
+            }
+            ChangeObstacle::Down => ("which is needed and does not respond", "start it"),
+            ChangeObstacle::CannotStore => (
+                "which cannot store a replica because it is full or its disk is stalled",
+                "free space on it or repair its disk",
+            ),
+            ChangeObstacle::StillLeaving => {
+                return f.write_str("which is still leaving; try: trimaran status --wait");
+            }
+        };
+        write!(f, "{problem}; try: {fix}, or remove it: trimaran member remove {id:016x}")
+    }
 }
 
 /// A shard as operators know it.
@@ -314,6 +373,8 @@ pub struct ShardStatus {
     pub full: Vec<NodeId>,
     /// The weights and thresholds of `voters`. During a change there are two sets, and a quorum of each is needed.
     pub voter_sets: Vec<Voters>,
+    /// How many voters the group will have after the changes that were requested; `None` if this node cannot tell.
+    pub intended_voters: Option<usize>,
     /// What this replica has lately served, per second.
     pub load: Load,
     /// Set if the shard's move has taken no step for long.
@@ -373,6 +434,10 @@ pub struct KeyspaceStatus {
     pub voters: Vec<NodeId>,
     /// The old and the new voters that this node does not reach. Empty if it has no replica.
     pub unreached: Vec<NodeId>,
+    /// What this node knows about the quorums of the metadata group, of `default` and of the keyspace's only shard.
+    /// Empty if the keyspace has several shards. The node cannot see the links between other voters, and assumes that
+    /// they work.
+    pub groups: Vec<placement::tolerance::Group>,
     /// Set if this node leads its first shard.
     pub followers: Option<FollowerCounts>,
     /// This member is not known to vote in every group in which it should, of whichever keyspace. No signal of

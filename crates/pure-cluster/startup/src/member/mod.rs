@@ -29,6 +29,7 @@ use node::lane::boot::Origin;
 use node::peer::hello::Hello;
 pub use peers::LinkRefusal;
 use peers::PeerTracker;
+use placement::tolerance::majority;
 
 /// After so long without a leader, a node says why its configuration cannot be obeyed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
@@ -464,7 +465,12 @@ impl RunningMember {
         if let Some(moving) = &mut self.moving {
             moving.on_response(
                 hello.node,
-                PeerResponse { check, asked, waits_at: is_moving.then(|| url.clone()) },
+                PeerResponse {
+                    check,
+                    asked,
+                    waits_at: is_moving.then(|| url.clone()),
+                    refusal: answer.refusal.clone(),
+                },
             );
         }
     }
@@ -499,7 +505,7 @@ impl RunningMember {
         } else if matches!(report.check, CopyCheck::Superseded | CopyCheck::Stale) {
             cx.log(LogLevel::Warning, format!("{url} knows another directory of this member, so writes may be lost; try: stop this node, keep both directories, and run `trimaran doctor`"));
         } else if report.check == CopyCheck::Untrusted {
-            cx.log(LogLevel::Info, format!("{url} does not accept the certificate for this member's address until its configuration names that"));
+            cx.log(LogLevel::Info, format!("{url} does not know this member at its new address, and the certificate does not cover the old one"));
         } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
             && !answer.peer_url.is_empty()
             && !is_wildcard(&answer.peer_url)
@@ -606,7 +612,11 @@ impl RunningMember {
         let is_stuck = self.led.is_none()
             && self.leaderless_for(cx) >= EXPLAIN_AFTER
             && cx.met().len() < configured;
-        (is_stuck && (1..=voters / 2).contains(&configured)).then(|| StartProblem {
+        // The first member of a cluster that has grown never named the others. If it cannot reach them, it is cut off.
+        let named_at_first =
+            cx.record.voters().into_iter().filter(|it| self.origin.lists(*it)).count();
+        let has_shrunk = configured < named_at_first;
+        (is_stuck && has_shrunk && (1..majority(voters)).contains(&configured)).then(|| StartProblem {
             what: format!(
                 "this member's configuration names {configured} of the cluster's {voters} voters, but a file removes no member. \
                  Start the others, and then remove them. Only if they are gone for good: stop this node, make it a cluster \

@@ -11,6 +11,8 @@ use alloc::vec::Vec;
 use base::{NodeId, Time, mutant};
 use core::time::Duration;
 use model::servers::address_of;
+use placement::tolerance::majority;
+use proto::cause::condition::AWAITS_MOVE;
 
 /// For how long an answer counts, from the time of its question.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
@@ -36,6 +38,8 @@ pub(super) struct PeerResponse {
     pub(super) asked: Time,
     /// Where it has answered, if it has moved too and waits.
     pub(super) waits_at: Option<String>,
+    /// Why it has rejected this node's certificate without looking at the request; empty if it has not.
+    pub(super) refusal: String,
 }
 
 #[derive(PartialEq, Eq, Debug)]
@@ -92,6 +96,12 @@ impl PendingMove {
     fn peer_reporting(&self, cx: &StartContext, check: CopyCheck) -> Option<String> {
         let (id, _) = self.responses.iter().find(|(_, it)| it.check == check)?;
         Some(name_of(cx, *id))
+    }
+
+    /// A peer that rejects this node's certificate at any address, and its reason.
+    fn rejection(&self, cx: &StartContext) -> Option<(String, &str)> {
+        let (id, response) = self.responses.iter().find(|(_, it)| !it.refusal.is_empty())?;
+        Some((name_of(cx, *id), &response.refusal))
     }
 
     fn leads_here(&self, urls: &[String]) -> bool {
@@ -194,7 +204,7 @@ impl PendingMove {
     fn has_enough_responses(&self, has_majorities: bool) -> bool {
         let missing = self.missing();
         let own = usize::from(self.voters.contains(&self.me));
-        let is_majority = |others: usize| 2 * (own + others) > self.voters.len();
+        let is_majority = |others: usize| own + others >= majority(self.voters.len());
         if missing.is_empty() || has_majorities && !is_majority(missing.len()) {
             return true;
         }
@@ -236,13 +246,16 @@ impl PendingMove {
         {
             remedy = "stop one of the two".into();
             format!("{peer} knows of another process of this member")
+        } else if let Some((peer, refusal)) = self.rejection(cx) {
+            remedy = format!("give it a certificate that {peer} accepts");
+            format!("{peer} rejects it because {refusal}")
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::Untrusted) {
             remedy = format!(
-                "restart the other members with {urls} for this one in their --initial-cluster, zoo.cfg or retry_join; or, if \
-                 they have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
+                "run at another member: trimaran member update {:016x} --peer-urls {urls}; if the others have no quorum, \
+                 restart them with {urls} for this member in their --initial-cluster, zoo.cfg or retry_join",
                 self.me.0
             );
-            format!("{peer} does not accept the certificate for that address")
+            format!("its certificate is valid there, but {peer} still knows it by its old address")
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::OldRelease) {
             remedy = format!(
                 "its old address; or, if the others have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
@@ -259,7 +272,9 @@ impl PendingMove {
             let missing =
                 Vec::from_iter(self.missing().into_iter().map(|id| name_of(cx, id))).join(", ");
             let doubt = match self.unverified(cx) {
-                Some(url) => format!("a process with other certificates runs at {url}"),
+                Some(url) => format!(
+                    "the TLS handshake with {url} fails: either that member does not trust this one's certificate, or a process with other certificates runs there"
+                ),
                 None => {
                     format!(
                         "it needs the word of {missing} that its directory is no outdated copy. If they have moved too, name their new addresses in its configuration"
@@ -271,7 +286,7 @@ impl PendingMove {
             )
         };
         Some(StartProblem {
-            what: format!("this member has moved to {urls}, and does not serve yet: {why}"),
+            what: format!("{AWAITS_MOVE} {urls}, and does not serve yet: {why}"),
             remedy,
         })
     }

@@ -19,12 +19,14 @@ pub const NO_VOTE: &str = "this member has no vote";
 pub const OTHER_CLUSTER: &str = "a node of another cluster";
 /// A running cluster has refused the node.
 pub const AWAITS_ADMISSION: &str = "this server waits for admission";
+/// The member runs at a new address, and its peers have not admitted it there.
+pub const AWAITS_MOVE: &str = "this member has moved to";
 /// The trusted CAs do not accept the member's peer certificate.
 pub const REFUSES_OWN_CERTIFICATE: &str = "this member does not accept its own peer certificate";
 /// It precedes the remedy, if the member names one.
 pub const BEFORE_REMEDY: &str = "; try: ";
 
-const FIRST_WORDS: [(&str, MemberCondition<'static>); 10] = [
+const FIRST_WORDS: [(&str, MemberCondition<'static>); 11] = [
     ("etcdserver: no leader", MemberCondition::NoLeader),
     (DISK_FULL, MemberCondition::NoSpace),
     (DISK_TOO_SMALL, MemberCondition::NoSpace),
@@ -34,6 +36,7 @@ const FIRST_WORDS: [(&str, MemberCondition<'static>); 10] = [
     (NO_VOTE, MemberCondition::NoVote),
     (OTHER_CLUSTER, MemberCondition::OtherCluster),
     (AWAITS_ADMISSION, MemberCondition::AwaitsAdmission),
+    (AWAITS_MOVE, MemberCondition::AwaitsMove),
     (REFUSES_OWN_CERTIFICATE, MemberCondition::RefusesOwnCertificate),
 ];
 
@@ -51,6 +54,7 @@ pub enum MemberCondition<'a> {
     NoVote,
     OtherCluster,
     AwaitsAdmission,
+    AwaitsMove,
     RefusesOwnCertificate,
     Other,
 }

@@ -57,6 +57,7 @@ pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
     match response {
         // A node that is behind may refuse a removal for what it knows of the shards.
         Response::Error(_)
+        | Response::Blocked(_)
         | Response::Unchanged(
             MemberError::NoMajority | MemberError::HoldsShards | MemberError::TooFewHolders,
         ) => None,

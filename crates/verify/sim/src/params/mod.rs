@@ -70,6 +70,8 @@ pub enum Theme {
     ShardDamage,
     /// A script changes the members, and at once does the worst that each reply or probe permits.
     Impatient,
+    /// A script asks `status` which failures the cluster survives, and causes them.
+    Health,
     /// Nodes begin on empty disks and find each other by address. They are emptied, moved and copied.
     Startup,
     /// Most replicas suffer damage to their logs, and the cluster or the shard is then recovered.
@@ -101,6 +103,7 @@ impl Theme {
         Self::Installs,
         Self::ShardDamage,
         Self::Impatient,
+        Self::Health,
         Self::Startup,
         Self::Recovery,
         Self::Space,
@@ -129,6 +132,7 @@ impl Theme {
             Self::Installs => "installs",
             Self::ShardDamage => "shard-damage",
             Self::Impatient => "impatient",
+            Self::Health => "health",
             Self::Startup => "startup",
             Self::Recovery => "recovery",
             Self::Space => "space",
@@ -164,6 +168,7 @@ impl Theme {
             Self::Installs => "Crashes and corruption while nodes install checkpoints",
             Self::ShardDamage => "Shards move while their checkpoints and logs are damaged",
             Self::Impatient => "A script that changes the members, and never waits",
+            Self::Health => "A script that stops as many nodes as `status` allows",
             Self::Startup => "Nodes begin on empty disks, and are emptied, moved and copied",
             Self::Recovery => {
                 "Damaged logs on a majority, then `unsafe-recover` or `shard recover`"

@@ -34,6 +34,7 @@ impl Params {
             Theme::ShardDamage => return self.damage_shards(prng),
             Theme::Rebuilds => return self.prepare_for_rebuilds(prng),
             Theme::Impatient => return self.draw_impatient(prng),
+            Theme::Health => return self.draw_health(prng),
             Theme::Startup => return self.draw_startup(prng),
             Theme::Recovery => return self.draw_recovery(prng),
             Theme::Space => return self.draw_space(prng),
@@ -331,6 +332,22 @@ impl Params {
             has_shards: prng.chance(1, 4),
             is_idle: prng.chance(1, 3),
             procedures: prng.between(4, 7),
+        });
+    }
+
+    /// The world of the impatient operator with short copies, and enough members to tolerate failures.
+    fn draw_health(&mut self, prng: &mut Prng) {
+        self.draw_impatient(prng);
+        self.nodes = one_of(prng, &[3, 4, 4, 5, 6]);
+        self.zones = one_of(prng, &[0, 0, 3]);
+        self.impatient = self.impatient.map(|drawn| ImpatientParams {
+            founders: self.nodes - 1,
+            copy_time: self.election,
+            has_consul: prng.chance(1, 3),
+            fills_consul: false,
+            has_shards: prng.chance(1, 3),
+            procedures: 8,
+            ..drawn
         });
     }
 

@@ -140,6 +140,9 @@ fn guarantees(params: &Params) -> Vec<&'static str> {
         Theme::Impatient if params.is_scripted() => {
             "Writes went on while a majority of the known voters ran."
         }
+        Theme::Health if params.is_scripted() => {
+            "The cluster survived every failure that `status` permitted."
+        }
         Theme::Startup if params.is_scripted() => {
             "No node left its cluster, and no copy of a disk was admitted."
         }

@@ -24,7 +24,7 @@ pub(crate) struct Invariants {
     /// Enabled in high-latency runs.
     pub(crate) retransmission: Option<RetransmissionChecker>,
     /// Checks the replica counts of shards whose replication factor is fixed.
-    replicas: ReplicaCountChecker,
+    pub(crate) replicas: ReplicaCountChecker,
     pub(crate) voters: VoterCountChecker,
     voters_wanted: usize,
     /// Whether all groups change their members, and not only shards that move.

@@ -81,7 +81,17 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         let impact = "members that were added later are not checked";
         Severity::Critical.finding(problem, impact, INCOMPLETE_REMEDY)
     });
-    Some(incomplete.into_iter().chain(cluster.unreachable().map(finding)).collect())
+    let mut findings = Vec::from_iter(incomplete);
+    match &cluster.health.cut_off {
+        // Nothing is known about the others, and a member that waits at a new address explains its own isolation.
+        Some(_) if cluster.responding().all(|(node, _)| node.awaited_move().is_some()) => {}
+        Some(cut_off) => {
+            let impact = "writes and linearizable reads fail here";
+            findings.push(Severity::Critical.finding(cut_off.problem(), impact, cut_off.remedy()));
+        }
+        None => findings.extend(cluster.unreachable().map(finding)),
+    }
+    Some(findings)
 }
 
 /// Names that several members have.
@@ -119,9 +129,10 @@ pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
 /// Members that run and do not reach each other.
 pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
     let links = cluster.health.cluster_status.as_ref()?.broken_links();
-    // A member that has stopped serving has cut its links itself.
+    // A member that has stopped serving, or waits at a new address, has cut its links itself.
     let nodes = &cluster.health.nodes;
-    let serves = |id: u64| !nodes.iter().any(|it| it.member.id == id && it.has_diverged());
+    let is_fenced = |node: &NodeHealth| node.has_diverged() || node.awaited_move().is_some();
+    let serves = |id: u64| !nodes.iter().any(|it| it.member.id == id && is_fenced(it));
     let findings = links.into_iter().filter(|(a, b)| serves(*a) && serves(*b)).map(|(a, b)| {
         let problem =
             format!("{} and {} cannot reach each other", cluster.name(a), cluster.name(b));
@@ -161,7 +172,7 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
 
 /// The errors that members report about themselves. Alarms and leaders have checks of their own.
 pub(super) fn errors(cluster: &ClusterFacts) -> Found {
-    let is_led = cluster.health.state < HealthState::NoLeader;
+    let is_led = cluster.health.state < HealthState::NoLeader && cluster.health.cut_off.is_none();
     let mut findings = Vec::new();
     for node in &cluster.health.nodes {
         findings.extend(node.errors().filter_map(|error| judge_error(node, error, is_led)));
@@ -238,7 +249,9 @@ pub(super) fn still_offline(cluster: &ClusterFacts) -> Found {
 
 /// Members that lag far behind the others.
 pub(super) fn lag(cluster: &ClusterFacts) -> Found {
-    let following = cluster.responding().filter(|(node, _)| !node.has_diverged());
+    let following = cluster
+        .responding()
+        .filter(|(node, _)| !node.has_diverged() && node.awaited_move().is_none());
     let findings = following.filter_map(|(node, status)| {
         let behind = cluster.health.entries_behind(status);
         let problem = if behind > LAG && !node.member.is_standby {

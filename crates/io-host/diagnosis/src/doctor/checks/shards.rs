@@ -16,6 +16,7 @@ const ASK_ELSEWHERE: &str = "repeat the command where all members can be reached
 /// Groups that cannot be written, for lack of a majority or of a leader, and those of which that is unknown.
 pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
     let metadata = &cluster.health.leaderless_metadata;
+    let is_member = |name: &String| cluster.health.nodes.iter().any(|it| it.name() == *name);
     let of = |served: &KeyspaceHealth| {
         let KeyspaceHealth { name, shards, lost, stalled, unknown, .. } = served;
         let leaderless = served.leaderless();
@@ -33,6 +34,9 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
                 "start the unreachable members, or repair the network to them; only if their data is permanently lost, see: trimaran {rescue}"
             ),
             None if cluster.unreachable().next().is_some() => ASK_ELSEWHERE.to_owned(),
+            None if !served.awaited.is_empty() && served.awaited.iter().all(is_member) => {
+                "check the links between the members, and the errors that they report".to_owned()
+            }
             None => format!(
                 "check the links between the members; if holders were removed, do not start them, and see: trimaran {rescue}"
             ),
@@ -57,7 +61,8 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
                 "if this persists: trimaran events --code leaderless",
             )
         });
-        let unknown = (*unknown > 0).then(|| {
+        // The check of the members reports that they are cut off.
+        let unknown = (*unknown > 0 && cluster.health.cut_off.is_none()).then(|| {
             let problem = format!("the quorum of {} is unknown", part(*unknown));
             let impact = "too few of its holders answer here";
             Severity::Warning.finding(problem, impact, ASK_ELSEWHERE)

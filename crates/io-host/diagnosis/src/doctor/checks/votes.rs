@@ -50,7 +50,8 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
     let findings = shared.map(|(home, nodes)| {
         let names: Vec<String> = nodes.iter().map(|node| node.name()).collect();
         let problem = format!("{} share the host {home}", names.join(", "));
-        let (severity, impact) = match 2 * (all - names.len()) > all {
+        let is_here = |id| nodes.iter().any(|node| node.member.id == id);
+        let (severity, impact) = match cluster.voters_survive(is_here) {
             true => {
                 (Severity::Notice, format!("its failure removes {} of {all} votes", names.len()))
             }

@@ -2,7 +2,6 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use placement::risk::{GroupId, NodeId, Risk};
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::{Keyspace, Shard};
 use std::collections::BTreeSet;
@@ -18,25 +17,24 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
     }
     let live: BTreeSet<&str> =
         members.iter().filter(|it| !it.is_dead).map(|it| it.zone.as_str()).collect();
-    let mut layout =
-        cluster.health.cluster_status.as_ref().map(|it| it.layout()).unwrap_or_default();
-    layout.voters = cluster.voters().map(|node| NodeId(node.member.id)).collect();
-    let voters = &layout.voters;
-    let keyspaces = cluster.health.cluster_status.iter().flat_map(|it| &it.keyspaces);
+    let voters: Vec<u64> = cluster.voters().map(|node| node.member.id).collect();
+    let status = cluster.health.cluster_status.as_ref();
+    let keyspaces = status.iter().flat_map(|it| &it.keyspaces);
     let mut findings = Vec::new();
     for zone in zones {
         let here: BTreeSet<u64> =
             members.iter().filter(|it| it.zone == zone).map(|it| it.id).collect();
-        let is_here = |node: NodeId| here.contains(&node.0);
-        let risks = layout.risks(|node| !is_here(node));
+        let is_here = |id: u64| here.contains(&id);
         let mut held = Vec::new();
-        if risks.has(Risk::NoQuorum) {
+        if !cluster.voters_survive(is_here) {
             let votes = voters.iter().filter(|it| is_here(**it)).count();
             held.push(format!("{votes} of {} votes", voters.len()));
         }
         // A shard with fewer than three replicas needs each of them, which another check reports.
-        let is_lost =
-            |it: &&Shard| it.nodes.len() > 2 && risks.has(Risk::NoMajority(GroupId(it.group)));
+        let is_lost = |shard: &&Shard| {
+            let group = status.map(|it| it.configuration(shard.group, &shard.nodes));
+            shard.nodes.len() > 2 && group.is_some_and(|it| !it.survives(|node| is_here(node.0)))
+        };
         for Keyspace { name, shards, .. } in keyspaces.clone() {
             let count = shards.iter().filter(is_lost).count();
             if count > 0 {

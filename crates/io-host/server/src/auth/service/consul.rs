@@ -370,7 +370,9 @@ impl ConsulKeyspace {
         let leader = status.as_ref().and_then(|it| it.leader).map(|it| it.0);
         let describe = |it: &Member| member(it, status.as_ref());
         let tokenless = self.tokenless().current(clock::now());
-        Ok(Cluster { members: members.iter().filter_map(describe).collect(), leader, tokenless })
+        let members = members.iter().filter_map(describe).collect();
+        let groups = status.map(|it| it.groups).unwrap_or_default();
+        Ok(Cluster { members, leader, groups, tokenless })
     }
 }
 

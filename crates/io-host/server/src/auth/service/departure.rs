@@ -6,8 +6,7 @@ use crate::auth::status::member_status;
 use api::consul::{Departure, NamedServer, Reply};
 use base::{KeyspaceId, NodeId};
 use model::BadRequest;
-use node::event::{Body, MemberChange, MemberError, RequestError, Response};
-use std::future::pending;
+use node::event::{BlockedChange, Body, MemberChange, MemberError, RequestError, Response};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// For so long a server that was just killed may still count as alive.
 const DETECTION_TIME: Duration = Duration::from_secs(6);
 const PAUSE: Duration = Duration::from_millis(100);
+/// How often a server that is leaving asks what its departure waits for.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl ConsulKeyspace {
     /// Has this node removed if `kept` running servers stay.
@@ -27,29 +28,36 @@ impl ConsulKeyspace {
             return Ok(Departure::Stop);
         }
         self.dispatcher.node_view().starter.machine().on_confirmed();
+        let mut blocked = None;
         let retire = async {
-            match self.change(&call, MemberChange::Retire { node, kept: kept as u64 }).await {
+            let mut change = MemberChange::Retire { node, kept: kept as u64 };
+            match self.change(&call, &change, &mut blocked).await {
                 // Others have left meanwhile, and more may be about to stop. A stop could take the quorum.
-                Ok(Response::Unchanged(MemberError::TooFewStarted)) => Err(Reply::error(
-                    500,
-                    "The server stays a member, because too few others vote; SIGTERM stops it",
-                )),
+                Ok(Response::Unchanged(MemberError::TooFewStarted)) => {
+                    return Err(Reply::error(
+                        500,
+                        "The server stays a member, because too few others vote; SIGTERM stops it",
+                    ));
+                }
                 // Cluster version 1 has only the check above.
                 Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => {
-                    check(self.change(&call, MemberChange::Remove(node)).await)?;
-                    pending().await
+                    change = MemberChange::Remove(node);
+                    check(self.change(&call, &change, &mut blocked).await)?;
                 }
-                outcome => {
-                    check(outcome)?;
-                    pending().await
-                }
+                outcome => check(outcome)?,
+            }
+            // The departure has begun. Repeating the request changes nothing, but reveals what it waits for.
+            loop {
+                sleep(RECHECK_INTERVAL).await;
+                _ = self.change(&call, &change, &mut blocked).await;
             }
         };
         tokio::select! {
-            () = self.removed() => Ok(Departure::Remove),
-            outcome = retire => outcome,
-            () = sleep(TIMEOUT) => Err(unfinished()),
+            () = self.removed() => return Ok(Departure::Remove),
+            outcome = retire => return outcome,
+            () = sleep(TIMEOUT) => {}
         }
+        Err(self.unfinished(blocked).await)
     }
 
     /// Removes a server for a caller whom the ACLs, if there are any, permit that. Returns whether there was such a server.
@@ -69,27 +77,54 @@ impl ConsulKeyspace {
             }
         };
         let call = caller.call().about(KeyspaceId::DEFAULT).permitted_by_acl();
+        let change = MemberChange::Remove(node);
+        let mut blocked = None;
         tokio::select! {
-            () = self.removed(), if node == self.dispatcher.header().member_id => Ok(true),
-            outcome = self.change(&call, MemberChange::Remove(node)) => check(outcome).map(|()| true),
-            () = sleep(TIMEOUT) => Err(unfinished()),
+            () = self.removed(), if node == self.dispatcher.header().member_id => return Ok(true),
+            outcome = self.change(&call, &change, &mut blocked) => return check(outcome).map(|()| true),
+            () = sleep(TIMEOUT) => {}
         }
+        Err(self.unfinished(blocked).await)
     }
 
-    /// Repeats a change until its outcome is final.
-    async fn change(&self, call: &Call, change: MemberChange) -> Result<Response, RequestError> {
+    /// Repeats a change until its outcome is final. `blocked` holds what the last attempt has waited for.
+    async fn change(
+        &self,
+        call: &Call,
+        change: &MemberChange,
+        blocked: &mut Option<BlockedChange>,
+    ) -> Result<Response, RequestError> {
         loop {
             let request = call.request(Body::ChangeMembers(change.clone()));
-            match self.dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
+            let outcome = self.dispatcher.try_request(request, 0).await;
+            *blocked = None;
+            match outcome.map(|(response, _)| response) {
+                Ok(Response::Blocked(obstacle)) => *blocked = Some(*obstacle),
                 Ok(Response::Unchanged(
                     MemberError::UnderWay | MemberError::HoldsShards | MemberError::ListChanging,
                 ))
-                | Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => {
-                    sleep(PAUSE).await
-                }
+                | Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => {}
                 outcome => return outcome,
             }
+            sleep(PAUSE).await;
         }
+    }
+
+    /// The reply if a removal has taken too long.
+    async fn unfinished(&self, blocked: Option<BlockedChange>) -> Reply {
+        let mut text = "The removal is not done, and may be under way; ".to_owned();
+        if let Some(blocked) = blocked {
+            return Reply::error(500, format!("{text}{blocked}"));
+        }
+        text += "repeat the call, or see `trimaran status`";
+        // A removal that would leave no running majority is rejected without naming a member.
+        let members = self.members_by(None).await.map(|it| it.members).unwrap_or_default();
+        let failed = members.iter().filter(|it| !it.is_present && !it.is_replaced);
+        let failed: Vec<&str> = failed.map(|it| it.name.as_str()).collect();
+        if !failed.is_empty() {
+            text += &format!(". These servers do not respond: {}", failed.join(", "));
+        }
+        Reply::error(500, text)
     }
 
     /// Waits until this node has halted, which it does only when its removal is done.
@@ -107,11 +142,4 @@ fn check(outcome: Result<Response, RequestError>) -> Result<(), Reply> {
         )),
         _ => Ok(()),
     }
-}
-
-fn unfinished() -> Reply {
-    Reply::error(
-        500,
-        "The removal is not done, and may be under way; repeat the call, or see `trimaran status`",
-    )
 }

@@ -6,7 +6,7 @@ use super::{ZOOKEEPER, ask, members, servers};
 use crate::auth::authenticator::logins::{Attempt, LoginError, Memory};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::member_status;
+use crate::auth::status::{blocked_status, member_status};
 use crate::auth::users;
 use crate::os::process::{files_max, files_open};
 use crate::transport::identity::Origin;
@@ -91,10 +91,16 @@ pub(crate) async fn reconfigure(
         Ok((Response::Unchanged(why), _)) if why != MemberError::UnderWay => {
             (code_of(why), member_status(why))
         }
+        Ok((Response::Blocked(blocked), _)) if blocked.why != MemberError::UnderWay => {
+            (code_of(blocked.why), blocked_status(&blocked))
+        }
         Err(why @ RequestError::Forbidden(_)) => (Code::NoAuth, why.into()),
         Err(why @ RequestError::Bad(_)) => (Code::BadArguments, why.into()),
         Err(_) => return None,
-        Ok(_) => {
+        Ok((response, _)) => {
+            if let Response::Blocked(blocked) = response {
+                warn!(why = &*blocked_status(&blocked).text, "a reconfig is not complete");
+            }
             return timeout(RECONFIG_WAIT_MAX, reconfigured(dispatcher, setup, &change, running))
                 .await
                 .ok()

@@ -11,10 +11,10 @@ use config::CONSUL_KEYSPACE;
 use config::service_named;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::users::UsersChange;
-use node::event::{self, Body, Consistency, MemberChange, Quorum, ShardStatus, StateQuery, Voters};
+use node::event::{self, Body, Consistency, MemberChange, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::trimaranpb as wire;
-use recovery::messages::{from_wire, log_end, to_wire};
+use recovery::messages::{from_wire, held_to_wire, to_wire};
 
 pub(super) type KeyspacesResult = Result<wire::KeyspacesResponse, Status>;
 
@@ -209,66 +209,5 @@ fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
     match name {
         "" => Ok(None),
         name => ProtocolKind::named(name).map(Some).ok_or_else(unknown),
-    }
-}
-
-fn quorums_to_wire(voters: &Voters) -> wire::Quorums {
-    let (members, weights) = voters.votes().iter().map(|(node, weight)| (node.0, *weight)).unzip();
-    let elect = voters.least(Quorum::Claim);
-    let commit = voters.least(Quorum::Commit);
-    wire::Quorums { elect, commit, members, weights }
-}
-
-fn held_to_wire(held: ShardStatus) -> wire::Held {
-    let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
-        held;
-    let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
-    let event::Load { reads, writes, written_bytes } = held.load;
-    let quorums = held.voter_sets.first().filter(|it| !it.is_majority()).map(quorums_to_wire);
-    let joint = match held.voter_sets.as_slice() {
-        [_] => Vec::new(),
-        sets => sets.iter().map(quorums_to_wire).collect(),
-    };
-    wire::Held {
-        group: group.0,
-        leader: leader.map_or(0, |leader| leader.0),
-        term,
-        revision: i64::try_from(revision.0).unwrap_or(i64::MAX),
-        keys,
-        bytes,
-        voters: ids(held.voters),
-        reached: ids(held.reached),
-        reaches_quorum: held.reaches_quorum,
-        non_voting,
-        read_only,
-        quota: held.quota,
-        stored: held.stored,
-        live: Some(wire::DataSize { small: held.live.small, large: held.live.large }),
-        copy: Some(wire::CopySize { disk: held.copy.disk, memory: held.copy.memory }),
-        out_of_memory: held.out_of_memory.map_or(0, |node| node.0),
-        has_acls: held.protection.is_some_and(|it| it.has_acls),
-        anonymous_administers: held.protection.is_some_and(|it| it.anonymous_administers),
-        anonymous_reads: held.protection.is_some_and(|it| it.anonymous.read),
-        anonymous_writes: held.protection.is_some_and(|it| it.anonymous.write),
-        log_end: leader.is_none().then_some(log_end(held.last.ballot, held.last.index)),
-        survivor: leader.is_none().then_some(wire::Survivor {
-            entries: held.survivor.entries,
-            unconfirmed_entries: held.survivor.unconfirmed_entries,
-            quarantined: held.survivor.is_quarantined,
-            awaits_repair: held.survivor.awaits_repair,
-        }),
-        lock_delay_ms: held.lock_delay_ms,
-        lock_lifetime_ms: held.lock_lifetime_ms,
-        paused: held.is_paused,
-        stalled: ids(held.stalled),
-        behind: ids(held.behind),
-        full: ids(held.full),
-        quorums,
-        joint,
-        load: (reads + writes > 0).then_some(wire::Load { reads, writes, written_bytes }),
-        stalled_move: held.stalled_move.map(|it| wire::StalledMove {
-            seconds: it.waited.as_secs(),
-            obstacle: it.obstacle.to_string(),
-        }),
     }
 }

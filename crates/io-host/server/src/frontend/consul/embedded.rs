@@ -13,10 +13,12 @@ use api::consul::{
     AclStep, Control, Departure, Description, Local, Reply, default_policy_warning, link, node_at,
 };
 use api::etcd::error::{Code, Status};
+use base::NodeId;
 use config::ServerConfig;
 use consul::{Permit, Read, Refusal, Resource, Response, Secret};
 use futures_util::future::BoxFuture;
 use node::event::Consistency;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -220,16 +222,14 @@ impl ConsulService {
         let me = dispatcher.header().member_id;
         let cluster = self.keyspace.cluster().await?;
         cluster.stop_if_safe(me.0)?;
-        let voters = || cluster.members.iter().filter(|it| it.is_voter);
-        let quorum = voters().count() / 2 + 1;
         let mut others = members(dispatcher, Consistency::EVENTUAL).await?;
         others.retain(|other| {
-            other.id != me && voters().any(|it| it.id == other.id.0 && it.is_present)
+            other.id != me && cluster.groups.iter().any(|it| it.available.contains(&other.id))
         });
-        // With fewer, this server is alone or the quorum was lost before.
-        if others.len() >= quorum
-            && ping_members(&dispatcher.peer_tls, &others, quorum).await.len() < quorum
-        {
+        let suffice = |answered: &BTreeSet<NodeId>| {
+            cluster.can_stop(me.0, |id| answered.contains(&NodeId(id)))
+        };
+        if !suffice(&ping_members(&dispatcher.peer_tls, &others, suffice).await) {
             let why = "The other servers would have no quorum: too few answer and stay. Repeat the call, or stop this server with SIGTERM";
             return Err(Reply::error(500, why));
         }

@@ -3,7 +3,6 @@
 
 use super::report::report;
 use crate::auth::probe::Probe;
-use crate::frontend::etcd::cluster;
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::peer::report::{REPORT_TIMEOUT, ask};
@@ -14,7 +13,7 @@ use diagnosis::summary::sort_members;
 use futures_util::future::join_all;
 use ingress::task;
 use metadata::keyspace::Keyspace;
-use recovery::messages::to_wire;
+use recovery::messages::{member_to_wire, to_wire};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -94,7 +93,7 @@ impl Surveyor {
     async fn own_knowledge(&self) -> Result<Survey, String> {
         let (_, members) = self.probe.members().await?;
         let (keyspaces, drained) = self.probe.placement().await?;
-        let mut members: Vec<_> = members.into_iter().map(cluster::to_wire).collect();
+        let mut members: Vec<_> = members.into_iter().map(member_to_wire).collect();
         sort_members(&mut members);
         let model = |it: &Keyspace| (it.name.clone(), format!("{:?}", it.service).to_lowercase());
         Ok(Survey {

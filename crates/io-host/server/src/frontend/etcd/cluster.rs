@@ -2,17 +2,20 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::member_status;
+use crate::auth::status::{blocked_status, member_status};
 use crate::peer::question::ping_members;
 use api::etcd::cluster as etcd_api;
 use api::etcd::error::Status;
 use base::{KeyspaceId, NodeId};
 use config::{is_wildcard, urls_of};
 use diagnosis::address::is_loopback;
-use metadata::member::{Presence, Role};
+use metadata::member::Role;
 use metadata::users::UsersQuery;
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
+use placement::tolerance::VoterSet;
 use proto::etcdserverpb as wire;
+use recovery::messages::member_to_wire;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -119,10 +122,9 @@ async fn check_peer_urls(
     let Some(moved) = voters.iter_mut().find(|it| it.id == node) else { return Ok(()) };
     moved.peer_urls =
         peer_urls.iter().filter(|url| !(has_remote && is_local(url))).cloned().collect();
-    let majority = voters.len() / 2 + 1;
-    if voters.len() == 1
-        || ping_members(&dispatcher.peer_tls, &voters, majority).await.len() == majority
-    {
+    let voter_set = VoterSet::majority(voters.iter().map(|it| it.id));
+    let suffice = |answered: &BTreeSet<NodeId>| voter_set.has_quorum(|id| answered.contains(&id));
+    if voters.len() == 1 || suffice(&ping_members(&dispatcher.peer_tls, &voters, suffice).await) {
         Ok(())
     } else {
         Err(Status::URLS_WITHOUT_QUORUM)
@@ -164,6 +166,7 @@ async fn apply(
         event::Response::Joined { node, members } => (Some(node), members),
         event::Response::Members(members) => (None, members),
         event::Response::Unchanged(why) => return Err(member_status(why)),
+        event::Response::Blocked(blocked) => return Err(blocked_status(&blocked)),
         _ => return Err(Status::WRONG_RESPONSE),
     };
     Ok((node, for_listener(dispatcher, call, members), Some(etcd_api::header(header))))
@@ -189,23 +192,7 @@ fn for_listener(
         let is_own = member.id == me && keyspace != KeyspaceId::DEFAULT;
         let published =
             if is_own { &dispatcher.settings.published_urls[..] } else { &member.client_urls[..] };
-        wire::Member { client_urls: urls_of(keyspace, published), ..to_wire(member) }
+        wire::Member { client_urls: urls_of(keyspace, published), ..member_to_wire(member) }
     };
     members.into_iter().map(member).collect()
-}
-
-pub(in crate::frontend) fn to_wire(member: event::Member) -> wire::Member {
-    let event::Member { id, name, peer_urls, client_urls, role, presence, site, .. } = member;
-    wire::Member {
-        id: id.0,
-        name,
-        peer_urls,
-        client_urls,
-        is_learner: role == Role::Learner,
-        is_standby: role == Role::Standby,
-        is_offline: presence == Presence::Offline,
-        is_dead: presence == Presence::Dead,
-        zone: site.zone,
-        weight: if site.weight == 1 { 0 } else { site.weight },
-    }
 }

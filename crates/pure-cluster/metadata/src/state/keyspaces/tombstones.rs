@@ -49,7 +49,8 @@ impl RemainingHolders {
         let mut nodes: Vec<NodeId> = holders.filter(|node| is_member(*node)).collect();
         nodes.sort_unstable();
         // During a move, the metadata does not know which holders are voters.
-        let quorum = if shard.moving { 1 } else { nodes.len() as u64 / 2 + 1 };
+        let quorum =
+            if shard.moving { 1 } else { placement::tolerance::majority(nodes.len()) as u64 };
         Self { quorum, nodes }
     }
 }

@@ -10,6 +10,7 @@ use crate::version::Version;
 use alloc::collections::BTreeMap;
 use base::limits::VOTERS_MAX;
 use base::{Index, NodeId, invariant};
+use placement::tolerance::majority;
 
 impl Membership {
     /// The index of the last entry that changed the voters or the learners.
@@ -54,7 +55,7 @@ impl Membership {
             return self.voters_limit();
         }
         let survives_any_zone = |votes: &usize| {
-            let per_zone = (votes - 1) / 2;
+            let per_zone = votes - majority(*votes);
             sizes.values().map(|size| per_zone.min(*size)).sum::<usize>() >= *votes
         };
         let most = self.voters_limit().min(sizes.values().sum());
@@ -71,7 +72,7 @@ impl Membership {
         let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
         living().for_each(|member| *sizes.entry(&member.site.zone).or_default() += 1);
         let votes = self.voters_limit().min(living().count());
-        sizes.values().any(|size| 2 * size >= votes)
+        sizes.values().any(|size| votes < size + majority(votes))
     }
 
     /// Whether one more member may vote.

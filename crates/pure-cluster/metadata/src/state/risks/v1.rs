@@ -10,6 +10,7 @@ use crate::state::members::Membership;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::limits::REPLICAS_USUAL;
+use placement::tolerance::{VoterSet, majority};
 
 pub(crate) fn check_removal(
     members: &Membership,
@@ -43,8 +44,8 @@ pub(crate) fn is_needed(
 ) -> bool {
     keyspaces.shards().any(|shard| {
         let complete: Vec<NodeId> = shard.complete_holders().collect();
-        let others = complete.iter().filter(|other| **other != node && is_up(**other)).count();
-        complete.contains(&node) && 2 * others <= complete.len()
+        complete.contains(&node)
+            && !VoterSet::majority(complete).has_quorum(|other| other != node && is_up(other))
     })
 }
 
@@ -65,7 +66,7 @@ pub(crate) fn check_participants(
     // A new address takes effect at once, and the groups must be able to act before any vote has moved.
     let answers = |it: &Member| it.is_up() && !has_moved(it);
     let has_majority =
-        |all: Vec<&Member>| 2 * all.iter().filter(|it| answers(it)).count() > all.len();
+        |all: Vec<&Member>| all.iter().filter(|it| answers(it)).count() >= majority(all.len());
     let is_missed = |it: &Member| {
         let is_up = |node| members.get(node).is_some_and(answers);
         is_lost(it) && !answers(it) && is_needed(keyspaces, it.id, is_up)

@@ -11,6 +11,7 @@
 //!
 //! The submodules decide what clients see during a change, and in which order a member gets its votes.
 
+mod obstacles;
 pub(super) mod promotion;
 pub(crate) mod readiness;
 pub(super) mod replies;

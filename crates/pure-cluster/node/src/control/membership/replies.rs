@@ -10,6 +10,7 @@
 //!
 //! All progress is in the metadata, so the request can be repeated at any member.
 
+use super::obstacles::Obstacles;
 use crate::event::{Halt, Member, MemberChange, MemberError, Response, Served};
 use crate::host::ReplicaHost;
 use alloc::collections::BTreeMap;
@@ -47,11 +48,15 @@ impl Replies {
         served: Option<Served>,
         response: Response,
     ) {
-        match self.pending.get_mut(&id) {
-            Some(pending) if matches!(response, Response::Members(_) | Response::Keyspaces(_)) => {
+        match (self.pending.get_mut(&id), response, host.metadata()) {
+            (Some(pending), Response::Members(_) | Response::Keyspaces(_), _) => {
                 pending.is_recorded = true;
             }
-            _ => host.requests.complete(id, served, response),
+            (Some(pending), Response::Unchanged(why), Some(metadata)) => {
+                let response = Obstacles { host, metadata, now }.explain(&pending.change, why);
+                host.requests.complete(id, served, response);
+            }
+            (_, response, _) => host.requests.complete(id, served, response),
         }
         self.send_due(host, now);
     }
@@ -87,18 +92,28 @@ impl PendingChange {
             let others = metadata.members().shown().into_iter().filter(|it| it.id != me);
             return Some(Response::Members(others.collect()));
         }
+        let obstacles = Obstacles { host, metadata, now };
         if !self.is_recorded {
             // Votes move one at a time, so the leader holds this change back during another member's copy.
             let moves_vote =
                 matches!(self.change, MemberChange::Remove(_) | MemberChange::Promote(_));
-            let is_queued = moves_vote && !host.votes.moving.is_empty() && now >= self.until;
-            return is_queued.then_some(Response::Unchanged(MemberError::UnderWay));
+            let is_queued = moves_vote
+                && now >= self.until
+                && (!host.votes.moving.is_empty() || obstacles.of_moving_vote(None).is_some());
+            return is_queued.then(|| obstacles.explain(&self.change, MemberError::UnderWay));
+        }
+        // A node that retires does not wait for the response, but must be able to tell its caller what it waits for.
+        if let MemberChange::Retire { .. } = self.change
+            && let blocked @ Response::Blocked(_) =
+                obstacles.explain(&self.change, MemberError::UnderWay)
+        {
+            return (now >= self.until).then_some(blocked);
         }
         match base::mutant!(ReplyBeforeGroupsFollow, outcome(host, metadata, &self.change), Ok(()))
         {
             Ok(()) => Some(Response::Members(metadata.members().shown())),
             Err(MemberError::UnderWay) if now < self.until => None,
-            Err(why) => Some(Response::Unchanged(why)),
+            Err(why) => Some(obstacles.explain(&self.change, why)),
         }
     }
 }

@@ -27,6 +27,7 @@ use alloc::vec::Vec;
 use base::{NodeId, Time};
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
+use placement::tolerance::majority;
 
 /// After so many election timeouts of silence, clients are told that a member has failed.
 const SILENT_ELECTIONS: u32 = 3;
@@ -111,7 +112,8 @@ impl Planner {
         let members = expected().count();
         let silent = expected().filter(|it| !view.is_reachable(it.id)).count();
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));
-        self.liveness = match (core::mem::take(&mut self.liveness), 2 * silent >= members) {
+        let is_outage = members - silent < majority(members);
+        self.liveness = match (core::mem::take(&mut self.liveness), is_outage) {
             // A new leader needs a moment to hear the members that it did not monitor before.
             (Liveness::Outage { since, is_reported: false }, true)
                 if since + view.host.election_timeout() <= view.now =>

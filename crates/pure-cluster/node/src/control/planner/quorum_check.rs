@@ -10,6 +10,7 @@ use base::{NodeId, RequestId, Time};
 use metadata::member::Role;
 use metadata::state::change::Change;
 use placement::risk::Risk;
+use placement::tolerance::VoterSet;
 
 /// An admitted request for a change that may take votes away.
 #[derive(Debug)]
@@ -67,10 +68,10 @@ impl QuorumCheck {
                 && (id == host.own.me || !host.net.links.is_silent(now, id))
         };
         if let Change::Remove { node, .. } = self.change {
-            let others = || members.with_role(Role::Voter).filter(|it| it.id != node);
-            let heard = others().filter(|it| is_heard(it.id)).count();
+            let others = members.with_role(Role::Voter).map(|it| it.id).filter(|id| *id != node);
+            let others = VoterSet::majority(others);
             // The metadata has a better reason to keep the last voter.
-            let is_needed = others().count() > 0 && 2 * heard <= others().count();
+            let is_needed = !others.votes.is_empty() && !others.has_quorum(is_heard);
             return (is_live_voter(node) && is_needed)
                 .then(|| Response::Error(Unavailable::AtRisk.into()));
         }

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use metadata::member::Role;
 use metadata::state::change::Change;
+use placement::tolerance::majority;
 
 /// The response to a request for one more voter, if the members that run would be no quorum with it.
 pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
@@ -31,8 +32,7 @@ pub(crate) fn refusal(host: &ReplicaHost, now: Time) -> Option<Response> {
     if members.len() <= 1 || members.len() >= metadata.members().voters_max() {
         return None;
     }
-    let voters = members.len() + 1;
-    let quorum = voters / 2 + 1;
+    let quorum = majority(members.len() + 1);
     members.retain(|it| it.has_started() || it.role == Role::Voter || host.net.reaches(now, it.id));
     if members.len() < quorum {
         return Some(Response::Unchanged(MemberError::TooFewStarted));

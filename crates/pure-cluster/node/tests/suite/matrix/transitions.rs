@@ -8,7 +8,10 @@ use crate::scaling::{id, lane, metadata, voters};
 use base::{GroupId, NodeId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
-use node::event::{Body, Member, MemberChange, MemberError, Quorum, Response, StateQuery};
+use model::servers::{Leaving, Reconfiguration};
+use node::event::{
+    Body, ChangeObstacle, Member, MemberChange, MemberError, Quorum, Response, StateQuery,
+};
 use std::time::Duration;
 
 rows!(
@@ -26,7 +29,8 @@ fn complete(site: &mut Site, at: usize, change: &MemberChange) {
     for _ in 0..10 {
         match ask(site, at, change.clone()) {
             Response::Members(_) => return,
-            Response::Unchanged(MemberError::UnderWay | MemberError::HoldsShards) => {}
+            Response::Unchanged(MemberError::UnderWay | MemberError::HoldsShards)
+            | Response::Blocked(_) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -160,6 +164,99 @@ fn a_keyspace_survives_a_loss_as_soon_as_its_status_counts_a_third_replica() {
         let Response::KeyspaceStatus(status) = response else { panic!("{response:?}") };
         status.voters.len() == 3 || status.followers.is_some_and(|it| it.synced == 2)
     });
+}
+
+/// Consul's `FailureTolerance` and its `leave` counted the outgoing voters until the shrink was committed.
+#[test]
+fn the_status_of_a_keyspace_tolerates_no_failure_from_the_request_of_a_shrink_on() {
+    let mut site = Site::founded(3);
+    let keyspace = Keyspace::OneShard;
+    let spare = |site: &mut Site| {
+        let response =
+            site.cluster.answer(0, Client { keyspace, at: 0 }.request(Body::KeyspaceStatus));
+        let Response::KeyspaceStatus(status) = response else { panic!("{response:?}") };
+        status.groups.iter().map(|it| it.spare()).min()
+    };
+    assert_eq!(spare(&mut site), Some(1));
+    let change = KeyspaceChange::Replicate { keyspace: keyspace.id(), replicas: 2 };
+    site.cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
+    assert_eq!(site.voters(keyspace), 3, "the group has not begun the change");
+    while site.voters(keyspace) == 3 {
+        assert_eq!(spare(&mut site), Some(0));
+        site.cluster.advance();
+    }
+}
+
+/// Repeats a change until the response names a member with this obstacle, and returns that member.
+fn blocker_of(site: &mut Site, change: &MemberChange, obstacle: ChangeObstacle) -> NodeId {
+    let mut responses = Vec::new();
+    for _ in 0..4 {
+        match ask(site, 0, change.clone()) {
+            Response::Blocked(it) if it.obstacle == obstacle => return it.member.id,
+            other => responses.push(other),
+        }
+    }
+    panic!("{change:?}: {responses:?}");
+}
+
+/// Votes move one at a time. Each of these changes waited indefinitely, and no response said for whom.
+#[test]
+fn changes_name_the_new_member_that_died_before_it_got_its_vote() {
+    let options = |name: &str, seed| {
+        let mut options = site_options(name, seed);
+        options.repair.replace_after = None;
+        options
+    };
+    let mut site = Site { cluster: Cluster::founded(4, options) };
+    site.cluster.run(Cluster::led);
+    let learner = start(&mut site, 0, |peer_urls| MemberChange::Add { peer_urls, learner: true });
+    let peer_urls = vec![format!("http://{}:2380", NAMES[5])];
+    let Response::Joined { node, members } =
+        ask(&mut site, 0, MemberChange::Add { peer_urls, learner: false })
+    else {
+        panic!("it was not added")
+    };
+    let newcomer = site.cluster.join(node, members);
+    site.cluster.run(|it| metadata(it).members().has_role(node, Role::Voter));
+    site.cluster.kill(newcomer);
+
+    let leaving = id(&site.cluster, 3);
+    let Response::Servers(list) = site.cluster.answer(0, plain(Body::Read(StateQuery::Servers)))
+    else {
+        panic!("it lists no servers")
+    };
+    let number = list.servers.iter().find(|it| it.peer_url.contains(NAMES[3])).unwrap().number;
+    let reconfig = MemberChange::Reconfigure(Reconfiguration {
+        version: None,
+        joining: Vec::new(),
+        leaving: Leaving::These(vec![number]),
+    });
+    for change in [
+        MemberChange::Remove(leaving),
+        MemberChange::Promote(id(&site.cluster, learner)),
+        reconfig.clone(),
+        // The first reconfiguration has been recorded, so this one is rejected.
+        reconfig,
+        MemberChange::Retire { node: leaving, kept: 1 },
+    ] {
+        assert_eq!(blocker_of(&mut site, &change, ChangeObstacle::NewMemberDown), node);
+    }
+    complete(&mut site, 0, &MemberChange::Remove(node));
+    site.cluster.run(|it| it.removed.contains(&3));
+}
+
+#[test]
+fn a_drain_and_a_removal_name_the_stopped_member_that_must_take_the_shards() {
+    let mut site = Site::founded(4);
+    let stopped = id(&site.cluster, 3);
+    // An offline member is never replaced.
+    let offline = KeyspaceChange::Offline { node: stopped, on: true };
+    site.cluster.answer(0, plain(Body::ChangeKeyspaces(offline)));
+    site.cluster.kill(3);
+    let leaving = id(&site.cluster, 2);
+    for change in [MemberChange::Drain(leaving), MemberChange::Remove(leaving)] {
+        assert_eq!(blocker_of(&mut site, &change, ChangeObstacle::Down), stopped);
+    }
 }
 
 /// The replaced members soon outnumber the others, which must not look like an outage.

@@ -141,6 +141,9 @@ pub struct Cluster {
     pub members: Vec<ClusterMember>,
     /// The id of the keyspace's leader, if one is known.
     pub leader: Option<u64>,
+    /// The replication groups that the servers need: that of the keyspace, the metadata group and `default`. Empty if
+    /// they are unknown.
+    pub groups: Vec<placement::tolerance::Group>,
     /// The agents that this node hears without a token, under the default policy `allow`.
     pub tokenless: TokenlessAgents,
 }

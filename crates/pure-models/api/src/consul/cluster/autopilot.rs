@@ -6,6 +6,7 @@ use crate::consul::reply::{Checked, Reply};
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use consul::{Read, Resource, Uuid};
+use placement::tolerance::Group;
 use serde_json::{Value as Json, json};
 
 pub(in crate::consul) fn health(request: &Request) -> Checked<Call> {
@@ -19,9 +20,7 @@ fn render(cluster: &Cluster) -> Reply {
     let has_leader = cluster.members.iter().any(|it| is_leader(it) && it.is_present);
     let counts = |it: &ClusterMember| it.is_present && it.is_ready;
     let is_healthy = has_leader && cluster.peers().all(counts);
-    let voters = || cluster.members.iter().filter(|it| it.is_voter);
-    let quorum = voters().count() / 2 + 1;
-    let spare = voters().filter(|it| counts(it)).count().saturating_sub(quorum);
+    let spare = cluster.groups.iter().map(Group::spare).min().unwrap_or(0);
     let server = |it: &ClusterMember| {
         json!({
             "ID": Uuid(it.id.into()).to_string(), "Name": it.name, "Address": it.address(),

@@ -9,6 +9,7 @@ use super::reply::{Checked, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
+use base::NodeId;
 use consul::{Action, Liveness, Presence, Query, Read, Resource, Response, Uuid};
 use serde_json::{Value as Json, json};
 
@@ -83,18 +84,27 @@ impl Cluster {
     /// # Errors
     /// The cluster would lose its quorum.
     pub fn stop_if_safe(&self, me: u64) -> Result<Departure, Reply> {
-        let voters = || self.members.iter().filter(|it| it.is_voter);
-        let quorum = voters().count() / 2 + 1;
-        let has_quorum = voters().filter(|it| it.is_present).count() >= quorum;
-        let staying = voters().filter(|it| it.id != me && it.is_present).count();
-        match has_quorum && (1..quorum).contains(&staying) {
-            false => Ok(Departure::Stop),
-            true => Err(Reply::error(
-                500,
-                "The other servers would have no quorum. Remove members for good with `trimaran member remove`, or stop \
-                 this server with SIGTERM",
-            )),
+        if self.can_stop(me, |_| true) {
+            return Ok(Departure::Stop);
         }
+        Err(Reply::error(
+            500,
+            "The other servers would have no quorum. Remove members for good with `trimaran member remove`, or stop \
+             this server with SIGTERM",
+        ))
+    }
+
+    /// Whether the member `me` can stop without taking the quorum of a group with it, if only the servers for which
+    /// `stays` is true remain. A lone server may stop, and so may one whose groups have lost their quorums already.
+    pub fn can_stop(&self, me: u64, stays: impl Fn(u64) -> bool) -> bool {
+        let is_present =
+            |node: NodeId| self.members.iter().any(|it| it.id == node.0 && it.is_present);
+        self.groups.iter().all(|group| {
+            let voters = group.voters();
+            let is_needed =
+                voters.contains(&NodeId(me)) && voters.len() > 1 && group.has_quorum(is_present);
+            !is_needed || group.survives(|node| node.0 == me || !stays(node.0))
+        })
     }
 
     /// The servers that Consul would list in its Raft configuration.

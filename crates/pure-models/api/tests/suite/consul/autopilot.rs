@@ -2,6 +2,8 @@
 
 use super::Site;
 use api::consul::{Call, Cluster, ClusterMember, Departure};
+use base::NodeId;
+use placement::tolerance::{Group, VoterSet};
 use serde_json::{Value as Json, json};
 
 /// Each letter is a member: `v` votes and `l` does not; in upper case it is silent.
@@ -18,17 +20,21 @@ fn cluster(members: &str, leader: Option<u64>) -> Cluster {
         is_voter: letter.eq_ignore_ascii_case(&'v'),
         is_present: letter.is_lowercase(),
     };
-    Cluster {
-        members: members.chars().zip(1..).map(member).collect(),
-        leader,
-        ..Cluster::default()
-    }
+    let members: Vec<_> = members.chars().zip(1..).map(member).collect();
+    let voters = members.iter().filter(|it| it.is_voter).map(|it| NodeId(it.id));
+    let mut group = Group::intact(vec![VoterSet::majority(voters)]);
+    group.available.retain(|id| members.iter().any(|it| it.id == id.0 && it.is_present));
+    Cluster { members, leader, groups: vec![group], ..Cluster::default() }
 }
 
 fn health(members: &str, leader: Option<u64>) -> (u16, Json) {
+    health_of(&cluster(members, leader))
+}
+
+fn health_of(cluster: &Cluster) -> (u16, Json) {
     let call = Site::new().route("GET", "operator/autopilot/health", "");
     let Ok(Call::Cluster { render, .. }) = call else { panic!("it describes no cluster") };
-    let reply = render(&cluster(members, leader), &consul::Response::default());
+    let reply = render(cluster, &consul::Response::default());
     (reply.status, serde_json::from_slice(&reply.body).unwrap())
 }
 
@@ -78,5 +84,19 @@ fn a_server_that_leaves_is_removed_once_it_is_replaced_and_never_takes_the_quoru
         ("vvvvV", Some(Departure::Remove)),
     ] {
         assert_eq!(cluster(members, Some(1)).departure(1, 3).ok(), departure, "{members}");
+    }
+}
+
+/// Both counted only the outgoing voters of the keyspace.
+#[test]
+fn the_tolerance_and_leave_consider_incoming_voters_and_every_group() {
+    let set = |ids: &[u64]| VoterSet::majority(ids.iter().copied().map(NodeId));
+    let joint = Group::intact(vec![set(&[1, 2, 3]), set(&[1, 2])]);
+    let stable = Group::intact(vec![set(&[1, 2, 3])]);
+    for groups in [vec![joint.clone()], vec![stable, joint]] {
+        let cluster = Cluster { groups, ..cluster("vvv", Some(1)) };
+        assert_eq!(health_of(&cluster).1["FailureTolerance"], 0);
+        assert!(cluster.stop_if_safe(1).is_err());
+        assert!(cluster.stop_if_safe(3).is_ok(), "the incoming voters do not need it");
     }
 }

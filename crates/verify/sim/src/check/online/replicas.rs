@@ -30,7 +30,8 @@ impl ReplicaCountChecker {
         self.given_up.insert(node);
     }
 
-    /// Records that a shard was assigned while its keyspace had this automatic number of replicas.
+    /// Records that a shard was assigned while its keyspace had this automatic number of replicas, or that the
+    /// operator has asked for this number.
     pub fn on_automatic(&mut self, group: GroupId, replicas: usize) {
         let lowest = self.lowest_automatic.entry(group).or_insert(replicas);
         *lowest = replicas.min(*lowest);

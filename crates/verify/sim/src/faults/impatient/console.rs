@@ -2,16 +2,17 @@
 
 use super::inventory::{Inventory, Standing};
 use super::signals::Probe;
+use super::stores::Store;
 use super::writers::Writer;
 use crate::hardware::disk::{Crash, Moment};
-use crate::params::ImpatientParams;
+use crate::params::{ImpatientParams, Theme};
 use crate::record::{Violation, name};
 use crate::world::{Observed, World};
 use base::prng::Prng;
 use base::{RequestId, Time};
 use core::time::Duration;
-use node::event::Response;
-use std::collections::BTreeSet;
+use node::event::{Request, Response};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For so many election timeouts a store may take no write. The longest copies take more.
 const PAUSE_ELECTIONS_MAX: u32 = 12;
@@ -24,6 +25,9 @@ pub(super) type Outcome<T = ()> = Result<T, Violation>;
 
 /// The timer of the writers and the probes.
 struct Tick;
+
+/// The timer that ends a wait.
+struct Alarm;
 
 /// A probe that is being repeated.
 struct Polling {
@@ -52,6 +56,8 @@ pub(super) struct Console<'a> {
     polls: Vec<Polling>,
     /// The position of the poll whose last response is the awaited one.
     accepted: Option<usize>,
+    /// The requests of [`Self::ask_all`], each with its response once that has arrived.
+    asked: BTreeMap<RequestId, Option<Response>>,
 }
 
 impl<'a> Console<'a> {
@@ -69,6 +75,7 @@ impl<'a> Console<'a> {
             ready: BTreeSet::new(),
             polls: Vec::new(),
             accepted: None,
+            asked: BTreeMap::new(),
         }
     }
 
@@ -167,6 +174,35 @@ impl<'a> Console<'a> {
         if self.run_until(self.change_time_max(), is_done)? { Ok(()) } else { Err(unfinished()) }
     }
 
+    /// Requires a new write of every store, whichever nodes are down. Returns a store that does not acknowledge one.
+    pub(super) fn find_stuck_store(&mut self) -> Outcome<Option<Store>> {
+        let now = self.world.now();
+        self.writers.iter_mut().for_each(|it| it.begin_proof(now));
+        let stuck =
+            |console: &Self| console.writers.iter().find(|it| it.is_awaited()).map(|it| it.store);
+        self.run_until(self.change_time_max(), |it| stuck(it).is_none())?;
+        Ok(stuck(self))
+    }
+
+    /// Sends each request to its node once, and waits up to a heartbeat interval for the responses.
+    pub(super) fn ask_all(
+        &mut self,
+        requests: Vec<(usize, Request)>,
+    ) -> Outcome<Vec<Option<Response>>> {
+        let ids: Vec<_> = requests.into_iter().map(|it| self.world.request(it.0, it.1)).collect();
+        self.asked = ids.iter().flatten().map(|id| (*id, None)).collect();
+        self.run_until(self.world.params.heartbeat, |it| it.asked.values().all(Option::is_some))?;
+        Ok(ids.into_iter().map(|id| self.asked.remove(&id?)?).collect())
+    }
+
+    /// Lets this much time pass.
+    pub(super) fn wait(&mut self, span: Duration) -> Outcome {
+        // The clock moves only from one event to the next.
+        let end = self.world.now() + span;
+        self.world.set_timer(span, Alarm);
+        self.run_until(span + self.world.params.heartbeat, |it| it.world.now() >= end).map(drop)
+    }
+
     fn change_time_max(&self) -> Duration {
         self.world.params.election * CHANGE_ELECTIONS_MAX
     }
@@ -182,7 +218,7 @@ impl<'a> Console<'a> {
             if !self.world.step(end) {
                 return Ok(false);
             }
-            if self.world.signals.pop_front().is_some() {
+            if self.world.signals.pop_front().is_some_and(|it| it.get::<Tick>().is_some()) {
                 self.on_tick()?;
             }
         }
@@ -219,6 +255,10 @@ impl<'a> Console<'a> {
     }
 
     fn on_response(&mut self, id: RequestId, response: Response) {
+        if let Some(slot) = self.asked.get_mut(&id) {
+            *slot = Some(response);
+            return;
+        }
         for writer in &mut self.writers {
             writer.on_response(id, &response, self.world);
         }
@@ -245,12 +285,14 @@ impl<'a> Console<'a> {
         }
         self.send_probes();
         let up = self.world.up();
+        // The inventory does not know about partitions and bad disks.
+        let is_judged = self.world.params.theme != Theme::Health;
         for writer in &mut self.writers {
             let is_active = writer.is_awaited() || !self.params.is_idle;
             if is_active {
                 writer.on_tick(node, self.world);
             }
-            if !is_active || !self.inventory.must_serve(writer.store, &up) {
+            if !is_active || !is_judged || !self.inventory.must_serve(writer.store, &up) {
                 writer.waiting_since = now;
             }
             if now.since(writer.waiting_since) > self.world.params.election * PAUSE_ELECTIONS_MAX {

@@ -7,16 +7,20 @@
 //!
 //! `setup` makes the cluster, and `procedures` changes it. Both use a `console`, which sends requests and waits for
 //! `signals`. Meanwhile the `writers` check the `stores` against the operator's `inventory`.
+//!
+//! The theme `health` runs `outages` instead of the procedures. Its permission is the output of `status`.
 
 mod console;
 mod inventory;
+mod outages;
 mod procedures;
 mod setup;
 pub(super) mod signals;
+mod status;
 pub(super) mod stores;
 mod writers;
 
-use crate::params::ImpatientParams;
+use crate::params::{ImpatientParams, Theme};
 use crate::world::World;
 use base::prng::Prng;
 use console::{Console, Outcome};
@@ -35,7 +39,11 @@ pub(crate) fn run(world: &mut World, params: ImpatientParams, prng: Prng) {
 fn script(console: &mut Console<'_>) -> Outcome {
     setup::found(console)?;
     for _ in 0..console.params.procedures {
-        procedures::any(console)?;
+        if console.world.params.theme == Theme::Health {
+            outages::episode(console)?;
+        } else {
+            procedures::any(console)?;
+        }
     }
     console.await_writes()?;
     setup::read_back(console)

@@ -216,12 +216,12 @@ fn replace(console: &mut Console<'_>) -> Outcome {
     remove(console, old)
 }
 
-fn free_machine(console: &Console<'_>) -> usize {
+pub(super) fn free_machine(console: &Console<'_>) -> usize {
     let mut machines = 0..console.world.size();
     machines.find(|it| !console.inventory.members.contains_key(it)).expect("a machine is free")
 }
 
-fn add(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
+pub(super) fn add(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
     console.log(node, &format!("{change:?}"));
     start_as_listed(console, node, vec![signals::reply(change)])?;
     console.inventory.members.insert(node, Standing::Joining);
@@ -297,7 +297,7 @@ fn removal(console: &mut Console<'_>, node: usize) -> Outcome<MemberChange> {
 }
 
 /// Removes a member, and destroys its machine as soon as the reply or the list allows.
-fn remove_by(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
+pub(super) fn remove_by(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
     // That reply only says that the departure has begun, and reaches no client.
     let is_retiring = matches!(change, MemberChange::Retire { .. });
     console.log(node, &format!("{change:?}"));

@@ -78,7 +78,10 @@ impl Store {
 pub(crate) fn is_acknowledgement(response: &Response) -> bool {
     match response {
         Response::Service(response) => response.is_ok(),
-        Response::Error(_) | Response::KeyspaceUnchanged(_) | Response::Unchanged(_) => false,
+        Response::Error(_)
+        | Response::KeyspaceUnchanged(_)
+        | Response::Unchanged(_)
+        | Response::Blocked(_) => false,
         _ => true,
     }
 }

@@ -4,6 +4,8 @@
 //! none. So a status covers every shard, and waits for the reports of other nodes where no local replica knows the
 //! leader. A member that is still getting its votes, or has lost its disk, is shown as not ready.
 
+pub(crate) mod tolerance;
+
 use super::ReplicaHost;
 use super::leaders::RemoteLead;
 use crate::event::{Action, Note, Response};
@@ -20,6 +22,7 @@ use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::member::Role;
 use model::{BadRequest, RequestError, Unavailable};
+use placement::tolerance::majority;
 
 /// After this many election timeouts without a leader, a group is not in an ordinary election.
 const LEADERLESS_ELECTIONS: u32 = 2;
@@ -132,7 +135,7 @@ fn keyspace_status(
         }
     }
     let mut all: Option<KeyspaceStatus> = None;
-    for group in groups {
+    for group in groups.iter().copied() {
         let Some(shard) = shard_status(host, now, group) else { return Ok(None) };
         all = Some(match all {
             Some(all) => all.and(&shard),
@@ -142,6 +145,9 @@ fn keyspace_status(
     if let Some(status) = &mut all {
         status.lacks_vote = host.lacks_vote();
         status.unready = unready_members(host);
+        if let [shard] = groups[..] {
+            status.groups = tolerance::with_cluster_groups(host, now, shard, status);
+        }
         hide_transitions(&host.groups, keyspace, status);
     }
     Ok(all)
@@ -233,16 +239,12 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
     let log = &replica.log;
     let mut reached = log.members().voters();
     reached.retain(|node| *node != log.me && host.net.reaches(now, *node));
-    let mut unable = replica.lagging_voters(now);
-    unable.extend(host.disk.stall.of(log.me, log.members()));
-    unable.extend(log.protocol().non_voting_peers());
-    unable.extend(unready_members(host));
+    let group = tolerance::of_replica(host, now, replica, &unready_members(host));
     let established = established_voters(log);
-    unable.extend(reached.iter().filter(|node| !established.contains(node)));
-    let is_member = |node| host.metadata().is_some_and(|it| it.members().has(node));
-    let synced = reached.iter().filter(|node| is_member(**node) && !unable.contains(node)).count();
-    // Clients add the leader to this count, but its own vote may not be committed yet.
-    let synced = synced.saturating_sub(usize::from(!established.contains(&log.me)));
+    let is_synced = |node: &&NodeId| **node != log.me && group.available.contains(node);
+    let synced = established.iter().filter(is_synced).count();
+    // Clients add the leader and subtract a majority of the voters. The result must not exceed the real tolerance.
+    let synced = synced.min(group.spare() + majority(established.len()) - 1);
     FollowerCounts { reached: reached.len(), synced }
 }
 

@@ -1,0 +1,140 @@
+//! Finds the member that holds up a membership change, so that the response can name it.
+//!
+//! Votes move one at a time, and a member leaves only after its shards have. So a change can wait indefinitely for a
+//! member that the request never mentions, and repeating the request does not help.
+
+use crate::event::{BlockedChange, ChangeObstacle, MemberChange, MemberError, Response};
+use crate::host::ReplicaHost;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, Time};
+use metadata::keyspace::Shard;
+use metadata::member::{Member, Presence, Role};
+use metadata::state::Metadata;
+use placement::tolerance::VoterSet;
+
+/// A member, and what is wrong with it.
+type Blocker<'a> = (&'a Member, ChangeObstacle);
+
+/// The cluster as this node sees it.
+pub(super) struct Obstacles<'a> {
+    pub(super) host: &'a ReplicaHost,
+    pub(super) metadata: &'a Metadata,
+    pub(super) now: Time,
+}
+
+impl<'a> Obstacles<'a> {
+    /// The response to a change that has failed or is incomplete for this reason.
+    pub(super) fn explain(&self, change: &MemberChange, why: MemberError) -> Response {
+        let members = self.metadata.members();
+        let vacating = || members.all().filter(|it| it.is_vacating()).chain(members.departing());
+        let blocker = match (why, change) {
+            (MemberError::HoldsShards, MemberChange::Remove(node)) => self.of_shards(*node),
+            (MemberError::UnderWay, MemberChange::Remove(node) | MemberChange::Drain(node)) => {
+                self.of_departure(*node)
+            }
+            (MemberError::UnderWay, MemberChange::Promote(node)) => self.of_promotion(*node),
+            (MemberError::UnderWay, _) => vacating()
+                .find_map(|it| self.of_departure(it.id))
+                .or_else(|| self.of_moving_vote(None)),
+            (MemberError::ListChanging, _) => vacating()
+                .find_map(|it| self.of_departure(it.id))
+                .or_else(|| Some((vacating().next()?, ChangeObstacle::StillLeaving))),
+            _ => None,
+        };
+        let Some((member, obstacle)) = blocker else { return Response::Unchanged(why) };
+        Response::Blocked(Box::new(BlockedChange { why, member: member.clone(), obstacle }))
+    }
+
+    /// The member other than `except` that is getting a vote. No other vote moves until it has it.
+    pub(super) fn of_moving_vote(&self, except: Option<NodeId>) -> Option<Blocker<'a>> {
+        let members = self.metadata.members();
+        // The metadata group is the last to promote a member, and every node has a replica of it.
+        let configuration = self.host.groups.get(GroupId::METADATA)?.log.members();
+        let member = members
+            .with_role(Role::Voter)
+            .find(|it| Some(it.id) != except && !configuration.votes(it.id))?;
+        Some(match self.fault_of(member) {
+            Some((_, ChangeObstacle::Down)) => (member, ChangeObstacle::NewMemberDown),
+            Some(fault) => fault,
+            None => (member, ChangeObstacle::NewMemberCopying),
+        })
+    }
+
+    fn of_promotion(&self, node: NodeId) -> Option<Blocker<'a>> {
+        let own_fault = || self.fault_of(self.metadata.members().get(node)?);
+        self.of_moving_vote(Some(node)).or_else(own_fault)
+    }
+
+    /// What keeps a member from giving up its shards and its vote.
+    fn of_departure(&self, node: NodeId) -> Option<Blocker<'a>> {
+        let members = self.metadata.members();
+        // A request that is queued behind another vote has not begun to move any shards.
+        let is_moving_shards = members.is_drained(node) || members.is_departing(node);
+        if is_moving_shards && let Some(blocker) = self.of_shards(node) {
+            return Some(blocker);
+        }
+        if members.has_role(node, Role::Standby) && members.transition(node).is_none() {
+            return None;
+        }
+        if let Some(blocker) = self.of_moving_vote(Some(node)) {
+            return Some(blocker);
+        }
+        // A group keeps a live voter as long as the remaining ones that respond are no quorum.
+        let remaining = || members.with_role(Role::Voter).filter(|it| it.id != node);
+        if VoterSet::majority(remaining().map(|it| it.id)).has_quorum(|id| self.responds(id)) {
+            return None;
+        }
+        Some((remaining().find(|it| !self.responds(it.id))?, ChangeObstacle::Down))
+    }
+
+    /// What keeps the shards of a member from moving to others. `None` while any of them makes progress.
+    fn of_shards(&self, node: NodeId) -> Option<Blocker<'a>> {
+        let held = self.metadata.keyspaces().shards().filter(|it| it.since(node).is_some());
+        let mut blocker = None;
+        for shard in held {
+            let found = self.of_shard(shard, node);
+            if found.is_none() && shard.moving {
+                return None;
+            }
+            blocker = blocker.or(found);
+        }
+        blocker
+    }
+
+    fn of_shard(&self, shard: &Shard, leaving: NodeId) -> Option<Blocker<'a>> {
+        let others = || self.metadata.members().all().filter(move |it| it.id != leaving);
+        let stays = |it: &&Member| shard.nodes.contains(&it.id);
+        if shard.moving {
+            let mut arriving = others().filter(stays).filter(|it| !shard.is_complete_on(it.id));
+            let fault = arriving.find_map(|it| self.fault_of(it));
+            let staying = VoterSet::majority(shard.nodes.iter().copied());
+            if fault.is_some() || staying.has_quorum(|id| self.responds(id)) {
+                return fault;
+            }
+            return others().filter(stays).find_map(|it| self.fault_of(it));
+        }
+        // The move has not begun, so the planner may be waiting for the member that is to take the replica.
+        let members = self.metadata.members();
+        let mut candidates: Vec<&Member> = others().filter(|it| it.may_hold()).collect();
+        candidates.retain(|it| it.presence != Presence::Dead && !members.is_drained(it.id));
+        candidates.sort_by_key(|it| stays(it));
+        candidates.into_iter().find_map(|it| self.fault_of(it))
+    }
+
+    fn fault_of(&self, member: &'a Member) -> Option<Blocker<'a>> {
+        if !self.responds(member.id) {
+            return Some((member, ChangeObstacle::Down));
+        }
+        let can_store = self.host.has_room(member.id)
+            && !self.host.disk.has_refused_copy(member.id, GroupId::DEFAULT);
+        (!can_store).then_some((member, ChangeObstacle::CannotStore))
+    }
+
+    /// This node monitors only some members, and the metadata records a failure only after a few seconds.
+    fn responds(&self, node: NodeId) -> bool {
+        let is_listed_as_up = self.metadata.members().get(node).is_some_and(Member::is_up);
+        self.host.net.reaches(self.now, node)
+            || is_listed_as_up && !self.host.net.links.is_silent(self.now, node)
+    }
+}

@@ -1,0 +1,121 @@
+//! Describes the replication groups to [`placement::tolerance`], as far as this node knows them.
+
+use crate::host::ReplicaHost;
+use crate::replica::Replica;
+use crate::replica::log::pending_changes::pending_changes;
+use crate::request::response::KeyspaceStatus;
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, Time};
+use consensus::quorum::{Quorum, Voters};
+use metadata::member::{Member, Role};
+use metadata::state::change::Change;
+use placement::tolerance::{Group, VoterSet};
+
+/// How many voters a group will have once the requested changes are complete; `None` if this node cannot tell.
+pub(crate) fn intended_voters(host: &ReplicaHost, group: GroupId) -> Option<usize> {
+    let metadata = host.metadata().filter(|it| !it.members().is_empty())?;
+    if group > GroupId::DEFAULT {
+        // The planner reassigns a shard some time after its keyspace has asked for fewer replicas.
+        let replicas = metadata.keyspaces().of_shard(group)?.replicas;
+        return Some(metadata.keyspaces().shard(group)?.nodes.len().min(replicas));
+    }
+    let members = metadata.members();
+    let mut removed = Vec::new();
+    for change in pending_changes(&host.groups.get(GroupId::METADATA)?.log, metadata.applied()) {
+        if let Change::Remove { node, .. } = change {
+            removed.push(node);
+        }
+    }
+    let voters = || members.with_role(Role::Voter).filter(|it| !removed.contains(&it.id));
+    let vacating = voters().filter(|it| it.is_vacating()).count();
+    let successors = members.with_role(Role::Standby).filter(|it| it.is_up() && !it.is_vacating());
+    let remaining = voters().count() - vacating.saturating_sub(successors.count());
+    // The last voter is never removed.
+    Some(remaining.min(members.voters_max()).max(1))
+}
+
+/// Describes a keyspace's only shard together with the metadata group and `default`. Whoever stops a server because
+/// that keyspace can spare it stops the server's other replicas too.
+pub(super) fn with_cluster_groups(
+    host: &ReplicaHost,
+    now: Time,
+    shard: GroupId,
+    status: &KeyspaceStatus,
+) -> Vec<Group> {
+    let local = |group| host.groups.get(group).filter(|_| host.groups.holds(group));
+    let describe = |replica| of_replica(host, now, replica, &status.unready);
+    let mut groups = Vec::from([match local(shard).filter(|_| host.groups.is_informed(shard)) {
+        Some(replica) => describe(replica),
+        None => of_remote_shard(host, now, shard, status),
+    }]);
+    for group in [GroupId::METADATA, GroupId::DEFAULT] {
+        if group != shard {
+            groups.extend(local(group).map(describe));
+        }
+    }
+    groups
+}
+
+/// Describes a group by its local replica. Only a leader knows which voters lag.
+pub(super) fn of_replica(
+    host: &ReplicaHost,
+    now: Time,
+    replica: &Replica,
+    unready: &[NodeId],
+) -> Group {
+    let log = &replica.log;
+    let group = log.sender.group;
+    let members = log.members_after_failover();
+    let mut impaired = replica.lagging_voters(now);
+    impaired.extend(host.disk.stall.of(log.me, members));
+    impaired.extend(host.disk.space.full_of(log.me, group, members));
+    impaired.extend(log.protocol().non_voting_peers());
+    impaired.extend(unready);
+    let mut described = Group::intact(members.voter_sets().map(voter_set).collect());
+    described.intended_voters = intended_voters(host, group);
+    described.available.retain(|node| {
+        // Only voters exchange heartbeats with all other voters.
+        let is_up = if members.votes(log.me) {
+            host.net.reaches(now, *node)
+                && host.metadata().is_some_and(|it| it.members().has(*node))
+        } else {
+            is_believed_up(host, now, *node)
+        };
+        is_up && !impaired.contains(node)
+    });
+    described
+}
+
+/// Describes a shard by the voters that another node has reported. That report omits the incoming half of a joint
+/// configuration, so the quorums of a moving shard are unknown.
+fn of_remote_shard(
+    host: &ReplicaHost,
+    now: Time,
+    group: GroupId,
+    status: &KeyspaceStatus,
+) -> Group {
+    let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
+    if shard.is_some_and(|it| it.moving) {
+        return Group::default();
+    }
+    let mut described = Group::intact(Vec::from([VoterSet::majority(status.voters.clone())]));
+    described.intended_voters = intended_voters(host, group);
+    described.available.retain(|node| {
+        is_believed_up(host, now, *node) && host.has_room(*node) && !status.unready.contains(node)
+    });
+    described
+}
+
+/// Whether the metadata lists a member as up, and this node has no evidence against that.
+fn is_believed_up(host: &ReplicaHost, now: Time, node: NodeId) -> bool {
+    let member = host.metadata().and_then(|it| it.members().get(node));
+    member.is_some_and(Member::is_up) && !host.net.links.is_silent(now, node)
+}
+
+fn voter_set(voters: &Voters) -> VoterSet {
+    VoterSet {
+        votes: voters.votes().iter().map(|(voter, weight)| (*voter, *weight as usize)).collect(),
+        elect: voters.least(Quorum::Claim) as usize,
+        commit: voters.least(Quorum::Commit) as usize,
+    }
+}

@@ -148,3 +148,29 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
     }
     assert_eq!(cli(&at, "member list").ok().lines().count(), 5);
 }
+
+/// Release 0.2 never finished this repair, told the operator to start the other members, and could only remove the node.
+#[test]
+#[ignore = "long"]
+fn doctor_names_the_fix_if_a_shard_with_one_replica_blocks_a_log_repair() {
+    let cluster = Cluster::up("one-replica", 3);
+    let at = cluster.endpoints().join(",");
+    cli(&at, "keyspace create scratch --shards 1 --replicas 1").ok();
+    for line in ["put kept new", "put last the-damaged-write"] {
+        cli(&at, &format!("--keyspace scratch {line}")).ok();
+    }
+    let shards = cli(&at, "shard ls scratch").ok();
+    let holder = shards.lines().nth(1).unwrap().split_whitespace().nth(4).unwrap();
+    stop_and_damage(&cluster, &[holder], "the-damaged-write");
+    let mut start = command();
+    start.args(["dev", "--dir", text(&cluster.dir), "start", holder]).stderr(Stdio::null());
+    let _start = Running::start(start);
+
+    let fix = "waiting does not help: trimaran shard recover scratch";
+    wait_until("doctor names the fix", || cli(&at, "doctor").out.contains(fix));
+    cli(&at, "shard recover scratch --yes").ok();
+    assert_eq!(cli(&at, "--keyspace scratch get a z").ok(), "kept\nnew\n");
+    let marker = files_in(&cluster.dir.join(holder)).join("node.healing");
+    wait_until("the node is repaired", || !marker.exists());
+    assert_eq!(cli(&at, "member list").ok().lines().count(), 3);
+}

@@ -175,9 +175,37 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
     let is_led = cluster.health.state < HealthState::NoLeader && cluster.health.cut_off.is_none();
     let mut findings = Vec::new();
     for node in &cluster.health.nodes {
-        findings.extend(node.errors().filter_map(|error| judge_error(node, error, is_led)));
+        for error in node.errors() {
+            let blocked = blocked_repair(cluster, node, &error);
+            findings.extend(blocked.or_else(|| judge_error(node, error, is_led)));
+        }
     }
     Some(findings)
+}
+
+/// A log repair that cannot finish, because a shard has no quorum without the damaged replica. The other keyspaces work,
+/// so the operator only needs to recover that shard.
+fn blocked_repair(
+    cluster: &ClusterFacts,
+    node: &NodeHealth,
+    error: &StatusError<'_>,
+) -> Option<Finding> {
+    let name = node.name();
+    let keyspaces = &cluster.health.keyspaces;
+    let is_default_led = keyspaces.iter().any(|it| it.name == "default" && it.led > 0);
+    if !matches!(error.condition, MemberCondition::LogDamaged) || !is_default_led {
+        return None;
+    }
+    let keyspace = &keyspaces.iter().find(|it| it.lost > 0 && it.awaited.contains(&name))?.name;
+    Some(Severity::Critical.finding(
+        format!("{name}: {}", error.problem),
+        format!(
+            "it votes in no keyspace until all its shards are repaired, and a shard of {keyspace} has no quorum to repair it from"
+        ),
+        format!(
+            "start all other members. If they are running, waiting does not help: trimaran shard recover {keyspace}"
+        ),
+    ))
 }
 
 fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Option<Finding> {

@@ -5,7 +5,8 @@
 use crate::harness::{Cluster, Output, PATIENCE, http, output, run, text, wait_until};
 use ::placement::sizing::DataSize;
 use client::Client;
-use client::wire::PutRequest;
+use client::wire::request_op::Request;
+use client::wire::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
@@ -26,10 +27,15 @@ struct SmallDisks {
 
 impl SmallDisks {
     fn up(name: &str, nodes: usize, mib: u64, flags: &[&str]) -> Self {
+        Self::up_with(name, nodes, mib, flags, &[])
+    }
+
+    /// `flags` are for the servers, and `dev_words` for the command that creates the cluster.
+    fn up_with(name: &str, nodes: usize, mib: u64, flags: &[&str], dev_words: &[&str]) -> Self {
         let sizes = ["segment-bytes", "checkpoint-bytes"].map(|it| format!("{it}={SEGMENT_BYTES}"));
         let flags = sizes.iter().map(String::as_str).chain(flags.iter().copied());
         let words: Vec<&str> = flags.flat_map(|it| ["--with", it]).collect();
-        let cluster = Cluster::up_with(name, nodes, &words);
+        let cluster = Cluster::up_with(name, nodes, &[dev_words, &words].concat());
         let names: Vec<String> = cluster.ps().into_iter().map(|it| it.name).collect();
         let disks = Self { endpoints: cluster.endpoints(), cluster, names };
         disks.cluster.dev(&["stop"]).ok();
@@ -105,6 +111,28 @@ impl SmallDisks {
             }
             true
         })
+    }
+
+    /// Sends these transactions one after another, and returns whether none was rejected for lack of space.
+    fn transact(&self, keyspace: &str, transactions: impl Iterator<Item = Vec<Request>>) -> bool {
+        Runtime::new().unwrap().block_on(async {
+            let builder = Client::builder(&self.endpoints).keyspace(keyspace).timeout(PATIENCE);
+            let client = builder.build().unwrap();
+            for requests in transactions {
+                let success = requests.into_iter().map(|it| RequestOp { request: Some(it) });
+                let txn = TxnRequest { success: success.collect(), ..Default::default() };
+                match client.send(txn).await {
+                    Ok(_) => {}
+                    Err(why) if why.to_string().contains("space exceeded") => return false,
+                    Err(why) => panic!("{why}"),
+                }
+            }
+            true
+        })
+    }
+
+    fn page(&self, name: &str, path: &str) -> String {
+        http::page(&self.cluster.node(name).endpoint, path)
     }
 
     fn compact(&self, keyspace: &str) {
@@ -348,4 +376,93 @@ fn a_drain_or_a_move_that_does_not_fit_is_refused_with_figures() {
     disks.resize(target, 200 * MIB);
     wait_until("it fits", || disks.cli(&dry_run).code == Some(0));
     disks.cli(&drain).ok();
+}
+
+fn deletion(key: String) -> Request {
+    Request::RequestDeleteRange(DeleteRangeRequest { key: key.into(), ..Default::default() })
+}
+
+/// The node that is alone in its zone. It holds every shard, and the others hold half of them.
+const LONE: &str = "n3";
+
+/// More keys than the disks of [`zones_of_two_two_and_one`] hold.
+const KEYS_MAX: u64 = 600;
+
+/// Five nodes with 32 MiB each, and a keyspace `o` with several shards.
+fn zones_of_two_two_and_one(name: &str) -> SmallDisks {
+    let disks = SmallDisks::up_with(name, 5, 32, &[], &["--zones", "a,b,c"]);
+    disks.cli("keyspace create o --shards 4 --replicas 3").ok();
+    disks
+}
+
+/// The lone node filled its log with writes that the others had committed without it, and so could not store the deletions. It
+/// kept its whole disk forever, and was ready all the time.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_node_that_filled_before_the_others_frees_its_disk_after_a_deletion() {
+    let disks = zones_of_two_two_and_one("space-lone-node");
+    assert!(!disks.put("o", 0..KEYS_MAX));
+    assert!(disks.status_of(LONE).contains(FULL));
+
+    assert!(disks.transact("o", (0..KEYS_MAX).map(|key| vec![deletion(format!("k{key}"))])));
+    wait_until("the lone node has freed its disk", || {
+        disks.used(LONE) < 20 * MIB && !disks.status_of(LONE).contains(FULL)
+    });
+    disks.await_health();
+    wait_until("it is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
+    SmallDisks::cli_at(&disks.cluster.node(LONE).endpoint, "--keyspace o put k v").ok();
+}
+
+/// The node stayed ready although it stored nothing, and its drain stalled because it could not store the metadata either.
+#[test]
+#[ignore = "needs the right to mount"]
+fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
+    let disks = zones_of_two_two_and_one("space-drain-full");
+    for name in disks.names.iter().filter(|it| *it != LONE) {
+        disks.resize(name, 200 * MIB);
+    }
+    assert!(disks.put("o", 0..350));
+    wait_until("it is not ready", || disks.page(LONE, "/readyz").contains("[-]disk_space failed"));
+    assert!(disks.page(LONE, "/health").contains("no disk space to keep up"));
+    let lone = disks.cluster.node(LONE).endpoint;
+    SmallDisks::cli_at(&lone, "--keyspace o put k v").ok();
+
+    disks.cli(&format!("node drain {LONE}")).ok();
+    wait_until("it has freed its disk", || !disks.status_of(LONE).contains(FULL));
+    wait_until("it is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
+}
+
+/// Once the log had taken the reserve, no checkpoint fitted and no deletion was accepted, so only a larger disk helped.
+#[test]
+#[ignore = "needs the right to mount"]
+fn deleting_keys_frees_full_disks_after_deletions_have_used_up_the_reserve() {
+    const KEYS: usize = 10_000;
+    let disks = SmallDisks::up("space-reserve-used-up", 3, 80, &[]);
+    // Small values are in both checkpoints, and each of those is larger than the reserve.
+    let put = |key: usize| {
+        let value = vec![b'v'; 900].into();
+        Request::RequestPut(PutRequest {
+            key: format!("k{key:05}").into(),
+            value,
+            ..Default::default()
+        })
+    };
+    let batches = (0..KEYS).step_by(100).map(|first| (first..first + 100).map(put).collect());
+    assert!(disks.transact("default", batches));
+    disks.cli("defrag --cluster").ok();
+    disks.names.iter().for_each(|it| disks.fill(it));
+    wait_until("all are full", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
+
+    // These free almost nothing, and change every chunk of the next checkpoint.
+    let scattered = (0..KEYS).step_by(250).map(|key| deletion(format!("k{key:05}"))).collect();
+    assert!(disks.transact("default", [scattered].into_iter()));
+    // These free nothing, and take more log than the disks and the reserve have.
+    for _ in 0..100 {
+        wait_until("the log has room for a deletion", || {
+            disks.transact("default", [vec![deletion("x".repeat(100_000))]].into_iter())
+        });
+    }
+    disks.delete_and_compact("default");
+    disks.await_health();
+    assert!(disks.put("default", 0..20));
 }

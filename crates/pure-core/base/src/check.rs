@@ -132,6 +132,10 @@ marks! {
     ReserveReleased,
     /// A replica gave up its older checkpoint to make room for a smaller one.
     FallbackGivenUp,
+    /// A follower dropped entries, to keep the space that it needs to free its disk.
+    EntriesRefused,
+    /// A node discarded a replica, to make room for a smaller copy of it.
+    ReplicaDiscarded,
     /// A node refused a copy that would not fit on its disk.
     CopyRefused,
     /// A full disk has free space again.

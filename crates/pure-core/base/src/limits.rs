@@ -164,6 +164,17 @@ pub const SEGMENT_BYTES: u64 = 64 << 20;
 /// The size of the reserve on a node's disk, in segments: one for deletions, and one for the checkpoint after them.
 pub const RESERVE_SEGMENTS: u64 = 2;
 
+/// The size in bytes of the reserve of a server with these settings.
+///
+/// Small segments do not make entries or checkpoints smaller. So each part of the reserve also covers a few chunks, and the
+/// data that accumulates between two checkpoints, up to the default.
+#[must_use]
+pub fn reserve_bytes(segment_bytes: u64, checkpoint_bytes: u64) -> u64 {
+    const PART_BYTES_MIN: u64 = 2 << 20;
+    let unsaved_bytes = checkpoint_bytes.min(SEGMENT_BYTES);
+    RESERVE_SEGMENTS * segment_bytes.max(unsaved_bytes).max(PART_BYTES_MIN)
+}
+
 /// The target size of a checkpoint chunk, in plain bytes. A new chunk begins before this is exceeded. A larger item
 /// gets its own chunk.
 pub const CHUNK_BYTES_AIM: usize = 1 << 20;
@@ -296,3 +307,16 @@ pub const USER_NAME_BYTES_MAX: usize = 256;
 /// The total bytes of users and roles: about ten thousand users with passwords. They must fit in the single chunk of
 /// a metadata checkpoint ([`CHUNK_BYTES_MAX`]).
 pub const USERS_BYTES_MAX: usize = 1280 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_segments_leave_a_reserve_for_the_next_checkpoint() {
+        assert_eq!(reserve_bytes(SEGMENT_BYTES, SEGMENT_BYTES), 128 << 20);
+        assert_eq!(reserve_bytes(64 << 10, SEGMENT_BYTES), 128 << 20);
+        assert_eq!(reserve_bytes(64 << 10, 64 << 10), 4 << 20);
+        assert_eq!(reserve_bytes(SEGMENT_BYTES, u64::MAX), 128 << 20);
+    }
+}

@@ -214,6 +214,20 @@ mutants! {
     ReserveNeverReleased,
     /// A disk stops counting as full although no space was seen.
     FullEndsUnseen,
+    /// A follower with a full disk appends every entry, until its log has no room for a deletion or a vote.
+    FullFollowerAppendsAll,
+    /// A leader offers a full follower the checkpoint from before the deletions.
+    StaleCheckpointOffered,
+    /// A replica is never discarded, so a copy that only fits in its place is never fetched.
+    FullReplicaNeverDiscarded,
+    /// A replica is discarded without asking the other voters.
+    DiscardWithoutQuorum,
+    /// A discarded replica keeps voting.
+    DiscardedReplicaVotes,
+    /// A node keeps both checkpoints and the log between them, although deletions have used up the reserve.
+    ExhaustedLogKeepsFallback,
+    /// A voter that has no space to catch up reports that it is ready.
+    ReadyWithoutSpace,
     /// Repairs may take the room with which a rebuild was admitted.
     RebuildReservesNothing,
     /// An old shard goes on serving reads when new ones may have taken its place.

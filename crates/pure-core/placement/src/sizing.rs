@@ -106,11 +106,12 @@ impl LogRoom {
     pub fn of(free_bytes: u64, segment_bytes: u64) -> Self {
         const INTERNAL_BYTES_MIN: u64 = 4 << 10;
         let share = segment_bytes / 32;
-        if free_bytes <= INTERNAL_BYTES_MIN.max(share) {
+        let internal = INTERNAL_BYTES_MIN.max(share);
+        if free_bytes <= internal {
             Self::Internal
-        } else if free_bytes <= 2 * share {
+        } else if free_bytes <= internal + share {
             Self::Compactions
-        } else if free_bytes <= 3 * share {
+        } else if free_bytes <= internal + 2 * share {
             Self::BulkDeletions
         } else {
             Self::Deletions
@@ -171,5 +172,14 @@ mod tests {
         let size = DataSize { small: 1 << 30, large: 10 << 30 };
         assert_eq!(size.disk_bytes(1, 64 << 20) >> 30, 5 + 4 * 10 + 1);
         assert_eq!(size.disk_bytes(2, 64 << 20) >> 30, 5 + 5 * 10 + 1);
+    }
+
+    /// The minimum for votes used to cover the whole share of compactions, so a range deletion could leave no room for one.
+    #[test]
+    fn the_smallest_segment_has_a_share_for_each_kind_of_entry() {
+        let rooms = [4, 6, 8, 9].map(|kib: u64| LogRoom::of(kib << 10, 64 << 10));
+        let expected =
+            [LogRoom::Internal, LogRoom::Compactions, LogRoom::BulkDeletions, LogRoom::Deletions];
+        assert_eq!(rooms, expected);
     }
 }

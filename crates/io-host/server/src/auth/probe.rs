@@ -23,6 +23,8 @@ use startup::{StartProblem, admission_remedy};
 pub(crate) const LACKS_VOTE: &str =
     "this member does not vote yet: it is still joining, catching up or being repaired";
 
+pub(crate) const LACKS_SPACE: &str = "this member has no disk space to keep up with the others";
+
 /// The probes of one listener.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {

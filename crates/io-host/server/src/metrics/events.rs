@@ -159,6 +159,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ),
         ),
         Note::AlarmEnded { group } => ("alarm-ended", format!("{group} takes writes again")),
+        Note::ReplicaDiscarded { group } => {
+            ("no-room", format!("discarded its replica of {group} to make room for a current copy"))
+        }
         Note::DiskHasSpace => ("room", "the disk has free space again".into()),
         Note::DiskStalled { silent_for } => (
             "disk-stalled",

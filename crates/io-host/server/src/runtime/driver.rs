@@ -387,6 +387,11 @@ impl Driver {
             Note::CopyRefused { group, shortfall, .. } => {
                 warn!(%group, "the copy of a shard needs {}", shortfall.describe("this node"));
             }
+            Note::ReplicaDiscarded { group } => warn!(
+                %group,
+                "discarded a replica that was behind, to make room for a current copy; it does not \
+                 vote until it has caught up"
+            ),
             Note::DiskHasSpace => info!("the disk has free space again"),
             Note::DiskStalled { silent_for } => {
                 warn!(

@@ -539,7 +539,7 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         },
         segment_bytes: config.segment_bytes,
         checkpoint_bytes: config.checkpoint_bytes,
-        reserve_bytes: base::limits::RESERVE_SEGMENTS * config.segment_bytes,
+        reserve_bytes: base::limits::reserve_bytes(config.segment_bytes, config.checkpoint_bytes),
         held_bytes: base::limits::HELD_BYTES,
         backlog_bytes: base::limits::BACKLOG_BYTES,
         large_value_bytes: base::limits::LARGE_VALUE_BYTES,

@@ -61,6 +61,7 @@ pub(crate) struct ControlPlane {
     pub(crate) rebuilds: rebuild::RebuildControl,
     pub(crate) repair: Repair,
     pub(crate) replacements: Replacements,
+    discard: repair::discard::Discard,
     /// During a graceful shutdown: until when the node waits for others to take over its leaderships.
     leaving: Option<Time>,
 }
@@ -75,6 +76,7 @@ impl ControlPlane {
             rebuilds: Default::default(),
             repair,
             replacements: Replacements::default(),
+            discard: Default::default(),
             leaving: None,
         }
     }
@@ -91,6 +93,7 @@ impl ControlPlane {
         self.repair.check_eligibility(host, now, out);
         self.membership.reconcile(host, now, out);
         move_leaders_off_full_disk(host, now, out);
+        self.advance_discard(host, watches, now, out);
         self.shards.reconcile(host, watches, self.repair.damage().is_some(), out);
         for duty in DUTIES {
             self.plan(host, now, out, duty);

@@ -10,6 +10,7 @@ use super::rotation::KeyRotation;
 use super::scrub::Scrub;
 use super::{ControlPlane, run_step};
 use crate::control::failure_detector::send_heartbeats;
+use crate::disk::account::DiskAccount;
 use crate::disk::checkpoints::is_clearly_less;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
@@ -65,7 +66,7 @@ impl JobScheduler {
                 out.push(Action::job(JobKind::Verify(Verification::new(host.own.owner, older))));
             }
             resume_failed_checkpoints(host, now, out);
-            if host.disk.space.is_short() {
+            if host.disk.space.is_full() {
                 out.push(Action::Note(Note::DiskFull { why: measured_as_full(&host.disk) }));
             }
         }
@@ -84,7 +85,7 @@ impl JobScheduler {
         });
         // A round goes on after a failure, because another group may free the space.
         let is_wanted =
-            self.checkpoint_wanted || host.disk.space.is_short() && self.cleanup_at <= now;
+            self.checkpoint_wanted || host.disk.space.is_full() && self.cleanup_at <= now;
         if (host.disk.space.may_checkpoint(now) && is_wanted || !self.round.is_empty())
             && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
         {
@@ -110,26 +111,28 @@ impl JobScheduler {
                         && it.checkpoints.is_idle()
                 }
             };
-            if is_due || self.checkpoint_wanted || host.disk.space.is_short() {
+            if is_due || self.checkpoint_wanted || host.disk.space.is_full() {
                 let wanted = host.groups.iter().filter(|(_, replica)| is_wanted(replica));
                 self.round.extend(wanted.map(|(group, _)| group));
             }
             let has_work = is_due || !self.round.is_empty();
             // Small writes go on while the disk is full, and must not cause one round after another.
-            self.checkpoint_wanted = is_due || has_work && !host.disk.space.is_short();
+            self.checkpoint_wanted = is_due || has_work && !host.disk.space.is_full();
             self.cleanup_at = now + host.election_timeout();
-            if !has_work && host.disk.space.is_short() {
+            if !has_work && host.disk.space.is_full() {
                 host.disk.space.no_checkpoint_needed();
                 report_free_space(&host.disk, out);
             }
         }
+        let is_reserve_used_up =
+            base::mutant!(ExhaustedLogKeepsFallback, host.disk.is_reserve_used_up(), false);
         while let Some(group) = self.round.pop_front() {
             let begun = host.with_replica(now, out, group, |replica, turn| {
                 if replica.checkpoints.is_idle() {
                     if turn.space.has_failed(group)
-                        && fits_only_in_place(turn.space.account.usage(), replica)
+                        && must_give_up_fallback(&turn.space.account, replica, is_reserve_used_up)
                     {
-                        replica.checkpoints.stored.give_up_older();
+                        replica.checkpoints.give_up_fallback(turn, &replica.log);
                     }
                     replica.log.move_uncommitted(turn, replica.checkpoints.stored.released());
                 }
@@ -151,7 +154,7 @@ impl JobScheduler {
         outcome: Outcome,
         out: &mut Vec<Action>,
     ) {
-        let was_full = host.disk.space.is_short();
+        let was_full = host.disk.space.is_full();
         match outcome {
             Outcome::Maintenance => {
                 host.disk.wal.on_maintenance(Ok(()));
@@ -282,7 +285,7 @@ impl JobScheduler {
         why: DiskError,
         out: &mut Vec<Action>,
     ) {
-        let was_full = host.disk.space.is_short();
+        let was_full = host.disk.space.is_full();
         let timeout = host.election_timeout();
         if let FailedWrite::Checkpoint { group, bytes } = wanted {
             host.with_replica(now, out, group, |it, _| it.checkpoints.stored.on_no_space(bytes));
@@ -325,12 +328,12 @@ impl JobScheduler {
                     turn.space.on_fetch_full(now, timeout);
                     replica.checkpoints.on_disk_full(replica.machine().applied(), installing);
                 });
-                if was_full || !host.disk.space.is_short() {
+                if was_full || !host.disk.space.is_full() {
                     out.push(Action::Note(Note::DiskFull { why: why.clone() }));
                 }
             }
         }
-        if !was_full && host.disk.space.is_short() {
+        if !was_full && host.disk.space.is_full() {
             report_full_disk(host, now, why, out);
         }
     }
@@ -353,11 +356,12 @@ fn resume_failed_checkpoints(host: &mut ReplicaHost, now: Time, out: &mut Vec<Ac
 /// Starts work on the files of the log, unless it would create one that the account has no room for.
 fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &mut Vec<Action>) {
     if let [DiskOp::Create { file, size, .. }] = ops.as_slice()
-        && !host.disk.space.account.admits_segment(*size, host.disk.is_log_exhausted())
+        && (!host.disk.space.account.admits_segment(*size, host.disk.is_log_exhausted())
+            || is_space_kept_for_checkpoint(host, *size))
     {
         let what = format!("create {file} of {size} bytes");
         let why = DiskError { what, why: "the space that is left is reserved".into(), full: true };
-        let was_full = host.disk.space.is_short();
+        let was_full = host.disk.space.is_full();
         host.disk.wal.on_maintenance(Err(why.clone()));
         host.disk.space.on_log_full(now, host.election_timeout());
         if !was_full {
@@ -365,16 +369,40 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
         }
         return;
     }
+    if let [DiskOp::Create { size, .. }] = ops.as_slice() {
+        host.disk.space.account.on_segment_created(*size);
+    }
     out.push(Action::job(JobKind::Maintenance(ops.into())));
 }
 
+/// Whether a new segment of `bytes` would take the space that a replica has freed by giving up its fallback. Only the checkpoint
+/// for which it did so can trim the log, so the log must not use that space up first.
+fn is_space_kept_for_checkpoint(host: &ReplicaHost, bytes: u64) -> bool {
+    let Storage { space, wal, .. } = &host.disk;
+    // No checkpoint can begin while records wait for the segment.
+    if !space.is_full() || wal.waits_for_segment() {
+        return false;
+    }
+    let Some(usage) = space.account.usage() else { return false };
+    let free = usage.free + usage.reserve;
+    host.groups.iter().any(|(group, replica)| {
+        let stored = &replica.checkpoints.stored;
+        let needed = stored.last_bytes() + space.account.slack_bytes();
+        // If the checkpoint does not fit even now, only further deletions can help it.
+        let fits_only_without_segment = (needed..needed + bytes).contains(&free);
+        stored.lacks_fallback()
+            && space.has_failed(group)
+            && (stored.is_writing() || fits_only_without_segment)
+    })
+}
+
 fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out: &mut Vec<Action>) {
-    let was_full = host.disk.space.is_short();
+    let was_full = host.disk.space.is_full();
     let pending = pending_writes(&host.groups, &host.disk);
     if host.disk.space.account.on_measured(now, usage, pending) {
         host.disk.space.on_reserve_removed();
     }
-    if !was_full && host.disk.space.is_short() {
+    if !was_full && host.disk.space.is_full() {
         report_full_disk(host, now, measured_as_full(&host.disk), out);
     }
 }
@@ -392,16 +420,24 @@ fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut
     host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
 }
 
-/// Whether a state has shrunk, and its checkpoint fits only in the place of the older one, even with the reserve removed.
-fn fits_only_in_place(usage: Option<DiskUsage>, replica: &Replica) -> bool {
-    let Some(usage) = usage.filter(|it| it.reserve == 0) else { return false };
+/// Whether a checkpoint that does not fit, even with the reserve removed, should take the place of the older one.
+///
+/// The node then has only one checkpoint for a while, so this needs a good reason. Either the state has shrunk and the new checkpoint
+/// frees space, or deletions have used up the reserve and only a shorter log lets them continue.
+fn must_give_up_fallback(
+    account: &DiskAccount,
+    replica: &Replica,
+    is_reserve_used_up: bool,
+) -> bool {
+    let Some(usage) = account.usage().filter(|it| it.reserve == 0) else { return false };
     let stored = &replica.checkpoints.stored;
     let older = stored.older().map_or(0, |it| it.contents.bytes());
     let new_values = unsaved_file_bytes(replica).min(2 * replica.machine().size().large);
     let needed = stored.last_bytes() + new_values;
-    is_clearly_less(stored.last_bytes(), stored.key_bytes())
-        && usage.free < needed
-        && needed <= usage.free + older
+    let frees_space =
+        is_clearly_less(stored.last_bytes(), stored.key_bytes()) && needed <= usage.free + older;
+    // The slack stands for the manifest and the overhead of the files, which even an empty checkpoint has.
+    usage.free < needed + account.slack_bytes() && (frees_space || is_reserve_used_up)
 }
 
 /// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds
@@ -415,15 +451,15 @@ fn belongs_in_round(disk: &Storage, replica: &Replica) -> bool {
             <= disk.wal.bytes_kept_by(group).max(disk.wal.segment_bytes())
     };
     is_useful
-        && (checkpoints.is_due(replica.machine()) || disk.space.is_short() || is_worth_its_cost())
+        && (checkpoints.is_due(replica.machine()) || disk.space.is_full() || is_worth_its_cost())
 }
 
 /// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
 /// never be due.
 fn can_free_space(disk: &Storage, replica: &Replica) -> bool {
     // A log with space needs no checkpoint to trim it, and the failure of that checkpoint would keep the disk full.
-    let needs_log = !disk.space.lacks_only_checkpoints();
-    disk.space.is_short()
+    let needs_log = disk.space.needs_shorter_log();
+    disk.space.is_full()
         && replica.checkpoints.is_outdated(replica.machine())
         && (garbage_bytes(replica) > 0
             || replica.checkpoints.has_shrunk(replica.machine())
@@ -432,7 +468,7 @@ fn can_free_space(disk: &Storage, replica: &Replica) -> bool {
 
 /// Reports that a disk which was full has space again, if it has.
 fn report_free_space(disk: &Storage, out: &mut Vec<Action>) {
-    if !disk.space.is_short() {
+    if !disk.space.is_full() {
         base::sometimes!(DiskSpaceFreed);
         out.push(Action::Note(Note::DiskHasSpace));
     }

@@ -70,7 +70,7 @@ impl Scrub {
             let first = (now.0 as usize).checked_rem(self.pass.len()).unwrap_or(0);
             self.pass.rotate_left(first);
         }
-        let is_short = host.disk.space.is_short();
+        let is_short = host.disk.space.is_full();
         if !is_short {
             self.urgent.append(&mut self.postponed);
         }

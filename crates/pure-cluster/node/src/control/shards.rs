@@ -460,6 +460,25 @@ impl ShardReconciler {
         out.push(Action::job(JobKind::drop_state(machine)));
     }
 
+    /// Removes an idle replica of a shard that stays assigned to this node. It is then created again as one under repair. The
+    /// tombstone is needed because the new replica has the same assignment, so its records would not void the old ones.
+    pub(super) fn discard(
+        &mut self,
+        host: &mut ReplicaHost,
+        watches: &mut WatchTable,
+        now: Time,
+        group: GroupId,
+        out: &mut Vec<Action>,
+    ) {
+        self.maybe_remove(host, watches, group, out);
+        invariant!(I250, !host.groups.has(group));
+        let Some(retained) = self.retained_votes.get(&group) else { return };
+        let tombstone = void_log(host, now, group, retained.promise.clone());
+        self.clearing.insert(group, RemovalStep::AwaitingTombstone(tombstone));
+        self.lost.insert(group);
+        self.reconciled = Index::ZERO;
+    }
+
     /// Begins to delete the checkpoints of the removed replicas that wait for no tombstone.
     fn delete_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         let mut groups = BTreeSet::new();
@@ -502,8 +521,21 @@ fn maybe_write_tombstone(
     Some(append_first_record(host, group, LogState::Removed, retained.promise.clone()))
 }
 
+/// Voids the log of a discarded replica, and returns the position of the tombstone.
+pub(super) fn void_log(
+    host: &mut ReplicaHost,
+    now: Time,
+    group: GroupId,
+    promise: Option<(Ballot, Bytes)>,
+) -> Lsn {
+    // This replaces a commit index that the log has not written yet, which would be attributed to the next replica.
+    let tombstone = LogState::Removed.in_records(host.own.owner.incarnation);
+    host.disk.wal.committed(now, group, tombstone, Index::ZERO);
+    append_first_record(host, group, LogState::Removed, promise)
+}
+
 /// Begins a log in the given state. The record voids the group's earlier ones, so it must repeat their vote.
-fn append_first_record(
+pub(super) fn append_first_record(
     host: &mut ReplicaHost,
     group: GroupId,
     state: LogState,

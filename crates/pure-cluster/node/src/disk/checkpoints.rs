@@ -32,6 +32,8 @@ pub(crate) struct StoredCheckpoints {
     damaged: Vec<Slot>,
     /// The slots that have files under a former data key.
     under_former_key: Vec<Slot>,
+    /// The slot of an installed checkpoint, if it still has the chunks of a larger one. Only a local checkpoint removes those.
+    with_leftovers: Option<Slot>,
     /// The log does not go back to the older checkpoint, or to the empty state if there is none.
     lacks_fallback: bool,
     /// I221: the one that is being made. A second job would remove the files of the first as leftovers.
@@ -203,6 +205,8 @@ impl StoredCheckpoints {
         self.failed_bytes = None;
         self.damaged.retain(|slot| *slot != kept.slot);
         self.under_former_key.retain(|slot| *slot != kept.slot);
+        self.with_leftovers.take_if(|slot| *slot == kept.slot);
+        self.is_requested |= self.with_leftovers.is_some();
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
             self.older = self.newest.replace(kept);
             self.lacks_fallback = false;
@@ -219,6 +223,8 @@ impl StoredCheckpoints {
 
     /// Records a fetched checkpoint. Older ones are useless, because the log between them and it is missing.
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
+        let has_shrunk = is_clearly_less(kept.contents.bytes(), self.key_bytes());
+        self.with_leftovers = has_shrunk.then_some(kept.slot);
         self.newest = Some(kept);
         self.older = None;
         self.failed_bytes = None;
@@ -282,12 +288,20 @@ impl StoredCheckpoints {
         self.kept().map(|it| it.contents.bytes()).max().unwrap_or(0)
     }
 
-    /// Stops keeping the older checkpoint, so that the next one may take its space.
-    pub(crate) fn give_up_older(&mut self) {
-        if self.newest_intact().is_some() && self.older.take().is_some() {
-            base::sometimes!(FallbackGivenUp);
-            self.lacks_fallback = true;
-        }
+    /// The size of both checkpoints, with one copy of their values.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.kept().map(|it| it.contents.bytes()).sum::<u64>() + self.value_bytes()
+    }
+
+    /// Stops keeping the older checkpoint, so that the next one may take its space. Returns the index of the newest one, before
+    /// which the log is then useless, or `None` if there is no intact checkpoint to rely on.
+    pub(crate) fn give_up_fallback(&mut self) -> Option<Index> {
+        let index =
+            self.newest_intact().map(|it| it.contents.index).filter(|it| *it > Index::ZERO)?;
+        base::sometimes!(FallbackGivenUp);
+        self.older = None;
+        self.lacks_fallback = true;
+        Some(index)
     }
 
     /// The table of contents with this id.

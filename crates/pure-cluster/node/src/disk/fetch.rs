@@ -113,6 +113,16 @@ impl Fetch {
         }
     }
 
+    /// The bytes that the copy and its second checkpoint would take on an empty disk; 0 until its chunks are known.
+    pub(crate) fn whole_bytes(&self) -> u64 {
+        match &self.stage {
+            FetchStage::Contents { .. } => 0,
+            FetchStage::ChunkSearch(contents)
+            | FetchStage::Chunks { contents, .. }
+            | FetchStage::Install(contents) => 2 * contents.bytes() + contents.value_bytes(),
+        }
+    }
+
     /// The log index of the checkpoint.
     pub(crate) const fn index(&self) -> Index {
         self.offer.index

@@ -41,6 +41,16 @@ pub struct Restored {
     pub(crate) damaged: Vec<String>,
 }
 
+impl Restored {
+    /// The state of a group that has no usable checkpoint.
+    pub(crate) fn empty(group: GroupId, damaged: Vec<String>) -> Self {
+        let machine = GroupMachine::new(group, ServiceKind::default());
+        let place = Place { ballot: Ballot::ZERO, index: Index::ZERO };
+        let stored = StoredCheckpoints::default();
+        Self { machine, place, log_time: 0, protocol: None, members: None, stored, damaged }
+    }
+}
+
 /// Why a node must not start from its checkpoints.
 #[derive(Debug)]
 pub(crate) enum RestoreError {
@@ -87,10 +97,7 @@ pub(crate) fn restore(
         }
     }
     // Only `default` begins without a checkpoint. Any other shard is damaged, and the caller must take its service from the metadata.
-    let machine = GroupMachine::new(group, ServiceKind::default());
-    let place = Place { ballot: Ballot::ZERO, index: Index::ZERO };
-    let stored = StoredCheckpoints::default();
-    Ok(Restored { machine, place, log_time: 0, protocol: None, members: None, stored, damaged })
+    Ok(Restored::empty(group, damaged))
 }
 
 /// The state of the checkpoint `kept`.

@@ -6,6 +6,7 @@
 //! that has space admits only commands that free some or store nothing.
 
 use super::account::DiskAccount;
+use super::account::state::FullCause;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;
@@ -27,11 +28,9 @@ pub(crate) struct DiskSpace {
     pub(crate) account: DiskAccount,
     /// What rebuilds have written through this node in the present heartbeat interval.
     background_bytes: u64,
-    /// A log file could not be created.
-    log: bool,
+    /// No log file is created before this time.
     log_due: Option<Time>,
-    /// The groups whose checkpoints ran out of space.
-    checkpoints: BTreeSet<GroupId>,
+    /// No round of checkpoints begins before this time.
     checkpoint_due: Option<Time>,
     /// Consecutive checkpoint failures.
     tries: u32,
@@ -54,23 +53,19 @@ impl DiskSpace {
         Self { account: DiskAccount::new(reserve_bytes, election_timeout), ..Self::default() }
     }
 
-    /// Whether the clients' share is used up, or the log or a checkpoint is out of space.
-    pub(crate) fn is_short(&self) -> bool {
-        self.account.is_full() || self.log || !self.checkpoints.is_empty()
+    /// Whether the local disk is full: see [`super::account::state::DiskState`].
+    pub(crate) const fn is_full(&self) -> bool {
+        self.account.state.is_full()
     }
 
-    /// Whether the clients and the log are known to have space, even if a checkpoint has failed.
-    pub(crate) const fn lacks_only_checkpoints(&self) -> bool {
-        self.account.usage().is_some() && !self.account.is_full() && !self.log
+    /// Whether trimming the log would help to end the full state. It would not if only checkpoints are known to lack space.
+    pub(crate) fn needs_shorter_log(&self) -> bool {
+        self.account.usage().is_none() || self.account.state.causes().any(|it| !it.is_checkpoint())
     }
 
     /// The bytes of files that background work may add beside a rebuild.
     pub(crate) fn spare_bytes(&self) -> u64 {
-        if self.is_short() {
-            0
-        } else {
-            self.account.spare().less(self.account.rebuild().size).disk
-        }
+        if self.is_full() { 0 } else { self.account.spare().less(self.account.rebuild().size).disk }
     }
 
     /// Admits a page of a rebuild, whose holders have so much `headroom`.
@@ -97,7 +92,7 @@ impl DiskSpace {
     /// The bytes that a checkpoint may write to move values. The old files stay until the checkpoint after it, which moves more.
     pub(crate) fn move_bytes(&self) -> u64 {
         match self.account.usage() {
-            _ if self.is_short() => 0,
+            _ if self.is_full() => 0,
             Some(_) => self.account.client_bytes() / 4,
             None => u64::MAX,
         }
@@ -105,12 +100,12 @@ impl DiskSpace {
 
     /// Whether this node or a peer may lack the room for the entries of some group.
     pub(crate) fn is_any_full(&self) -> bool {
-        self.is_short() || !self.full.is_empty() || self.has_refusals
+        self.is_full() || !self.full.is_empty() || self.has_refusals
     }
 
     /// Whether the last checkpoint of a group ran out of space.
     pub(crate) fn has_failed(&self, group: GroupId) -> bool {
-        self.checkpoints.contains(&group)
+        self.account.state.has(FullCause::Checkpoint(group))
     }
 
     /// The reserve was removed, so the failed operations are tried again at once.
@@ -123,9 +118,9 @@ impl DiskSpace {
     /// Which entries of a group a peer still takes while no quorum has space. One that does not report it is assumed to take deletions.
     pub(crate) fn log_room_of(&self, peer: NodeId, group: GroupId) -> LogRoom {
         match self.headroom_of(peer) {
-            // It stores no entry before it has the copy.
+            // It stores no entry before it has caught up.
             Some(headroom) if headroom.refused.contains(&group) => LogRoom::Internal,
-            Some(headroom) if self.is_full(peer) => headroom.log,
+            Some(headroom) if self.is_peer_full(peer) => headroom.log,
             _ => LogRoom::Deletions,
         }
     }
@@ -155,21 +150,33 @@ impl DiskSpace {
         voters
     }
 
-    /// Whether a node stores no entries of a group: its disk is full, or the copy that it needs first does not fit.
+    /// Whether a node stores no entries of a group: its disk is full, or it has refused the group's entries or copy.
     pub(crate) fn is_full_for(&self, me: NodeId, node: NodeId, group: GroupId) -> bool {
         if node == me {
-            return self.is_short() || self.account.has_refused(group);
+            return self.is_full() || self.account.has_refused(group);
         }
-        self.is_full(node) || self.headroom_of(node).is_some_and(|it| it.refused.contains(&group))
+        self.is_peer_full(node)
+            || self.headroom_of(node).is_some_and(|it| it.refused.contains(&group))
+    }
+
+    /// Whether a peer is reachable, and has refused neither the entries nor the copy of a group. Its disk may still be full.
+    pub(crate) fn follows_log(&self, peer: NodeId, group: GroupId) -> bool {
+        self.reachable.contains(&peer)
+            && self.headroom_of(peer).is_none_or(|it| !it.refused.contains(&group))
+    }
+
+    /// The reachable peers that have refused the entries or the copy of a group, with each such group.
+    pub(crate) fn refusals_of_peers(&self) -> impl Iterator<Item = (NodeId, GroupId)> {
+        self.headrooms.iter().flat_map(|(peer, it)| it.refused.iter().map(|group| (*peer, *group)))
     }
 
     /// Whether a peer is reachable and has disk space.
     pub(crate) fn has_space(&self, node: NodeId) -> bool {
-        self.reachable.contains(&node) && !self.is_full(node)
+        self.reachable.contains(&node) && !self.is_peer_full(node)
     }
 
     /// Whether another node says that its disk is full.
-    pub(crate) fn is_full(&self, node: NodeId) -> bool {
+    pub(crate) fn is_peer_full(&self, node: NodeId) -> bool {
         self.full.contains(&node)
     }
 
@@ -187,8 +194,12 @@ impl DiskSpace {
         self.headrooms.get(&peer)
     }
 
-    pub(crate) fn on_headroom(&mut self, from: NodeId, headroom: Headroom) {
+    /// Records a peer's report, and returns the groups that it no longer refuses.
+    pub(crate) fn on_headroom(&mut self, from: NodeId, headroom: Headroom) -> Vec<GroupId> {
+        let mut resumed = self.headrooms.remove(&from).map(|it| it.refused).unwrap_or_default();
+        resumed.retain(|group| !headroom.refused.contains(group));
         self.headrooms.insert(from, headroom);
+        resumed
     }
 
     /// Updates the set of reachable peers.
@@ -202,7 +213,7 @@ impl DiskSpace {
 
     /// Whether to transfer this node's leaderships now. Rate-limited.
     pub(crate) fn should_hand_over(&mut self, now: Time, patience: Duration) -> bool {
-        let should = self.is_short() && is_due(&mut self.lead_due, now);
+        let should = self.is_full() && is_due(&mut self.lead_due, now);
         if should {
             self.lead_due = Some(now + patience * 2);
         }
@@ -211,33 +222,37 @@ impl DiskSpace {
 
     /// Records that a log file ran out of space.
     pub(crate) fn on_log_full(&mut self, now: Time, patience: Duration) {
-        self.log = true;
+        self.account.state.add(FullCause::LogSegment);
         self.log_due = Some(now + patience);
     }
 
     /// Records whether the log still lacks a file.
-    pub(crate) const fn on_log(&mut self, short: bool) {
-        self.log = short;
+    pub(crate) fn on_log(&mut self, lacks_segment: bool) {
+        if lacks_segment {
+            self.account.state.add(FullCause::LogSegment);
+        } else {
+            self.account.state.resolve(|it| it == FullCause::LogSegment);
+        }
     }
 
     /// Records that a group's checkpoint ran out of space.
     pub(crate) fn on_checkpoint_full(&mut self, group: GroupId, now: Time, patience: Duration) {
-        self.checkpoints.insert(group);
+        self.account.state.add(FullCause::Checkpoint(group));
         self.tries = (self.tries + 1).min(BACKOFF_MAX);
         self.checkpoint_due = Some(now + patience * self.tries);
     }
 
     /// A group has a checkpoint, or needs none.
     pub(crate) fn on_checkpoint(&mut self, group: GroupId) {
-        self.checkpoints.remove(&group);
-        if self.checkpoints.is_empty() {
+        self.account.state.resolve(|it| it == FullCause::Checkpoint(group));
+        if !self.account.state.causes().any(FullCause::is_checkpoint) {
             self.tries = 0;
         }
     }
 
     /// No group needs a checkpoint.
     pub(crate) fn no_checkpoint_needed(&mut self) {
-        self.checkpoints.clear();
+        self.account.state.resolve(FullCause::is_checkpoint);
         self.tries = 0;
     }
 
@@ -286,16 +301,16 @@ mod tests {
     #[test]
     fn a_full_log_retries_later_and_is_short_of_space_until_a_retry_succeeds() {
         let mut space = DiskSpace::new(0, SECOND);
-        assert!(space.may_log(Time(5)) && !space.is_short());
+        assert!(space.may_log(Time(5)) && !space.is_full());
         space.on_log_full(Time(5), SECOND);
-        assert!(space.is_short() && !space.may_log(Time(6)));
+        assert!(space.is_full() && !space.may_log(Time(6)));
         assert_eq!(space.deadline(), Some(Time(5) + SECOND));
-        assert!(space.may_log(Time(5) + SECOND) && space.is_short());
+        assert!(space.may_log(Time(5) + SECOND) && space.is_full());
         assert_eq!(space.deadline(), None, "it is under way");
         space.on_log(true);
-        assert!(space.is_short());
+        assert!(space.is_full());
         space.on_log(false);
-        assert!(!space.is_short());
+        assert!(!space.is_full());
     }
 
     #[test]
@@ -328,9 +343,9 @@ mod tests {
         space.on_checkpoint_full(two, Time(0), SECOND);
         assert_eq!(space.deadline(), Some(Time(0) + SECOND * 2));
         space.on_checkpoint(one);
-        assert!(space.is_short());
+        assert!(space.is_full());
         space.on_checkpoint(two);
-        assert!(!space.is_short());
+        assert!(!space.is_full());
         (0..40).for_each(|_| space.on_checkpoint_full(one, Time(0), SECOND));
         assert_eq!(space.deadline(), Some(Time(0) + SECOND * 8));
     }

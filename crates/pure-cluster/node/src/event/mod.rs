@@ -567,6 +567,12 @@ pub enum Note {
         /// A rebuild has reserved room, which the copy may get afterwards.
         is_reserved: bool,
     },
+    /// The node has deleted a replica that was behind, because a current copy fits only in its place. The replica does not vote
+    /// until [`Note::Healed`].
+    ReplicaDiscarded {
+        /// Its group.
+        group: GroupId,
+    },
     /// A local shard has an alarm, and refuses writes.
     Alarm {
         /// Its group.

@@ -138,11 +138,19 @@ impl Quotas {
     pub(super) fn find_compactions(&mut self, groups: &Groups, space: &DiskSpace) -> Vec<GroupId> {
         self.on_full_disks.clear();
         if space.account.usage().is_some() && space.is_any_full() {
+            let all_history: u64 =
+                groups.iter().map(|(_, it)| it.machine().summary().history).sum();
             for (group, replica @ Replica { log, .. }) in groups.range(GroupId::DEFAULT..) {
                 let Summary { bytes, history, .. } = replica.machine().summary();
-                // Writes must have stopped: one full member must not cost the others their history.
-                let is_needed =
+                let have_writes_stopped =
                     self.compacts(groups, group) && !space.is_enough(log.me, group, log.members());
+                // No client can compact a keyspace with several shards, so a deletion alone must be able to free a full voter.
+                // But that must not cost the others a short history, which would free little.
+                let fills_voter = is_sharded(groups, group)
+                    && history > bytes / 4
+                    && all_history > self.limits.reserve_bytes / 2
+                    && !space.full_of(log.me, group, log.members()).is_empty();
+                let is_needed = have_writes_stopped || fills_voter;
                 if is_needed && log.leads() && is_history_worth_freeing(bytes, history) {
                     self.on_full_disks.insert(group);
                 }

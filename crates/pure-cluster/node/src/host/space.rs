@@ -12,14 +12,17 @@ use crate::host::groups::Groups;
 use crate::host::storage::Storage;
 use crate::job::FillCost;
 use crate::job::values::Copies;
+use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
+use consensus::contract::Input;
+use metadata::member::Role;
 use metadata::rebuild::RebuildStage;
 use metadata::state::Metadata;
 use model::AlarmKind;
-use placement::sizing::{CopySize, DataSize, FIXED_SEGMENTS};
+use placement::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
 
 /// Measures what the replicas hold. Runs once per heartbeat interval.
 pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
@@ -48,6 +51,75 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
     host.quotas.tick(&mut host.groups, host.requests.all_growth(), is_heard, out);
     host.disk.space.account.free_memory = host.quotas.headroom();
     follow_rebuild(host, now);
+    offer_states_to_full_followers(host, now, out);
+    follow_default_while_full(host, now);
+}
+
+/// A leader keeps resending entries that a full follower drops, and would offer no checkpoint as long as it has them.
+fn offer_states_to_full_followers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    let refusals = host.disk.space.refusals_of_peers();
+    for (peer, group) in Vec::from_iter(refusals.filter(|(_, group)| host.groups.leads(*group))) {
+        host.with_replica(now, out, group, |it, turn| it.offer_state_to_full(turn, peer));
+    }
+}
+
+/// Takes a peer's report of its space. If it accepts a group's entries again, the leader resends those that it has dropped.
+pub(crate) fn on_headroom(
+    host: &mut ReplicaHost,
+    now: Time,
+    peer: NodeId,
+    headroom: Headroom,
+    out: &mut Vec<Action>,
+) {
+    for group in host.disk.space.on_headroom(peer, headroom) {
+        if host.groups.leads(group) {
+            let lost = Input::Lost { peer, bulk: true };
+            host.with_replica(now, out, group, |it, turn| it.step(turn, lost));
+        }
+    }
+}
+
+/// A voter that stays full becomes a standby, and its replica of `default` gets no more entries. It would keep its files after the
+/// data is deleted. So it asks to follow the log while the disk is full, as a standby does that repairs its log.
+fn follow_default_while_full(host: &mut ReplicaHost, now: Time) {
+    if !host.disk.space.is_full() || !is_standby(host) {
+        return;
+    }
+    let Some(Replica { checkpoints, log, .. }) = host.groups.get(GroupId::DEFAULT) else { return };
+    let bytes = checkpoints.stored.file_bytes() + checkpoints.stored.since();
+    if bytes > host.disk.space.account.slack_bytes()
+        && let Some((leader, _)) = host.net.links.default_lead(now)
+    {
+        host.net.outgoing.send(log.sender, leader, PeerMessage::PositionQuery { ctx: 0 });
+    }
+}
+
+fn is_standby(host: &ReplicaHost) -> bool {
+    host.metadata().is_some_and(|it| it.members().has_role(host.own.me, Role::Standby))
+}
+
+/// The least number of bytes that this node's disk lacks for its replicas to keep up. Unless that is 0, the node is not ready: its
+/// replicas count for no quorum. A standby's replica of `default` counts for none anyway.
+pub(crate) fn missing_bytes(host: &ReplicaHost, now: Time) -> u64 {
+    let Storage { space, wal, .. } = &host.disk;
+    let counts = |group| host.groups.has(group) && !(group == GroupId::DEFAULT && is_standby(host));
+    space.account.missing_bytes(now, wal.is_disk_full() && wal.waits_for_segment(), counts)
+}
+
+/// The members that are known to have no space to keep up with a group in which they vote.
+pub(super) fn members_without_space(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
+    let mut members = Vec::new();
+    for (peer, group) in host.disk.space.refusals_of_peers() {
+        if host.groups.holds(group)
+            && host.groups.get(group).is_some_and(|it| it.log.members().votes(peer))
+        {
+            members.push(peer);
+        }
+    }
+    if base::mutant!(ReadyWithoutSpace, missing_bytes(host, now) > 0, false) {
+        members.push(host.own.me);
+    }
+    members
 }
 
 pub(crate) fn pending_writes(groups: &Groups, disk: &Storage) -> PendingWrites {
@@ -80,7 +152,7 @@ pub(crate) fn has_garbage(groups: &Groups, disk: &Storage) -> bool {
 /// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
 fn with_checkpoint_at_risk(groups: &Groups, disk: &Storage) -> Option<GroupId> {
     // A running fetch has reserved the space that the checkpoint would take.
-    if disk.space.is_short() || !groups.awake().all(|it| it.checkpoints.is_idle()) {
+    if disk.space.is_full() || !groups.awake().all(|it| it.checkpoints.is_idle()) {
         return None;
     }
     let is_at_risk = |it: &&Replica| {

@@ -58,7 +58,7 @@ impl Storage {
     /// Times the operation that the turn leaves running, and reports the end of a stall.
     pub(crate) fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
         // Records that wait for free space do not show a stalled disk.
-        let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.space.is_short();
+        let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.space.is_full();
         if let Some(lasted) = self.stall.end_turn(now, waits) {
             out.push(Action::Note(Note::DiskAnswers { lasted }));
         }
@@ -66,7 +66,7 @@ impl Storage {
 
     /// What this node tells its peers.
     pub(crate) fn health(&self) -> DiskHealth {
-        DiskHealth { full: self.space.is_short(), stalled: self.stall.is_stalled() }
+        DiskHealth { full: self.space.is_full(), stalled: self.stall.is_stalled() }
     }
 
     /// Whether this disk takes the entries of a group now.
@@ -79,6 +79,12 @@ impl Storage {
         self.wal.free_bytes() < self.wal.segment_bytes() / 4 || self.wal.waits_for_segment()
     }
 
+    /// Whether the log is exhausted, and the reserve cannot pay for another segment.
+    pub(crate) fn is_reserve_used_up(&self) -> bool {
+        self.is_log_exhausted()
+            && !self.space.account.admits_segment(self.wal.segment_bytes(), true)
+    }
+
     /// The room of a member for background work; `None` if it has not reported any, like a node of release 0.1.
     pub(crate) fn headroom(&self, node: NodeId) -> Option<Headroom> {
         if node != self.me {
@@ -86,7 +92,7 @@ impl Storage {
         }
         let account = &self.space.account;
         account.usage()?;
-        let disk = if self.space.is_short() { 0 } else { account.spare().disk };
+        let disk = if self.space.is_full() { 0 } else { account.spare().disk };
         Some(Headroom {
             spare: CopySize { disk, ..account.spare() },
             log: LogRoom::of(self.wal.free_bytes(), self.wal.segment_bytes()),
@@ -110,6 +116,6 @@ impl Storage {
 
     /// Whether the disk of a member is full, as far as this node knows.
     pub(crate) fn is_full(&self, node: NodeId) -> bool {
-        if node == self.me { self.space.is_short() } else { self.space.is_full(node) }
+        if node == self.me { self.space.is_full() } else { self.space.is_peer_full(node) }
     }
 }

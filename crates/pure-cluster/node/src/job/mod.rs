@@ -87,6 +87,8 @@ pub(crate) enum JobKind {
     Clear(BTreeSet<GroupId>, Option<VecDeque<DiskOp>>),
     /// Removes the fetched chunks of a group that has no checkpoint.
     Discard(GroupId, Option<VecDeque<DiskOp>>),
+    /// Removes all checkpoints of a group whose replica was replaced with an empty one.
+    Erase(GroupId, Option<VecDeque<DiskOp>>),
     /// Writes the key file.
     StoreKeys(Option<DiskOp>),
     /// Looks for files under former data keys.
@@ -152,9 +154,10 @@ impl Job {
             JobKind::Measure(job) => job.next(),
             JobKind::Healed(None) => Some(DiskOp::LIST),
             JobKind::Clear(_, None) => Some(kept::list_all()),
-            JobKind::Discard(group, None) => Some(kept::list(*group)),
+            JobKind::Discard(group, None) | JobKind::Erase(group, None) => Some(kept::list(*group)),
             JobKind::Healed(Some(ops))
             | JobKind::Clear(_, Some(ops))
+            | JobKind::Erase(_, Some(ops))
             | JobKind::Discard(_, Some(ops)) => ops.pop_front(),
             JobKind::Plan(_) | JobKind::Query(_) | JobKind::DropResponse(_) => None,
             JobKind::Drop(machine) => {
@@ -186,6 +189,9 @@ impl Job {
             }
             (DiskDone::Listed(files), JobKind::Discard(group, ops)) => {
                 *ops = Some(kept::discard(&files, *group).into());
+            }
+            (DiskDone::Listed(files), JobKind::Erase(group, ops)) => {
+                *ops = Some(kept::forget(&files, &[*group].into()).into());
             }
             (DiskDone::Read(file), JobKind::Checkpoint(job)) => job.on_read(&file),
             (DiskDone::Read(file), JobKind::Verify(job)) => job.on_read(&file),
@@ -225,7 +231,7 @@ impl Job {
             JobKind::Survey(job) => Outcome::Surveyed(job.finish()),
             JobKind::Drop(_) => Outcome::Nothing,
             JobKind::Clear(groups, _) => Outcome::Cleared(groups),
-            JobKind::Discard(group, _) => Outcome::Discarded(group),
+            JobKind::Discard(group, _) | JobKind::Erase(group, _) => Outcome::Discarded(group),
             JobKind::Measure(job) => job.finish(),
             JobKind::Plan(job) => job.finish(),
             JobKind::Query(job) => job.finish(),

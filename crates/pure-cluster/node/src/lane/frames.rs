@@ -5,6 +5,7 @@ use crate::control::failure_detector::on_liveness_query;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
 use crate::host::groups::Selection;
+use crate::host::space;
 use crate::host::status::on_leaders_query;
 use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerCall, PeerMessage};
@@ -83,7 +84,7 @@ impl Lane {
                     host.net.links.progress.insert(from, progress);
                 }
             }
-            PeerMessage::Headroom(headroom) => host.disk.space.on_headroom(from, headroom),
+            PeerMessage::Headroom(headroom) => space::on_headroom(host, now, from, headroom, out),
             PeerMessage::Stamp(stamp) => detector.on_stamp(&mut host.net, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
                 if node != host.own.me && !host.net.peers.has(node) {

@@ -283,6 +283,6 @@ impl Lane {
     /// Whether this node says that its disk is full.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
-        self.host.disk.space.is_short()
+        self.host.disk.space.is_full()
     }
 }

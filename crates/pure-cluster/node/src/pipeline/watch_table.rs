@@ -311,7 +311,7 @@ impl WatchTable {
             let is_held = host.groups.holds(group);
             let conditions = poll_conditions(host, group);
             let Some(replica) = host.groups.get_mut(group) else { continue };
-            if !is_held || replica.is_left_behind() {
+            if !is_held || replica.is_left_behind() || host.disk.space.account.has_refused(group) {
                 self.relay(group, &mut replica.watches);
             }
             let answers = replica.watches.polls.answer(now, replica.state.service(), conditions);

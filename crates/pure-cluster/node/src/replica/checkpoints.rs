@@ -72,7 +72,7 @@ pub(crate) struct Checkpointer {
     defragmentation: Option<DefragStage>,
     /// I229: the scrub has a job for one of its chunks. The replica is not removed meanwhile.
     pub(crate) is_being_scrubbed: bool,
-    /// A job is removing the chunks of an abandoned fetch. I221: no fetch or checkpoint may start, because it would reuse them.
+    /// A job is removing the files of an abandoned fetch or a discarded replica. I221: no fetch or checkpoint may start, because it would reuse them.
     is_discarding: bool,
 }
 
@@ -289,7 +289,7 @@ impl Checkpointer {
         };
         let files = self.next_files(turn, log);
         let older = self.stored.next_in_place_of();
-        self.fetched.take_if(|it| it.index <= index || turn.space.is_short());
+        self.fetched.take_if(|it| it.index <= index || turn.space.is_full());
         if self.defragmentation == Some(DefragStage::Requested) {
             self.defragmentation = Some(DefragStage::Choosing);
         }
@@ -299,7 +299,7 @@ impl Checkpointer {
             files: turn.values.files.clone(),
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
-            is_disk_short: turn.space.is_short(),
+            is_disk_short: turn.space.is_full(),
             spare_bytes: turn.space.spare_bytes(),
             move_bytes_max: turn.space.move_bytes() / self.copies.count() as u64,
             defragments: self.defragmentation == Some(DefragStage::Choosing),
@@ -326,6 +326,11 @@ impl Checkpointer {
         Some(JobKind::Discard(group, None))
     }
 
+    /// Keeps fetches and checkpoints from starting until [`Self::on_discarded`], because a job will delete all files of the group.
+    pub(crate) const fn await_discard(&mut self) {
+        self.is_discarding = true;
+    }
+
     pub(crate) const fn on_discarded(&mut self) {
         self.is_discarding = false;
     }
@@ -337,12 +342,15 @@ impl Checkpointer {
         log: &ReplicatedLog,
         kept: StoredCheckpoint,
     ) {
-        let group = kept.contents.group;
         self.stored.on_written(kept);
-        // I150: the log may have overtaken a fetched checkpoint only in memory, and still contradict it on disk.
-        let older = self.stored.released();
-        turn.wal
-            .release(group, if log.protocol().durable() < older { older.prev() } else { older });
+        release_log(turn, log, self.stored.released());
+    }
+
+    /// Frees the space that only the fallback needs: the older checkpoint, and the log up to the newest one.
+    pub(crate) fn give_up_fallback(&mut self, turn: &mut TurnContext<'_>, log: &ReplicatedLog) {
+        if let Some(newest) = self.stored.give_up_fallback() {
+            release_log(turn, log, newest);
+        }
     }
 
     /// Takes what that checkpoint has done with large values.
@@ -497,7 +505,7 @@ impl Checkpointer {
         });
         // This copy will probably be refused again, and the running checkpoint may be what makes room for it.
         let makes_room =
-            self.stored.is_writing() && turn.space.account.has_refused(log.sender.group);
+            self.stored.is_writing() && turn.space.account.has_refused_copy(log.sender.group);
         if !useful || !free || self.is_discarding || makes_room {
             return;
         }
@@ -543,11 +551,12 @@ impl Checkpointer {
             || turn.space.account.rebuild().groups.contains(&group);
         let copy = WantedCopy {
             index: fetch.index(),
+            whole_bytes: fetch.whole_bytes(),
             size: self.reserved(machine),
             is_needed,
             precedes_rebuild,
         };
-        let replaced = self.stored.key_bytes() + self.stored.value_bytes();
+        let replaced = self.stored.key_bytes() + self.stored.value_bytes() + self.stored.since();
         let account = &mut turn.space.account;
         if account.reserve_copy(group, copy, replaced) {
             return;
@@ -713,4 +722,11 @@ impl Checkpointer {
             base::invariant!(I224, in_use.contains(&place.chunk.id) && !place.chunk.is_deleted());
         }
     }
+}
+
+/// Lets the log discard a group's entries up to the checkpoint at `index`.
+fn release_log(turn: &mut TurnContext<'_>, log: &ReplicatedLog, index: Index) {
+    // I150: the log may have overtaken a fetched checkpoint only in memory, and still contradict it on disk.
+    let released = if log.protocol().durable() < index { index.prev() } else { index };
+    turn.wal.release(log.sender.group, released);
 }

@@ -60,6 +60,12 @@ impl Replica {
                     why: "entries wait for large values",
                 }));
             }
+            PeerMessage::ProtocolMessage(message)
+                if !log.admit_entries(turn, &state.machine, message.replicated_entries()) =>
+            {
+                let why = "the disk has no space for its entries";
+                turn.out.push(Action::Note(Note::Dropped { from, why }));
+            }
             PeerMessage::ProtocolMessage(message) => {
                 if let Some(message) = if another { message.of_another() } else { Some(message) } {
                     log.step(turn, Input::ProtocolMessage { from, message });
@@ -95,12 +101,16 @@ impl Replica {
             }
             PeerMessage::Gone { id } => checkpoints.on_gone(applied, from, Some(id)),
             PeerMessage::PositionQuery { ctx } => {
-                let position = LogReport::new(ctx, &log.protocol().status());
+                let mut position = LogReport::new(ctx, &log.protocol().status());
+                position.non_voting |= self.voter_poll.is_some();
                 log.send(turn, from, PeerMessage::PositionAnswer(position));
             }
             PeerMessage::PositionAnswer(progress) => {
                 if let Some(healing) = self.healing.as_mut().filter(|_| !another) {
                     healing.on_report(from, progress);
+                }
+                if let Some(poll) = &mut self.voter_poll {
+                    poll.on_report(from, progress);
                 }
             }
             // The caller or the lane handles these.

@@ -100,7 +100,7 @@ pub(crate) struct Replica {
     failover: FailoverTimer,
     pub(crate) quiescence: Quiescence,
     /// The members until the log or a checkpoint names others.
-    initial_members: Members,
+    pub(crate) initial_members: Members,
     /// The applied index of the metadata at which the members last matched it.
     pub(crate) reconciled: Index,
     /// Set while the shard's move cannot go on.
@@ -116,6 +116,8 @@ pub(crate) struct Replica {
     pub(crate) non_voting: bool,
     /// Set while a lost part of the log is being repaired from peers.
     pub(crate) healing: Option<LogRepair>,
+    /// Set while the node asks whether it may discard this replica.
+    pub(crate) voter_poll: Option<rollback::VoterPoll>,
     /// The peers that have committed other entries, and from which index on. Their messages are dropped.
     contradicted: BTreeMap<NodeId, Index>,
     /// Set while the log is applied at the start of the process.
@@ -158,6 +160,7 @@ impl Replica {
             unlisted_peers: Vec::new(),
             non_voting: setup.non_voting,
             healing,
+            voter_poll: None,
             contradicted: BTreeMap::new(),
             replaying: false,
 
@@ -696,6 +699,18 @@ impl Replica {
             self.checkpoints.offer(turn, &self.log, &self.state.machine, behind);
         } else {
             self.checkpoints.needed_by_follower |= self.machine().applied() >= index;
+        }
+    }
+
+    /// Offers a checkpoint to a follower that has no space for the entries that it is missing. If the state has shrunk, a new
+    /// checkpoint is written first: the deletions take little log, so nothing else would make one due.
+    pub(crate) fn offer_state_to_full(&mut self, turn: &mut TurnContext<'_>, peer: NodeId) {
+        let Self { log, state: AppliedState { machine, .. }, checkpoints, .. } = self;
+        let Some(end) = log.peer_end(peer).filter(|it| *it < machine.applied()) else { return };
+        if base::mutant!(StaleCheckpointOffered, checkpoints.has_shrunk(machine), false) {
+            checkpoints.needed_by_follower = true;
+        } else if checkpoints.stored.newest().is_some_and(|it| it.contents.index > end) {
+            checkpoints.offer(turn, log, machine, Vec::from([(peer, end)]));
         }
     }
 

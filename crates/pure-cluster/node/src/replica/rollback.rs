@@ -10,6 +10,7 @@ use crate::event::{Action, Class, Note};
 use crate::peer::wire::{Acknowledged, PeerMessage};
 use crate::replica::turn::TurnContext;
 use crate::state::timeline::Timeline;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -17,7 +18,7 @@ use base::{Ballot, GroupId, Index, NodeId, mutant};
 use consensus::contract::Input;
 use consensus::entry::Place;
 use consensus::quorum::Quorum;
-use consensus::repair::LogRepair;
+use consensus::repair::{LogRepair, LogReport};
 
 /// What a replica has learned that concerns its whole node, with a description for operators.
 #[derive(Debug)]
@@ -28,7 +29,35 @@ pub(crate) enum Rollback {
     Diverged(String),
 }
 
+/// The answers of the other voters to a replica that is about to give up its vote.
+///
+/// While a replica polls, it tells others that it is non-voting. Of two replicas that poll at the same time, at least one therefore
+/// sees the other.
+#[derive(Debug)]
+pub(crate) struct VoterPoll {
+    /// Identifies the queries, so that an answer from before the poll does not count.
+    ctx: u64,
+    pub(crate) reports: BTreeMap<NodeId, LogReport>,
+}
+
+impl VoterPoll {
+    pub(crate) const fn new(ctx: u64) -> Self {
+        Self { ctx, reports: BTreeMap::new() }
+    }
+
+    pub(super) fn on_report(&mut self, from: NodeId, report: LogReport) {
+        if report.ctx == self.ctx {
+            self.reports.insert(from, report);
+        }
+    }
+}
+
 impl Replica {
+    /// Whether the other voters could repair this replica.
+    pub(crate) fn can_be_repaired(&self) -> bool {
+        self.can_repair(self.log.me)
+    }
+
     /// Reminds a follower of its acknowledgements if its heartbeat shows a shorter log. The heartbeat may merely be
     /// older than they are, so only the follower can judge.
     pub(super) fn remind_follower(&self, turn: &mut TurnContext<'_>, peer: NodeId, last: Place) {

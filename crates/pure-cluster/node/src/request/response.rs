@@ -243,7 +243,7 @@ pub struct Status {
     pub disk_full: bool,
     /// The free bytes that its disk should have, by the rule of [`placement::sizing`].
     pub disk_needed: u64,
-    /// Bytes that its disk lacks for the copy with which a replica must catch up; 0 if no copy was refused.
+    /// The least number of bytes that its disk lacks for its replicas to catch up; 0 if they all can.
     pub disk_missing: u64,
     /// What copies and rebuilds may use; `None` if its disk is not measured.
     pub spare: Option<placement::sizing::CopySize>,
@@ -443,7 +443,9 @@ pub struct KeyspaceStatus {
     /// This member is not known to vote in every group in which it should, of whichever keyspace. No signal of
     /// readiness is green meanwhile: whoever waits for one stops another member next.
     pub lacks_vote: bool,
-    /// The members that lack a vote as far as this node knows, including itself.
+    /// This member has no disk space to keep up with one of its groups, of whichever keyspace. It is not ready either.
+    pub lacks_space: bool,
+    /// The members that lack a vote or that space as far as this node knows, including itself.
     pub unready: Vec<NodeId>,
     /// If the keyspace stands for a whole cluster: the members that have left its shard, and still vote in other groups.
     pub drained_voters: Vec<NodeId>,

@@ -266,8 +266,9 @@ fn with_data(count: usize) -> Cluster {
     cluster
 }
 
-/// Deletes scattered keys until that is refused for good. No deletion may have an unknown outcome.
-fn exhaust_log(cluster: &mut Cluster) {
+/// Deletes scattered keys until even short deletions are rejected, and returns whether that happened before the keys ran out. No
+/// deletion may have an unknown outcome.
+fn exhaust_log(cluster: &mut Cluster) -> bool {
     let deletion = |key: String| {
         TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key.into()), want_previous: false })
     };
@@ -287,10 +288,11 @@ fn exhaust_log(cluster: &mut Cluster) {
         } else {
             // An even shorter entry may still fit.
             cluster.answer(0, delete("none"));
-            return wait(cluster, MOMENT);
+            wait(cluster, MOMENT);
+            return true;
         }
     }
-    panic!("no deletion was refused");
+    false
 }
 
 /// With exhausted logs on the `full` nodes, the cluster refuses writes, says why, restarts, serves reads, and recovers.
@@ -298,7 +300,7 @@ fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
     for at in full {
         leave_free(cluster, *at, 0);
     }
-    exhaust_log(cluster);
+    assert!(exhaust_log(cluster));
     for pause in [MOMENT * 4, MOMENT] {
         (0..3).for_each(|at| cluster.kill(at));
         (0..3).for_each(|at| cluster.start(at));
@@ -332,11 +334,13 @@ fn deletions_are_refused_before_they_fill_the_logs_of_the_followers() {
     assert_outlasts_exhausted_logs(&mut cluster, &[(leader + 1) % 3, (leader + 2) % 3]);
 }
 
-/// Deletions left only 4 KiB of the log. The elections after restarts used that up, and reads timed out.
+/// Deletions used up the reserve, and were then rejected until the disks were enlarged.
 #[test]
 #[ignore = "long"]
-fn deletions_leave_room_in_the_log_for_elections_and_leases() {
-    assert_outlasts_exhausted_logs(&mut with_data(3), &[0, 1, 2]);
+fn deletions_continue_on_full_disks_after_they_have_used_up_the_reserve() {
+    let mut cluster = with_data(3);
+    (0..3).for_each(|at| leave_free(&mut cluster, at, 0));
+    assert!(!exhaust_log(&mut cluster));
 }
 
 /// The compaction that would have freed the deleted keys was refused too, so only more space helped.
@@ -365,7 +369,7 @@ fn a_compaction_frees_a_disk_that_refuses_range_deletions() {
         let range = KeyRange::Span { start: start.into(), end: end.into() };
         plain(Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into()))
     };
-    exhaust_log(&mut cluster);
+    assert!(exhaust_log(&mut cluster));
     let deleted = revision(&cluster.answer(0, delete_span("0".into(), "5".into())));
     let is_refused = (0..1_000).any(|_| {
         let response = cluster.answer(0, delete_span("x".into(), "y".into()));

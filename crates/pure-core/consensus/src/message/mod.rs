@@ -11,6 +11,7 @@ pub mod raft;
 mod table;
 pub mod zab;
 
+use crate::entry::Entry;
 use crate::message::kind::ProtocolKind;
 use crate::message::paxos::Message as PaxosMessage;
 use crate::message::raft::Message as RaftMessage;
@@ -60,6 +61,26 @@ impl ProtocolMessage {
             Self::Raft(message) => message.is_bulk(),
             Self::Paxos(message) => message.is_bulk(),
             Self::Zab(message) => message.is_bulk(),
+        }
+    }
+
+    /// The entries that a leader sends in this message for a follower to store. Empty for all other messages, including those
+    /// that bring entries to a candidate.
+    #[must_use]
+    pub fn replicated_entries(&self) -> &[Entry] {
+        match self {
+            Self::Raft(RaftMessage { content: raft::Content::Append { entries, .. }, .. })
+            | Self::Paxos(PaxosMessage {
+                content: paxos::Content::Accept { entries, .. }, ..
+            })
+            | Self::Zab(ZabMessage {
+                content:
+                    zab::Content::Diff { entries, .. }
+                    | zab::Content::Proposal { entries, .. }
+                    | zab::Content::Inform { entries, .. },
+                ..
+            }) => entries,
+            _ => &[],
         }
     }
 

@@ -20,7 +20,7 @@ pub use impatient::ImpatientParams;
 pub use network::{Network, ProgressDeadlines, TcpParams};
 use node::lane::boot::RepairPolicy;
 pub use recovery::RecoveryParams;
-pub use space::SpaceParams;
+pub use space::{SpaceParams, SpaceScript};
 pub use startup::{Dialect, StartupParams};
 
 /// Selects the random stream that decides on pipelining. It was chosen so that the seeds that were stored or
@@ -515,6 +515,26 @@ impl Params {
             self.large_value_bytes = if seed.is_multiple_of(5) { 16 } else { 2 };
             self.cache_bytes = if seed.is_multiple_of(7) { 0 } else { 1 << 10 };
             self.disk.bad_value_reads = if seed % 3 == 1 { 1_500 } else { 0 };
+        }
+    }
+
+    /// Three seeds in seven of the theme `space` test reclamation. Five nodes are then in zones of 2, 2 and 1, so the lone node
+    /// holds every shard and fills first.
+    pub(crate) const fn choose_space_script(&mut self, seed: u64) {
+        if let Some(space) = &mut self.space
+            && matches!(seed % 7, 0 | 1 | 3)
+        {
+            space.script = SpaceScript::Reclamation;
+            if !seed.is_multiple_of(7) {
+                // Only on disks of the guide's size must the usual data fit again.
+                space.disk_percent = 100;
+            }
+            if self.nodes == 5 {
+                self.zones = 3;
+            }
+            if seed % 4 == 2 {
+                self.encryption = Encryption::FromTheStart;
+            }
         }
     }
 

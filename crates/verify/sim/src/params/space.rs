@@ -13,14 +13,25 @@ pub struct SpaceParams {
     pub value_bytes: usize,
     /// How many episodes the script plays.
     pub episodes: u64,
+    /// Which episodes those are.
+    pub script: SpaceScript,
+}
+
+/// What a run with finite disks tests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SpaceScript {
+    /// Full disks are reported, and the suggested fixes work. These include enlarging a disk.
+    Remedies,
+    /// Disks fill unevenly or run out of log space, and deleting data alone must free every node.
+    Reclamation,
 }
 
 impl fmt::Display for SpaceParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { disk_percent, keys, value_bytes, episodes } = self;
+        let Self { disk_percent, keys, value_bytes, episodes, script } = self;
         write!(
             f,
-            "  script {episodes} episodes; two keyspaces of {keys} values of {value_bytes} bytes, on {disk_percent} % of the disk that the guide asks for"
+            "  script {episodes} episodes of {script:?}; two keyspaces of {keys} values of {value_bytes} bytes, on {disk_percent} % of the disk that the guide asks for"
         )
     }
 }

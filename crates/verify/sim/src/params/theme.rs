@@ -372,6 +372,7 @@ impl Params {
             keys: prng.between(300_000, 600_000) / value_bytes as u64,
             value_bytes,
             episodes: prng.between(1, 3),
+            script: super::SpaceScript::Remedies,
         });
     }
 

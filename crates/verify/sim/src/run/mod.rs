@@ -106,6 +106,7 @@ impl Options {
             params.choose_values_on_disk(self.seed);
             params.choose_backlog(self.seed);
         }
+        params.choose_space_script(self.seed);
         params.count_equally();
         // A repair needs a quorum without the damaged node, which flexible quorums do not always leave.
         let needs_majorities = params.is_scripted() || params.theme == Theme::ShardDamage;

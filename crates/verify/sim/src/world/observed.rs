@@ -1,6 +1,6 @@
 //! What the world passes to the workloads: its observations, and their own messages.
 
-use base::{RequestId, Time, WatchKey};
+use base::{GroupId, RequestId, Time, WatchKey};
 use core::any::Any;
 use node::event::{Action, ClientOutput, ConnectionId, Response, Served, WatchEvent};
 
@@ -24,6 +24,8 @@ pub(crate) enum Observed {
     Installed { node: usize },
     /// A node begins to fetch a checkpoint.
     Behind { node: usize },
+    /// A node has discarded its replica of a group for lack of space.
+    Discarded { node: usize, group: GroupId },
     /// A node reports that it is ready, as it does to systemd.
     Ready { node: usize },
     /// A node that was asked to leave may be stopped.

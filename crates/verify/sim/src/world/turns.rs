@@ -191,6 +191,9 @@ impl World {
                 self.observed.push(Observed::Ready { node });
             }
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
+            Note::ReplicaDiscarded { group } => {
+                self.observed.push(Observed::Discarded { node, group: *group });
+            }
             Note::Left => self.observed.push(Observed::Left { node }),
             _ => {}
         }

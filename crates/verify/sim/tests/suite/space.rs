@@ -41,3 +41,19 @@ fn a_node_that_starts_on_a_full_disk_knows_that_at_once() {
 fn a_recovery_keeps_the_room_with_which_it_was_admitted() {
     assert_passes(443);
 }
+
+/// Deletions took the reserve for the log, no checkpoint fitted, and the deletion of all keys was rejected.
+#[test]
+#[ignore = "long"]
+fn deleting_data_frees_disks_after_deletions_have_used_up_the_reserve() {
+    assert_passes(1);
+    // The same free space admitted two segments, and then not even an empty checkpoint fitted.
+    assert_passes(66);
+}
+
+/// A node filled up before the others, and its data had not shrunk enough for a copy to fit beside it.
+#[test]
+#[ignore = "long"]
+fn a_replica_is_discarded_if_its_copy_fits_only_in_its_place() {
+    assert_passes(64);
+}

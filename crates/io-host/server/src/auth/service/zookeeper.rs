@@ -159,7 +159,8 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
     };
     let me = dispatcher.header().member_id;
     // ZooKeeper's monitors take every follower for a voter.
-    let leads = status.leader.filter(|_| !status.lacks_vote).map(|leader| leader == me);
+    let is_ready = !status.lacks_vote && !status.lacks_space;
+    let leads = status.leader.filter(|_| is_ready).map(|leader| leader == me);
     let followers = status
         .followers
         .map(|it| Followers { reached: it.reached as u64, synced: it.synced as u64 });

@@ -1,6 +1,6 @@
 //! Health checks for load balancers and kubelets.
 
-use crate::auth::probe::{LACKS_VOTE, Probe};
+use crate::auth::probe::{LACKS_SPACE, LACKS_VOTE, Probe};
 use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
@@ -172,6 +172,9 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         return Err("RAFT NO LEADER".into());
     }
     check_vote(&status)?;
+    if status.lacks_space && !excluded(word(AlarmKind::NoSpace)) {
+        return Err(LACKS_SPACE.into());
+    }
     in_time(probe, until, probe.read()).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
     for check in [HealthCheck::RevocationList, HealthCheck::ZooKeeper, HealthCheck::Consul] {
         if check.applies(probe) && !excluded(check.name()) {

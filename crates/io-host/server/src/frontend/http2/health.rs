@@ -6,7 +6,7 @@
 use super::unary::MessageReader;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::probe::{LACKS_VOTE, Probe};
+use crate::auth::probe::{LACKS_SPACE, LACKS_VOTE, Probe};
 use crate::frontend::grpc::frame::decoded;
 use crate::transport::budget::share::Share;
 use api::etcd::error::{Code, Status};
@@ -25,10 +25,13 @@ pub(super) fn is_health_check(request: &Request) -> bool {
         && request.consistency == Consistency::LINEARIZABLE
 }
 
-/// Fails unless this member votes where it should. Clients retry the error, also at other members.
+/// Fails unless this member votes where it should, and has the space to store entries. Clients retry the error, also at other members.
 pub(super) async fn require_vote(dispatcher: &Dispatcher) -> Result<(), Status> {
     let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
     let status = probe.node_status().await.map_err(|why| Status::new(Code::Unavailable, why))?;
+    if status.disk_missing > 0 {
+        return Err(Status::new(Code::Unavailable, LACKS_SPACE));
+    }
     if status.lacks_vote { Err(Status::new(Code::Unavailable, LACKS_VOTE)) } else { Ok(()) }
 }
 

@@ -159,9 +159,8 @@ impl Planner {
             let since = replica.log.leads_since()?;
             let leader = view.keyspaces.shard(group)?.leader;
             let fit = leader != me && view.host.net.links.hears(now, leader);
-            let fit = fit
-                && !view.host.disk.space.is_full(leader)
-                && !view.host.disk.stall.has(me, leader);
+            let fit =
+                fit && !view.host.disk.is_full(leader) && !view.host.disk.stall.has(me, leader);
             // A non-voter cannot lead, and must not block the transfer of other shards.
             let fit = fit && replica.log.members().votes(leader);
             // The copies of a new member fill its links, and requests to it would wait behind them.

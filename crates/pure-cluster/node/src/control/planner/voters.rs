@@ -185,7 +185,7 @@ impl VoterSelection<'_> {
                 && it.has_started()
                 && !it.is_vacating()
                 && self.view.is_reachable(new)
-                && !host.disk.space.is_full(new)
+                && !host.disk.is_full(new)
                 && !host.disk.has_refused_copy(new, base::GroupId::DEFAULT)
                 && !host.disk.stall.has(host.own.me, new)
                 && (old == Some(new) || self.is_possible(change))

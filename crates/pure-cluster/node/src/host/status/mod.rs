@@ -10,7 +10,7 @@ use super::ReplicaHost;
 use super::leaders::RemoteLead;
 use crate::event::{Action, Note, Response};
 use crate::host::groups::Groups;
-use crate::host::space::alarm;
+use crate::host::space::{alarm, members_without_space, missing_bytes};
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
 use crate::replica::log::ReplicatedLog;
@@ -144,7 +144,8 @@ fn keyspace_status(
     }
     if let Some(status) = &mut all {
         status.lacks_vote = host.lacks_vote();
-        status.unready = unready_members(host);
+        status.lacks_space = missing_bytes(host, now) > 0;
+        status.unready = unready_members(host, now);
         if let [shard] = groups[..] {
             status.groups = tolerance::with_cluster_groups(host, now, shard, status);
         }
@@ -154,7 +155,7 @@ fn keyspace_status(
 }
 
 /// See [`KeyspaceStatus::unready`].
-fn unready_members(host: &ReplicaHost) -> Vec<NodeId> {
+fn unready_members(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
     let mut unready = host.net.links.emptied.clone();
     if let Some(metadata) = host.metadata() {
         let changing = metadata.members().transitions().map(|(node, _)| node);
@@ -163,6 +164,7 @@ fn unready_members(host: &ReplicaHost) -> Vec<NodeId> {
     if host.lacks_vote() {
         unready.insert(host.own.me);
     }
+    unready.extend(members_without_space(host, now));
     unready.into_iter().collect()
 }
 
@@ -239,7 +241,7 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
     let log = &replica.log;
     let mut reached = log.members().voters();
     reached.retain(|node| *node != log.me && host.net.reaches(now, *node));
-    let group = tolerance::of_replica(host, now, replica, &unready_members(host));
+    let group = tolerance::of_replica(host, now, replica, &unready_members(host, now));
     let established = established_voters(log);
     let is_synced = |node: &&NodeId| **node != log.me && group.available.contains(node);
     let synced = established.iter().filter(is_synced).count();

@@ -181,6 +181,13 @@ impl LogOpener<'_> {
             let state = LogState::decode(*group, found.incarnation, owner.incarnation);
             retained_votes.insert(*group, RetainedVote { state, promise: found.vote.clone() });
         }
+        // The node stopped between the two records that discard `default`. That replica always exists, so it is now
+        // repaired like one whose log is lost.
+        let default = retained_votes.get(&GroupId::DEFAULT);
+        if healing.is_some() && default.is_some_and(|it| it.state == LogState::Removed) {
+            retained_votes.remove(&GroupId::DEFAULT);
+            recovered.groups.remove(&GroupId::DEFAULT);
+        }
         let mut stables = BTreeMap::new();
         let mut lost_shards = BTreeSet::new();
         let mut skipped = Vec::new();

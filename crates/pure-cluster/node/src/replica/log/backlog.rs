@@ -15,6 +15,11 @@ impl ReplicatedLog {
         self.peer_ends.insert(peer, end);
     }
 
+    /// Where a member's log ended when it was last heard.
+    pub(crate) fn peer_end(&self, peer: NodeId) -> Option<Index> {
+        self.peer_ends.get(&peer).copied()
+    }
+
     /// Keeps the entries after the shortest log that this one can still continue.
     pub(crate) fn keep_backlog(&mut self) {
         let Status { first, commit, .. } = self.protocol.status();

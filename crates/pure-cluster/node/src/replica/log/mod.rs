@@ -5,6 +5,7 @@
 //! too early. The output of each step is therefore appended before the next step, and both sides must arrive at the
 //! same LSN (I74).
 
+mod admission;
 mod backlog;
 pub(crate) mod failover;
 pub(crate) mod leadership;

@@ -35,7 +35,8 @@ pub(crate) enum LogState {
     /// A repaired log whose assignment the metadata has since supplied. On disk it stays `Repaired`, because a record
     /// with another incarnation would void the entries written so far.
     Reassigned(Index),
-    /// A tombstone: the replica of a repaired log was removed, and only its vote remains. Any checkpoints are leftovers.
+    /// A tombstone: the replica of a repaired log was removed, or a replica was discarded for lack of space, and only its
+    /// vote remains. Any checkpoints are leftovers.
     Removed,
 }
 

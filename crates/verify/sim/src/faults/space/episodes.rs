@@ -32,7 +32,9 @@ pub(super) fn found(operator: &mut Operator<'_>) -> Outcome {
         operator.resize(node, bytes * operator.params.disk_percent / 100);
         operator.world.start(node, None);
     }
-    let shards = operator.prng.between(1, 3) as usize;
+    // With zones, there must be enough shards for the nodes that share a zone to split them.
+    let extra_shards = if operator.world.params.zones > 0 { 3 } else { 0 };
+    let shards = operator.prng.between(1, 3) as usize + extra_shards;
     let create = KeyspaceChange::Create(sharded(operator, shards));
     operator.repeat(&generate::of_cluster(Body::ChangeKeyspaces(create)), |it| {
         matches!(it, Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists))
@@ -85,7 +87,7 @@ fn enlarge_somewhat(operator: &mut Operator<'_>, node: usize) -> Outcome {
 }
 
 /// Whether a node has applied all that any node has, in each of its groups.
-fn is_caught_up(operator: &Operator<'_>, node: usize) -> bool {
+pub(super) fn is_caught_up(operator: &Operator<'_>, node: usize) -> bool {
     let Some(lane) = &operator.world.hosts.at(node).lane else { return false };
     let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here());
     let mut held = groups.filter(|it| lane.holds(*it));
@@ -130,11 +132,11 @@ fn update(operator: &mut Operator<'_>, store: Store, count: u64) -> Outcome {
     Ok(())
 }
 
-fn any_store(operator: &mut Operator<'_>) -> Store {
+pub(super) fn any_store(operator: &mut Operator<'_>) -> Store {
     if operator.prng.chance(1, 2) { Store::Default } else { Store::Sharded }
 }
 
-fn delete_all(operator: &mut Operator<'_>, store: Store) -> Outcome {
+pub(super) fn delete_all(operator: &mut Operator<'_>, store: Store) -> Outcome {
     operator.log(&format!("delete and compact {}", store.name()));
     operator.delete_and_compact(store, &generate::everything())
 }

@@ -3,13 +3,14 @@
 //! The world never frees a disk by itself. The script applies only the remedy that the product prints, and the cluster must
 //! then serve. On disks of the size that the guide asks for, no remedy may be needed unless something has filled them.
 //!
-//! `episodes` and `rebuilds` say what happens and what must follow. They act through an `operator`.
+//! `episodes`, `rebuilds` and `reclamation` say what happens and what must follow. They act through an `operator`.
 
 mod episodes;
 mod operator;
 mod rebuilds;
+mod reclamation;
 
-use crate::params::SpaceParams;
+use crate::params::{SpaceParams, SpaceScript};
 use crate::world::World;
 use base::prng::Prng;
 use operator::{Operator, Outcome};
@@ -28,6 +29,14 @@ pub(crate) fn run(world: &mut World, params: SpaceParams, prng: Prng) {
 
 fn script(operator: &mut Operator<'_>) -> Outcome {
     episodes::found(operator)?;
+    match operator.params.script {
+        SpaceScript::Remedies => remedies(operator)?,
+        SpaceScript::Reclamation => reclamation::run(operator)?,
+    }
+    operator.read_back()
+}
+
+fn remedies(operator: &mut Operator<'_>) -> Outcome {
     for _ in 0..operator.params.episodes {
         match operator.prng.below(5) {
             0 => episodes::clients_fill_the_disks(operator)?,
@@ -41,5 +50,5 @@ fn script(operator: &mut Operator<'_>) -> Outcome {
     if operator.world.size() == 5 {
         rebuilds::recover(operator)?;
     }
-    operator.read_back()
+    Ok(())
 }

@@ -8,13 +8,14 @@ use crate::record::{Violation, name};
 use crate::workload::generate;
 use crate::world::{Observed, World};
 use base::prng::Prng;
-use base::{GroupId, NodeId, RequestId, Time};
+use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use etcd::{Command, Compact, DeleteRange, KeyRange, OpResult, Query, RangeQuery};
 use journal::disk::{Disk, DiskOp, DiskUsage};
 use metadata::rebuild::DataSize;
 use model::{RequestError, Unavailable};
 use node::event::{Body, Request, Response, ServiceResponse, Status};
+use node::lane::Lane;
 use std::collections::BTreeMap;
 
 /// The keyspaces that the script fills.
@@ -44,6 +45,8 @@ pub(super) struct Operator<'a> {
     acknowledged: BTreeMap<&'static str, BTreeMap<u64, u64>>,
     /// Each put has a version of its own.
     last_version: u64,
+    /// The discarded replicas that have not caught up: their node, their group, and its last committed entry at the time.
+    discarded: Vec<(usize, GroupId, Index)>,
 }
 
 impl<'a> Operator<'a> {
@@ -58,6 +61,7 @@ impl<'a> Operator<'a> {
             was_overfilled: false,
             acknowledged: BTreeMap::new(),
             last_version: 0,
+            discarded: Vec::new(),
         }
     }
 
@@ -152,6 +156,26 @@ impl<'a> Operator<'a> {
         self.start(node)
     }
 
+    /// Waits for so many election timeouts at most until a node is under repair, and restarts it a moment later.
+    pub(super) fn restart_during_repair(&mut self, elections: u32) -> Outcome {
+        let step = self.world.params.heartbeat / 4;
+        let end = self.after(elections);
+        let mut until = self.world.now();
+        while until < end {
+            let is_healing =
+                |at: &usize| self.world.hosts.at(*at).lane.as_ref().is_some_and(Lane::is_healing);
+            if let Some(node) = self.world.up().into_iter().find(is_healing) {
+                let pause = self.prng.span(Default::default(), self.world.params.heartbeat * 3);
+                self.run_until(self.world.now() + pause, None)?;
+                self.stop(node);
+                return self.start(node);
+            }
+            until = until + step;
+            self.run_until(until, None)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn any_node(&mut self) -> usize {
         self.prng.pick(&self.world.up()).copied().unwrap_or_default()
     }
@@ -171,19 +195,45 @@ impl<'a> Operator<'a> {
             if !self.world.violations.is_empty() {
                 return Err(self.world.violations.remove(0));
             }
+            let mut answer = None;
             for observed in core::mem::take(&mut self.world.observed) {
-                if let Observed::Response { id, response, .. } = observed
-                    && Some(id) == awaited
-                {
-                    return Ok(Some(response));
+                match observed {
+                    Observed::Response { id, response, .. } if Some(id) == awaited => {
+                        answer = Some(response);
+                    }
+                    Observed::Discarded { node, group } => {
+                        self.log(&format!("{} discards its replica of {group}", name(node)));
+                        check_discard(self, node, group)?;
+                        self.discarded.push((node, group, self.world.invariants.logs.last(group)));
+                    }
+                    _ => {}
                 }
+            }
+            self.check_discarded_replicas()?;
+            if answer.is_some() {
+                return Ok(answer);
             }
         }
         Ok(None)
     }
 
+    /// Requires that a discarded replica does not vote before it has the entries that were committed when it was discarded.
+    fn check_discarded_replicas(&mut self) -> Outcome {
+        for (node, group, committed) in core::mem::take(&mut self.discarded) {
+            let lane = self.world.hosts.at(node).lane.as_ref();
+            let status = lane.and_then(|it| it.protocol_status(group));
+            if status.is_some_and(|it| it.last >= committed) {
+                continue;
+            }
+            let what = format!("node {node} votes in {group} without the entries it has discarded");
+            require(status.is_none_or(|it| it.non_voting), "discard", &what)?;
+            self.discarded.push((node, group, committed));
+        }
+        Ok(())
+    }
+
     /// Sends a request once.
-    fn call(&mut self, node: usize, request: Request) -> Outcome<Option<Response>> {
+    pub(super) fn call(&mut self, node: usize, request: Request) -> Outcome<Option<Response>> {
         let id = self.world.request(node, request);
         let response =
             self.run_until(self.world.now() + self.world.params.request_timeout * 2, id)?;
@@ -347,6 +397,28 @@ impl<'a> Operator<'a> {
         }
         Ok(())
     }
+}
+
+/// Checks the moment at which a node has discarded its replica of `group`.
+///
+/// Every entry that it has acknowledged must still be on a majority. It must also be the only replica under repair, and count
+/// for no quorum.
+fn check_discard(operator: &Operator<'_>, node: usize, group: GroupId) -> Outcome {
+    let hosts = &operator.world.hosts;
+    let status_of = |at: usize| hosts.at(at).lane.as_ref()?.protocol_status(group);
+    let others = operator.world.up().into_iter().filter(|it| *it != node);
+    let Some(members) = others.clone().find_map(|at| {
+        let lane = hosts.at(at).lane.as_ref().filter(|it| it.leads(group))?;
+        lane.members(group)
+    }) else {
+        return Ok(());
+    };
+    for voter in members.voters().into_iter().filter(|it| *it != hosts.at(node).id) {
+        let status = others.clone().find(|at| hosts.at(*at).id == voter).and_then(status_of);
+        let what = format!("node {node} has discarded {group} while {voter} is down or in repair");
+        require(status.is_some_and(|it| !it.non_voting), "discard", &what)?;
+    }
+    Ok(())
 }
 
 /// A violation of the checker `space` unless `holds`.

@@ -190,7 +190,9 @@ impl Checkpoints {
         let blind = core::mem::take(&mut self.reported) && !noticed;
         // Two faults, one per slot, can do what `Corruption::Both` does at once.
         self.lost_data |= noticed && self.groups.values().any(|group| group.damaged.len() == 2);
-        let unwritten = noticed && !self.lost_data;
+        // A node that discards a replica for lack of space marks its log for repair itself.
+        let is_discard = report.contains("was discarded to make room");
+        let unwritten = noticed && !self.lost_data && !is_discard;
         self.lost_data &= heals;
         if heals {
             // The rebuilt log reaches back only to each group's newest checkpoint.

@@ -6,6 +6,8 @@
 //! a log ends in this order: every replica catches up, each makes its vote durable, the marker is removed, and only
 //! then the node votes.
 
+pub(super) mod discard;
+
 use super::shards::ShardReconciler;
 use crate::control::eligibility::Eligibility;
 use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
@@ -109,6 +111,26 @@ impl Repair {
         }
         let ctx = host.prng.next();
         host.for_all_replicas(now, out, |replica, turn| replica.lose_vote(turn, ctx, group));
+    }
+
+    /// Begins a repair for a replica that is about to be discarded, or extends the running one. Returns `false` if a repair is
+    /// just ending.
+    pub(super) fn begin_for_discard(&mut self, why: String, out: &mut Vec<Action>) -> bool {
+        match &mut self.damage {
+            Some((_, RepairStage::RemovingMarker)) => return false,
+            Some((_, stage)) => *stage = RepairStage::CatchingUp,
+            None => {
+                self.markers.push_back(lost::write_marker(lost::MARK_FILE, &why));
+                self.damage = Some((why, RepairStage::CatchingUp));
+                self.write_marker(out);
+            }
+        }
+        true
+    }
+
+    /// Whether the marker is durable, and stays until every replica has caught up.
+    pub(super) fn is_marked(&self) -> bool {
+        self.markers.is_empty() && matches!(self.damage, Some((_, RepairStage::CatchingUp)))
     }
 
     /// A replica that is created during a repair may replace one that an older copy of the directory lacks. It is then

@@ -12,6 +12,9 @@
 //! The reserve is a file, because other programs would take space that is only counted. It is removed while work that frees
 //! space needs it, and created again afterwards.
 
+pub(super) mod state;
+
+use self::state::{DiskState, FullCause};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, Time};
@@ -54,6 +57,8 @@ pub(crate) struct PendingWrites {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedCopy {
     pub(crate) size: CopySize,
+    /// The bytes of disk that it would take if this node had no files of the shard.
+    pub(crate) whole_bytes: u64,
     /// The log index that it covers.
     pub(crate) index: Index,
     /// The local replica has fallen behind, or no other member could take its place.
@@ -81,6 +86,14 @@ struct RefusedCopy {
     at: Time,
 }
 
+/// Entries from a leader that did not fit in the log.
+#[derive(Clone, Copy, Debug)]
+struct RefusedEntries {
+    /// The index of the last one.
+    last: Index,
+    bytes: u64,
+}
+
 /// The account of one disk. It refuses nothing until the disk is measured, and a file system may not report its size.
 #[derive(Debug, Default)]
 pub(crate) struct DiskAccount {
@@ -96,8 +109,9 @@ pub(crate) struct DiskAccount {
     /// When `rebuild_need` last changed.
     rebuild_advanced_at: Time,
     pending: PendingWrites,
-    is_full: bool,
+    pub(super) state: DiskState,
     refused: BTreeMap<GroupId, RefusedCopy>,
+    refused_entries: BTreeMap<GroupId, RefusedEntries>,
     /// When the disk is measured next; `None` while that job runs.
     measure_at: Option<Time>,
     /// Work that frees space has failed for lack of it.
@@ -120,11 +134,6 @@ impl DiskAccount {
     /// The last measurement.
     pub(crate) const fn usage(&self) -> Option<DiskUsage> {
         self.usage
-    }
-
-    /// Whether the clients' share is used up.
-    pub(crate) const fn is_full(&self) -> bool {
-        self.is_full
     }
 
     /// The size that the reserve should have. The other shares are measured in it. A file system in a shared pool shrinks as
@@ -156,10 +165,21 @@ impl DiskAccount {
         if base::mutant!(BackgroundUsesClientsShare, self.usage.is_none(), true) {
             return u64::MAX;
         }
+        if self.state.has(FullCause::ClientShare) { 0 } else { self.recovery_bytes_after(0) }
+    }
+
+    /// What [`Self::recovery_bytes`] would be on a disk that is not full, after `freed` bytes of files or of pending checkpoints
+    /// are gone.
+    pub(crate) fn recovery_bytes_after(&self, freed: u64) -> u64 {
         let clients_share = self.reserve_bytes();
         let PendingWrites { checkpoints, reserved, .. } = self.pending;
         let kept = self.reserve_bytes() + checkpoints + clients_share + reserved.disk;
-        if self.is_full { 0 } else { self.free_with_reserve().saturating_sub(kept) }
+        self.free_with_reserve().saturating_add(freed).saturating_sub(kept)
+    }
+
+    /// The bytes of the new log segments that the free space pays for, without the reserve.
+    pub(crate) fn new_segment_bytes(&self, segment_bytes: u64) -> u64 {
+        if self.state.is_full() { 0 } else { self.client_bytes() / segment_bytes * segment_bytes }
     }
 
     /// The headroom: what background work may add to this node for good. It includes what a rebuild has reserved.
@@ -230,14 +250,24 @@ impl DiskAccount {
         self.usage = usage;
         self.pending = pending;
         let Some(usage) = usage else {
-            self.is_full = false;
+            self.state.resolve(|it| it == FullCause::ClientShare);
+            self.refused_entries.clear();
             self.measure_at = Some(now + self.election_timeout);
             return false;
         };
+        let was_full = self.state.has(FullCause::ClientShare);
         // A quota can refuse space that is reported as free. The reserve shows that some can be had.
         let has_seen_space = usage.reserve > 0 && self.client_bytes() > self.reserve_bytes() / 2;
-        let stays_full = self.is_full && base::mutant!(FullEndsUnseen, !has_seen_space, false);
-        self.is_full = stays_full || !self.is_full && self.client_bytes() == 0;
+        if self.client_bytes() == 0 {
+            self.state.add(FullCause::ClientShare);
+        }
+        if base::mutant!(FullEndsUnseen, has_seen_space, was_full) {
+            self.state.resolve(|it| it == FullCause::ClientShare);
+        }
+        if !self.state.is_full() {
+            let free = self.client_bytes();
+            self.refused_entries.retain(|_, it| it.bytes > free);
+        }
 
         let age_max = self.election_timeout * REFUSAL_TIMEOUTS;
         let mut refused = core::mem::take(&mut self.refused);
@@ -258,7 +288,9 @@ impl DiskAccount {
 
     /// A write has failed for lack of space. If it `frees_space`, it gets the reserve.
     pub(crate) fn on_no_space(&mut self, frees_space: bool) {
-        self.is_full = self.usage.is_some();
+        if self.usage.is_some() {
+            self.state.add(FullCause::ClientShare);
+        }
         self.needs_reserve |= base::mutant!(ReserveNeverReleased, frees_space, false);
     }
 
@@ -274,6 +306,15 @@ impl DiskAccount {
         self.has_room_for(bytes) || is_last_resort && fits_in_reserve
     }
 
+    /// Counts a new segment until the next measurement has it. Otherwise the same free space could admit a second one.
+    pub(crate) const fn on_segment_created(&mut self, bytes: u64) {
+        if let Some(usage) = &mut self.usage
+            && bytes <= usage.free
+        {
+            usage.free -= bytes;
+        }
+    }
+
     /// Reserves the space for a fetched checkpoint. It replaces files of `replaced` bytes, but only once it is complete.
     pub(crate) fn reserve_copy(&mut self, group: GroupId, copy: WantedCopy, replaced: u64) -> bool {
         let bytes = copy.size.disk;
@@ -283,7 +324,8 @@ impl DiskAccount {
         // A node that cannot follow the metadata cannot even give up its shards.
         let is_small = match group {
             GroupId::METADATA => bytes <= self.slack_bytes(),
-            _ => bytes + self.pending.reserved.disk <= self.slack_bytes() && !self.is_full,
+            _ if self.state.has(FullCause::ClientShare) => false,
+            _ => bytes + self.pending.reserved.disk <= self.slack_bytes(),
         };
         let disk = if frees_space || is_small { 0 } else { bytes };
         let fits = self.fits(WantedCopy { size: CopySize { disk, ..copy.size }, ..copy });
@@ -325,9 +367,20 @@ impl DiskAccount {
         self.refused.insert(group, RefusedCopy { copy, at: now }).is_none()
     }
 
-    /// Forgets the refusals of replicas that have caught up from a log instead. `applied` gives the index of each.
+    /// Records that the log has no room for `bytes` of a group's entries, which end at `last`.
+    pub(crate) fn on_entries_refused(&mut self, group: GroupId, last: Index, bytes: u64) {
+        base::sometimes!(EntriesRefused);
+        self.refused_entries.insert(group, RefusedEntries { last, bytes });
+    }
+
+    pub(crate) fn on_entries_admitted(&mut self, group: GroupId) {
+        self.refused_entries.remove(&group);
+    }
+
+    /// Forgets the refusals of replicas that have caught up in another way. `applied` gives the index of each.
     pub(crate) fn forget_caught_up(&mut self, applied: impl Fn(GroupId) -> Option<Index>) {
         self.refused.retain(|group, it| applied(*group) < Some(it.copy.index));
+        self.refused_entries.retain(|group, it| applied(*group).is_some_and(|at| at < it.last));
     }
 
     /// Whether it is worth asking for the list of a checkpoint's chunks.
@@ -337,23 +390,48 @@ impl DiskAccount {
     }
 
     /// Whether the last copy of this group did not fit.
-    pub(crate) fn has_refused(&self, group: GroupId) -> bool {
+    pub(crate) fn has_refused_copy(&self, group: GroupId) -> bool {
         self.refused.contains_key(&group)
     }
 
-    /// Those groups, as many as a heartbeat carries.
-    pub(crate) fn refused_groups(&self) -> Vec<GroupId> {
-        self.refused.keys().copied().take(REFUSED_MAX).collect()
+    /// Whether this node does not follow a group, because its copy or its entries did not fit.
+    pub(crate) fn has_refused(&self, group: GroupId) -> bool {
+        self.has_refused_copy(group) || self.refused_entries.contains_key(&group)
     }
 
-    /// The bytes that are missing for a local replica to catch up. A replica that still needs its copy is offered it again and
+    /// Those groups, as many as a heartbeat carries. Refused entries come first, because a leader must react to them.
+    pub(crate) fn refused_groups(&self) -> Vec<GroupId> {
+        let of_copies = self.refused.keys().filter(|it| !self.refused_entries.contains_key(it));
+        self.refused_entries.keys().chain(of_copies).copied().take(REFUSED_MAX).collect()
+    }
+
+    /// The refused copies with which local replicas must catch up. A replica that still needs its copy is offered it again and
     /// again, so an old refusal does not count.
-    pub(crate) fn missing_bytes(&self, now: Time) -> u64 {
+    pub(crate) fn needed_copies(&self, now: Time) -> impl Iterator<Item = (GroupId, WantedCopy)> {
         let recent = self.election_timeout * RETRY_TIMEOUTS * 3;
-        let waiting =
-            self.refused.values().filter(|it| it.copy.is_needed && now.since(it.at) < recent);
-        let bytes: u64 = waiting.map(|it| it.copy.size.disk).sum();
-        bytes.saturating_sub(self.recovery_bytes())
+        let is_waiting = move |it: &RefusedCopy| it.copy.is_needed && now.since(it.at) < recent;
+        self.refused
+            .iter()
+            .filter(move |(_, it)| is_waiting(it))
+            .map(|(group, it)| (*group, it.copy))
+    }
+
+    /// The least number of bytes that are missing for the replicas of the groups that `count` to catch up. `is_log_blocked` says
+    /// that records wait for a segment which does not fit.
+    pub(crate) fn missing_bytes(
+        &self,
+        now: Time,
+        is_log_blocked: bool,
+        counts: impl Fn(GroupId) -> bool,
+    ) -> u64 {
+        let copies = self.needed_copies(now).filter(|(group, _)| counts(*group));
+        let of_copies: u64 = copies.map(|(_, copy)| copy.size.disk).sum();
+        let of_copies = of_copies.saturating_sub(self.recovery_bytes());
+        if !is_log_blocked && !self.refused_entries.keys().any(|group| counts(*group)) {
+            return of_copies;
+        }
+        let until_not_full = (self.reserve_bytes() / 2).saturating_sub(self.client_bytes());
+        of_copies.max(until_not_full).max(1)
     }
 }
 
@@ -373,6 +451,7 @@ mod tests {
     const fn on_disk(bytes: u64) -> WantedCopy {
         WantedCopy {
             size: CopySize { disk: bytes, memory: 0 },
+            whole_bytes: bytes,
             index: Index(1),
             is_needed: true,
             precedes_rebuild: false,
@@ -388,15 +467,15 @@ mod tests {
     #[test]
     fn a_disk_is_full_until_space_is_seen_beside_the_reserve() {
         let mut account = measured(0, RESERVE);
-        assert!(account.is_full());
+        assert!(account.state.is_full());
         measure(&mut account, RESERVE, 0);
-        assert!(account.is_full(), "the removed reserve is no free space");
+        assert!(account.state.is_full(), "the removed reserve is no free space");
         measure(&mut account, 200, RESERVE);
-        assert!(account.is_full(), "the next writes would fill it again");
+        assert!(account.state.is_full(), "the next writes would fill it again");
         measure(&mut account, 5_000, 0);
-        assert!(account.is_full(), "a quota may refuse that space");
+        assert!(account.state.is_full(), "a quota may refuse that space");
         measure(&mut account, 5_000, RESERVE);
-        assert!(!account.is_full());
+        assert!(!account.state.is_full());
     }
 
     #[test]
@@ -420,7 +499,7 @@ mod tests {
         assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
         assert!(!account.reserve_copy(GroupId(2), on_disk(2_000), 2_000));
         assert!(account.on_refused(Time::ZERO, GroupId(2), on_disk(2_000)));
-        assert_eq!(account.missing_bytes(Time::ZERO), 1_000);
+        assert_eq!(account.missing_bytes(Time::ZERO, false, |_| true), 1_000);
         assert!(!account.may_fetch(Time::ZERO, GroupId(2)) && account.may_fetch(Time::ZERO, GROUP));
         measure(&mut account, 3_800, RESERVE);
         assert!(account.may_fetch(Time::ZERO, GroupId(2)) && !account.has_refused(GroupId(2)));

@@ -472,7 +472,9 @@ impl ShardReconciler {
     ) {
         self.maybe_remove(host, watches, group, out);
         invariant!(I250, !host.groups.has(group));
-        let Some(retained) = self.retained_votes.get(&group) else { return };
+        let Some(retained) = self.retained_votes.get_mut(&group) else { return };
+        // The new replica keeps only the part of the vote that does not describe the voided log.
+        retained.state = LogState::Removed;
         let tombstone = void_log(host, now, group, retained.promise.clone());
         self.clearing.insert(group, RemovalStep::AwaitingTombstone(tombstone));
         self.lost.insert(group);

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const PUBLISHED: &[&str] = &["0.1", "0.2"];
 
 /// The next release, once it changes a format.
-const COMING: Option<&str> = None;
+const COMING: Option<&str> = Some("0.3");
 
 /// The releases whose formats this build must know.
 pub(crate) fn releases() -> impl Iterator<Item = &'static str> {

@@ -266,33 +266,54 @@ fn with_data(count: usize) -> Cluster {
     cluster
 }
 
-/// Deletes scattered keys until even short deletions are rejected, and returns whether that happened before the keys ran out. No
-/// deletion may have an unknown outcome.
-fn exhaust_log(cluster: &mut Cluster) -> bool {
+/// Deletes one of the stored keys, and one of `padding` bytes that does not exist. Returns `false` if that is rejected for lack of
+/// space. The outcome must not be unknown.
+fn delete_scattered(cluster: &mut Cluster, step: usize, padding: usize) -> bool {
     let deletion = |key: String| {
         TxnOp::DeleteRange(DeleteRange { range: KeyRange::One(key.into()), want_previous: false })
     };
+    let number = step * 37 % 1_000;
+    let keys = [format!("{}/{number}", number % 10), "x".repeat(padding)];
+    let success = keys.map(deletion).into();
+    let txn = Command::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
+    let response = cluster.answer(number % cluster.nodes.len(), plain(Body::Write(txn.into())));
+    let is_rejected = response == Response::Error(Unavailable::NoSpace.into());
+    if !is_rejected {
+        revision(&response);
+    }
+    !is_rejected
+}
+
+/// Waits while another program takes every byte that the `full` nodes free.
+fn wait_while_filling(cluster: &mut Cluster, full: &[usize], span: Duration) {
+    let until = cluster.now + span;
+    while cluster.now < until {
+        for &at in full {
+            let used = cluster.disks[at].used();
+            cluster.disks[at].limit(Some(used));
+        }
+        wait(cluster, Duration::from_millis(25));
+    }
+}
+
+/// Deletes scattered keys until that is rejected permanently. That takes a program which keeps filling the `full` disks, because
+/// the nodes would otherwise trim their logs.
+fn exhaust_log(cluster: &mut Cluster, full: &[usize]) {
     // Long keys fill the log sooner, and short ones fill the rest.
     let mut padding = 2_048;
-    for number in (0..1_000).map(|it| it * 37 % 1_000) {
-        let keys = [format!("{}/{number}", number % 10), "x".repeat(padding)];
-        let success = keys.map(deletion).into();
-        let txn = Command::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
-        let response = cluster.answer(number % cluster.nodes.len(), plain(Body::Write(txn.into())));
-        if response != Response::Error(Unavailable::NoSpace.into()) {
-            revision(&response);
-            wait(cluster, Duration::from_millis(25));
+    for step in 0..2_000 {
+        if delete_scattered(cluster, step, padding) {
+            wait_while_filling(cluster, full, Duration::from_millis(25));
         } else if padding > 1 {
             padding = padding.div_ceil(16);
-            wait(cluster, MOMENT);
+            wait_while_filling(cluster, full, MOMENT);
         } else {
             // An even shorter entry may still fit.
             cluster.answer(0, delete("none"));
-            wait(cluster, MOMENT);
-            return true;
+            return wait_while_filling(cluster, full, MOMENT);
         }
     }
-    false
+    panic!("no deletion was refused");
 }
 
 /// With exhausted logs on the `full` nodes, the cluster refuses writes, says why, restarts, serves reads, and recovers.
@@ -300,7 +321,7 @@ fn assert_outlasts_exhausted_logs(cluster: &mut Cluster, full: &[usize]) {
     for at in full {
         leave_free(cluster, *at, 0);
     }
-    assert!(exhaust_log(cluster));
+    exhaust_log(cluster, full);
     for pause in [MOMENT * 4, MOMENT] {
         (0..3).for_each(|at| cluster.kill(at));
         (0..3).for_each(|at| cluster.start(at));
@@ -334,25 +355,31 @@ fn deletions_are_refused_before_they_fill_the_logs_of_the_followers() {
     assert_outlasts_exhausted_logs(&mut cluster, &[(leader + 1) % 3, (leader + 2) % 3]);
 }
 
-/// Deletions used up the reserve, and were then rejected until the disks were enlarged.
+/// Deletions left only 4 KiB of the log. The elections after restarts used that up, and reads timed out.
 #[test]
 #[ignore = "long"]
-fn deletions_continue_on_full_disks_after_they_have_used_up_the_reserve() {
-    let mut cluster = with_data(3);
-    (0..3).for_each(|at| leave_free(&mut cluster, at, 0));
-    assert!(!exhaust_log(&mut cluster));
+fn deletions_leave_room_in_the_log_for_elections_and_leases() {
+    assert_outlasts_exhausted_logs(&mut with_data(3), &[0, 1, 2]);
 }
 
-/// The compaction that would have freed the deleted keys was refused too, so only more space helped.
+/// Once deletions had used up the reserve, they were rejected until the disks were enlarged.
 #[test]
 #[ignore = "long"]
-fn a_range_deletion_and_a_compaction_free_a_disk_that_refuses_other_deletions() {
+fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
     for count in [1, 3] {
         let mut cluster = with_data(count);
         for at in 0..count {
             leave_free(&mut cluster, at, 0);
         }
-        exhaust_log(&mut cluster);
+        // These take six segments of log, and the reserve has two.
+        for step in 0..200 {
+            let until = cluster.now + PATIENCE;
+            while !delete_scattered(&mut cluster, step, 8_192) {
+                assert!(cluster.now < until, "deletion {step} stays rejected on {count} nodes");
+                wait(&mut cluster, MOMENT / 4);
+            }
+            wait(&mut cluster, Duration::from_millis(25));
+        }
         delete_half_and_compact(&mut cluster);
         wait(&mut cluster, PATIENCE);
         revision(&cluster.put(0, "k", "v"));
@@ -362,14 +389,14 @@ fn a_range_deletion_and_a_compaction_free_a_disk_that_refuses_other_deletions() 
 /// Range deletions and compactions had one share of the log, so many small ranges left no room for the compaction.
 #[test]
 #[ignore = "long"]
-fn a_compaction_frees_a_disk_that_refuses_range_deletions() {
+fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
     let mut cluster = with_data(1);
     leave_free(&mut cluster, 0, 0);
     let delete_span = |start: String, end: String| {
         let range = KeyRange::Span { start: start.into(), end: end.into() };
         plain(Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into()))
     };
-    assert!(exhaust_log(&mut cluster));
+    exhaust_log(&mut cluster, &[0]);
     let deleted = revision(&cluster.answer(0, delete_span("0".into(), "5".into())));
     let is_refused = (0..1_000).any(|_| {
         let response = cluster.answer(0, delete_span("x".into(), "y".into()));
@@ -379,6 +406,4 @@ fn a_compaction_frees_a_disk_that_refuses_range_deletions() {
 
     let compact = Command::Compact(Compact { revision: deleted, physical: true });
     result(cluster.answer(0, plain(Body::Write(compact.into()))));
-    wait(&mut cluster, PATIENCE);
-    revision(&cluster.put(0, "k", "v"));
 }

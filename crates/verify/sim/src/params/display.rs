@@ -18,6 +18,30 @@ impl fmt::Display for Encryption {
 }
 
 impl Params {
+    fn describe_hardware(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let NetParams { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
+        writeln!(
+            f,
+            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
+        )?;
+        if let Some(TcpParams { trip, rate, queue_bytes, late, timeout, .. }) = &self.tcp {
+            writeln!(
+                f,
+                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {timeout:.1?}"
+            )?;
+        }
+        let DiskParams { min, max, slow, fails, lies, .. } = self.disk;
+        let honest = if lies { "lying" } else { "honest" };
+        writeln!(
+            f,
+            "  disk   {honest}, {min:.1?} to {max:.1?}; {slow} of 10000 slow, {fails} fail"
+        )?;
+        if let Some((node, sync)) = self.slower {
+            writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
+        }
+        Ok(())
+    }
+
     fn describe_cluster(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { theme, nodes, fault_time, .. } = self;
         let protocol = self.protocol.name();
@@ -66,26 +90,7 @@ impl fmt::Display for Params {
         if self.churn > 0 {
             writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
         }
-        let NetParams { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
-        writeln!(
-            f,
-            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
-        )?;
-        if let Some(TcpParams { trip, rate, queue_bytes, late, timeout, .. }) = &self.tcp {
-            writeln!(
-                f,
-                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {timeout:.1?}"
-            )?;
-        }
-        let DiskParams { min, max, slow, fails, lies, .. } = self.disk;
-        let honest = if lies { "lying" } else { "honest" };
-        writeln!(
-            f,
-            "  disk   {honest}, {min:.1?} to {max:.1?}; {slow} of 10000 slow, {fails} fail"
-        )?;
-        if let Some((node, sync)) = self.slower {
-            writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
-        }
+        self.describe_hardware(f)?;
         if let Some(impatient) = &self.impatient {
             return impatient.fmt(f);
         }

@@ -51,19 +51,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         let holds_nothing =
             cluster.health.cluster_status.as_ref().is_some_and(|it| it.shards_at(id) == 0);
         if node.member.is_dead && node.member.is_standby && holds_nothing {
-            let status = cluster.health.cluster_status.as_ref();
-            let remedy = if status.is_some_and(|it| it.drained.contains(&id)) {
-                format!(
-                    "it is drained, so it stays a member: start it when you need it, or run: trimaran member remove {argument}"
-                )
-            } else {
-                format!(
-                    "start it before --remove-after removes it; to keep it for longer, run: trimaran node drain {argument}; \
-                     to remove it now: trimaran member remove {argument}"
-                )
-            };
-            let impact = "others have taken over its vote and its shards";
-            return Severity::Notice.finding(format!("{name} is dead"), impact, remedy);
+            return replaced(cluster, node);
         }
         // Removing a member needs a majority.
         let remedy = match cluster.health.state {
@@ -92,6 +80,24 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         None => findings.extend(cluster.unreachable().map(finding)),
     }
     Some(findings)
+}
+
+/// A dead member on which nothing depends any more.
+fn replaced(cluster: &ClusterFacts, node: &NodeHealth) -> Finding {
+    let argument = node.argument();
+    let status = cluster.health.cluster_status.as_ref();
+    let remedy = if status.is_some_and(|it| it.drained.contains(&node.member.id)) {
+        format!(
+            "it is drained, so it stays a member: start it when you need it, or run: trimaran member remove {argument}"
+        )
+    } else {
+        format!(
+            "start it before --remove-after removes it; to keep it for longer, run: trimaran node drain {argument}; \
+             to remove it now: trimaran member remove {argument}"
+        )
+    };
+    let impact = "others have taken over its vote and its shards";
+    Severity::Notice.finding(format!("{} is dead", node.name()), impact, remedy)
 }
 
 /// Names that several members have.

@@ -170,7 +170,7 @@ impl<'a> Operator<'a> {
                 self.stop(node);
                 return self.start(node);
             }
-            until = until + step;
+            until += step;
             self.run_until(until, None)?;
         }
         Ok(())

@@ -83,7 +83,8 @@ async fn play(number: u32, server: &str) -> Result {
         }
         for output in outputs {
             if let Output::Call { id, call, .. } = output {
-                let result = send(sender.clone(), &url, &call).await?;
+                let result =
+                    send(sender.clone(), &(url.clone() + &link::parameters(&call)), &call).await?;
                 agent.on_result(id, result, now());
             }
         }

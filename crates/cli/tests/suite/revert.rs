@@ -302,6 +302,19 @@ fn changes_between_the_backup_and_the_mistake_are_kept() {
     assert_eq!(store.pairs(), "ka 2 kc 1 kd 1 ke bad kf 2");
 }
 
+/// The value from the backup used to return, although the key did not exist before the mistake.
+#[test]
+#[ignore = "long"]
+fn a_key_that_was_deleted_on_purpose_and_created_by_the_mistake_is_deleted() {
+    let store = Store::start("revert-recreated", &[]);
+    let backup = store.dir.join("backup").display().to_string();
+    store.script(&format!("put ka old; put kb 1; snapshot save {backup}"));
+    store.script(&format!("keyspace restore default --from {backup} --as before"));
+    store.script("del ka; put ka bad");
+    store.script("revert k --prefix --from-keyspace before --to-revision 4 --through 5 --yes");
+    assert_eq!(store.pairs(), "kb 1");
+}
+
 #[test]
 #[ignore = "long"]
 fn shards_are_reverted_one_by_one_through_a_proxy() {

@@ -7,8 +7,8 @@ use crate::network::{AddressSource, NetworkObserver};
 use crate::probe_thread::ProbeThread;
 use crate::store::{Learned, Store};
 use agent::{
-    Agent, AttemptId, Call, CallError, CallId, Caller, Change, Contact, HostAddresses, Outcome,
-    Output, Owner, Ticket,
+    AddressTracker, Agent, AttemptId, Call, CallError, CallId, Caller, Change, Contact,
+    HostAddresses, Outcome, Output, Owner, Ticket,
 };
 use agent_config::{Config, host};
 use api::consul::{LocalView, Reply, node_at};
@@ -328,6 +328,7 @@ impl Runtime {
 
     async fn follow_addresses(&self) -> Infallible {
         let mut observer = NetworkObserver::default();
+        let mut tracker = AddressTracker::default();
         let mut has_warned = false;
         loop {
             let servers = self.servers_to_route_to();
@@ -336,7 +337,7 @@ impl Runtime {
             (addresses, observer) =
                 observed.unwrap_or_else(|why| (Err(why.to_string()), NetworkObserver::default()));
             match addresses {
-                Ok(addresses) => self.on_addresses(&addresses),
+                Ok(addresses) => self.on_addresses(&mut tracker, &addresses),
                 Err(why) if !has_warned => {
                     warn!(why, "cannot read the host's addresses; a change will go unnoticed");
                     has_warned = true;
@@ -358,11 +359,11 @@ impl Runtime {
         }
     }
 
-    fn on_addresses(&self, addresses: &HostAddresses) {
+    fn on_addresses(&self, tracker: &mut AddressTracker, addresses: &HostAddresses) {
         let node = self.inspect(|it| it.node().clone());
         if self.address_source != AddressSource::Configured
             && let Ok(old) = node.address.parse()
-            && let Some(new) = addresses.replacement_for(old)
+            && let Some(new) = tracker.observe(old, addresses)
         {
             info!(%old, %new, "the host's address has changed; advertising the new one");
             self.move_to(Node { id: node.id, ..node_at(&node.name, &new.to_string()) });

@@ -207,7 +207,10 @@ impl ClusterStatus {
         let group = Group::intact(voter_sets(held));
         let is_reached = |node: NodeId| held.reached.contains(&node.0);
         // A leader that has just lost its followers has not stepped down yet.
-        let is_led = if self.has_reported(held.leader) {
+        let is_led = if held.leader == 0 {
+            // A member that reaches a quorum is waiting for an election, and is not isolated.
+            held.reaches_quorum
+        } else if self.has_reported(held.leader) {
             held.reaches_quorum || group.can_commit(is_reached)
         } else {
             is_reached(NodeId(held.leader))

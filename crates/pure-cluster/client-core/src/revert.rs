@@ -105,6 +105,14 @@ impl Mistake {
             KeyOutcome::WrittenEarlier
         } else if may_be_earlier && now.lease != 0 {
             KeyOutcome::Leased
+        } else if self.other_deletions.get(&hash64(&now.key)) == Some(&KeyOutcome::DeletedEarlier) {
+            // The source still has the key, but it was deleted on purpose. Unless it was created again before the mistake,
+            // the mistake has created it.
+            if self.is_earlier(now.create_revision) {
+                KeyOutcome::NotInSource
+            } else {
+                KeyOutcome::Delete
+            }
         } else if is_in_source {
             KeyOutcome::Replace
         } else if self.is_earlier(now.create_revision) {

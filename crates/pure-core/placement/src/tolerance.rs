@@ -5,7 +5,8 @@
 //! [`Group::survives`], so that they cannot disagree. A cluster survives a failure if each of its groups does.
 //!
 //! Callers list only what they know to work. A voter or a link that nobody has reported is left out, so missing
-//! information can lower the answer but never raise it.
+//! information can lower the answer but never raise it. The exception is a report that one node makes alone, as for
+//! Consul and ZooKeeper: it cannot see the links between other voters, and assumes that they work.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

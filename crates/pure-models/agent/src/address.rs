@@ -20,6 +20,29 @@ pub struct HostAddresses {
     pub only_private: Option<IpAddr>,
 }
 
+/// Chooses the address that a host advertises, if the operator has configured none.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct AddressTracker {
+    /// The last advertised address from which the host was seen to reach a server.
+    confirmed: Option<IpAddr>,
+}
+
+impl AddressTracker {
+    /// The address that should replace `current`, if any.
+    ///
+    /// An address that has once led to the servers stays for as long as the host has it. A new route, such as that of a VPN,
+    /// does not make it wrong.
+    pub fn observe(&mut self, current: IpAddr, host: &HostAddresses) -> Option<IpAddr> {
+        if !current.is_loopback() && host.towards_servers.contains(&current) {
+            self.confirmed = Some(current);
+        }
+        if self.confirmed == Some(current) && host.assigned.contains(&current) {
+            return None;
+        }
+        host.replacement_for(current)
+    }
+}
+
 impl HostAddresses {
     /// The address that should replace `current`, if any. Only call this for an address that was detected: a
     /// configured one must never be replaced.

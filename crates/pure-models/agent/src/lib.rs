@@ -17,7 +17,7 @@ mod probe;
 mod reconciler;
 mod registry;
 
-pub use address::{ADDRESS_CHECK, HostAddresses};
+pub use address::{ADDRESS_CHECK, AddressTracker, HostAddresses};
 pub use agent::{Agent, Contact, Figures, Options, Output, Ticket, View};
 pub use call::{Call, CallError, CallId, UPDATE_ITEMS_MAX};
 pub use definition::{CheckDefinition, Owner, Registration, Runner, Thresholds};

@@ -158,12 +158,18 @@ impl BlockerNote {
     }
 }
 
+/// Parts of the errors which mean that too few members are running. These texts are released, and never change.
+const NEEDS_MORE_MEMBERS: [&str; 3] =
+    ["unhealthy cluster", "not enough started members", "no majority without it"];
+
 /// Names the members that are down if a membership change was rejected, and returns the rejection.
 ///
 /// The cluster rejects a change that needs such a member with one of etcd's errors. Clients compare their texts, so
 /// those cannot name the member. Scripts read the error from the last line, so the notes come first.
 pub(crate) async fn explain_rejection(why: Error, context: &ClientContext) -> Failure {
+    let text = why.to_string();
     if why.has_cause(Cause::Rejected)
+        && NEEDS_MORE_MEMBERS.iter().any(|it| text.contains(it))
         && let Ok(health) = collect_facts(context).await
     {
         for node in health.nodes.iter().filter(|it| !it.may_run()) {

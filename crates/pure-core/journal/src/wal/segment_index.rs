@@ -60,6 +60,9 @@ struct GroupUsage {
     highest: Option<Index>,
     /// Entries in older segments are invalid from here on.
     voids: Option<Index>,
+    /// Whether the group's incarnation changes in this segment. Comparing incarnations cannot tell, because a replica that is
+    /// discarded and created again returns to its former one.
+    starts_incarnation: bool,
 }
 
 /// The effect of newer segments on the entries of an older one.
@@ -117,7 +120,8 @@ impl SegmentIndex {
             return;
         }
         let incarnation = self.incarnations.insert(record.group, record.incarnation);
-        if incarnation.is_some_and(|incarnation| incarnation != record.incarnation) {
+        let has_changed = incarnation.is_some_and(|incarnation| incarnation != record.incarnation);
+        if has_changed {
             self.settled = false;
             self.released.remove(&record.group);
             self.releasing.remove(&record.group);
@@ -125,7 +129,9 @@ impl SegmentIndex {
         }
         if let Some(live) = self.segments.back_mut() {
             let fresh = || GroupUsage::new(record, None);
-            live.groups.entry(record.group).or_insert_with(fresh).note(record);
+            let usage = live.groups.entry(record.group).or_insert_with(fresh);
+            usage.note(record);
+            usage.starts_incarnation |= has_changed;
         }
     }
 
@@ -179,11 +185,14 @@ impl SegmentIndex {
 
     /// Releases all current entries of a group that has no checkpoint on this node. Later entries may be needed.
     pub(crate) fn release_held(&mut self, group: GroupId) {
-        let usages = self.segments.iter().filter_map(|live| live.groups.get(&group));
-        // The indexes of an earlier replica would release entries that the newest one has yet to write.
-        let newest = self.incarnations.get(&group);
-        let usages = usages.filter(|usage| Some(&usage.summary.incarnation) == newest);
-        let highest = usages.filter_map(|usage| usage.highest).max();
+        let mut highest = None;
+        for usage in self.segments.iter().rev().filter_map(|live| live.groups.get(&group)) {
+            highest = highest.max(usage.highest);
+            // The indexes of an earlier replica would release entries that the newest one has yet to write.
+            if usage.starts_incarnation {
+                break;
+            }
+        }
         highest.into_iter().for_each(|index| self.release(group, index));
     }
 
@@ -228,6 +237,9 @@ impl SegmentIndex {
             for (group, usage) in &live.groups {
                 let gone = usage.highest.unwrap_or_default().min(self.released_of(*group));
                 let later = GroupSummary { released: gone, ..usage.summary.clone() };
+                if usage.starts_incarnation {
+                    groups.remove(group);
+                }
                 groups.entry(*group).or_insert_with(|| later.clone()).add(&later);
             }
         }
@@ -300,7 +312,7 @@ impl SegmentIndex {
 impl GroupUsage {
     const fn new(record: &Record, voids: Option<Index>) -> Self {
         let summary = GroupSummary::new(record.incarnation, record.era);
-        Self { summary, highest: None, voids }
+        Self { summary, highest: None, voids, starts_incarnation: false }
     }
 
     fn note(&mut self, record: &Record) {

@@ -440,3 +440,46 @@ fn recycled_segment_with_its_old_header_is_reported_as_corruption() {
     let error = recover(&mut rotten, &options(), &BTreeMap::new()).unwrap_err();
     assert!(matches!(&error, RecoverError::Damage { file, offset: 0, .. } if *file == name));
 }
+
+/// Voids the log of group 1 and begins it again under the same incarnation, as the discard of a replica does.
+fn discard(wal: &mut Wal, disk: &mut MemoryDisk) {
+    wal.append(Record { incarnation: Incarnation(0), ..vote(1, 7) });
+    wal.append(vote(1, 7));
+    drain(wal, disk, Time(1));
+}
+
+/// Fills several segments with entries of group 2, and releases them.
+fn roll_segments(wal: &mut Wal, disk: &mut MemoryDisk) {
+    for index in 1..=12 {
+        wal.append(entry(2, index, false, &[1; 1200]));
+        drain(wal, disk, Time(1));
+    }
+    wal.release(TWO, Index(12));
+    drain(wal, disk, Time(u64::MAX));
+}
+
+/// The floor file kept the released index of the old replica, so the empty one seemed to have lost entries.
+#[test]
+fn the_floor_forgets_a_replica_whose_successor_has_the_same_incarnation() {
+    let (mut disk, mut wal) = retired();
+    discard(&mut wal, &mut disk);
+    let last_segment_of_discard = segments(&mut disk).into_iter().max().unwrap();
+    roll_segments(&mut wal, &mut disk);
+    let found = start(&mut disk);
+    assert!(found.report.log_start >= last_segment_of_discard, "{:?}", found.report);
+    let one = &found.groups[&ONE];
+    assert_eq!((one.released, one.entries.len()), (Index::ZERO, 0));
+    assert!(one.vote.is_some());
+}
+
+#[test]
+fn releasing_the_held_entries_spares_those_that_a_successor_with_the_same_incarnation_will_write() {
+    let mut disk = MemoryDisk::new();
+    let mut wal = begin(&mut disk);
+    write(&mut wal, &mut disk, 1, 11);
+    discard(&mut wal, &mut disk);
+    wal.release_held(ONE);
+    write(&mut wal, &mut disk, 1, 2);
+    roll_segments(&mut wal, &mut disk);
+    assert_eq!(start(&mut disk).groups[&ONE].entries.len(), 2);
+}

@@ -231,7 +231,7 @@ fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Optio
         MemberCondition::NoSpace => finding(
             "it stores no more data",
             "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
-             trimaran compaction and trimaran defrag. If deletions are refused too, only more space helps",
+             trimaran compaction and trimaran defrag. If a deletion is rejected, retry it",
         ),
         _ if node.has_diverged() => finding(
             "other members have voted with older data or on empty disks, so the cluster \
@@ -243,6 +243,11 @@ fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Optio
             "its repair needs a leader that the others elect",
             "start all other members. If most have lost data, waiting does not help: keep \
              all data directories, and see docs/guides/damage.md",
+        ),
+        MemberCondition::LogDamaged => finding(
+            "it adds no fault tolerance until it has copied the missing data from its peers",
+            "wait, and restart no member meanwhile. Unless it discarded a replica for lack of space, \
+             check its disk afterwards",
         ),
         MemberCondition::RefusesOwnCertificate => finding(
             "open connections between nodes go on, but new ones may fail: restart no node",

@@ -9,7 +9,8 @@
 //! 1. The copy must cover more than the replica's whole log. A checkpoint holds only committed entries, so other voters have
 //!    stored those durably.
 //! 2. Every other voter must answer a poll. None may be under repair or polling itself, so a group discards one replica at a
-//!    time. A quorum of them must still have the entries of the copy.
+//!    time. A quorum of them must still have the entries of the copy. The same goes for every node that shares any group with
+//!    this one: after a restart the repair marker takes away all votes of a node, so two marked nodes could cost a group its quorum.
 //! 3. The replica stops voting, and the repair marker becomes durable, so that a restart does not give it its vote back.
 //! 4. A tombstone voids its log and keeps its promise. Once that is durable, its checkpoints are deleted.
 //!
@@ -28,6 +29,7 @@ use crate::peer::wire::PeerMessage;
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
 use crate::replica::rollback::VoterPoll;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use base::{GroupId, Index, Lsn, NodeId, Time};
@@ -110,7 +112,9 @@ impl ControlPlane {
         out: &mut Vec<Action>,
     ) -> Discard {
         let group = target.group;
-        let is_safe = base::mutant!(DiscardWithoutQuorum, is_safe(host, target), true);
+        // A node that already has a marker risks nothing more by a restart.
+        let is_alone = self.repair.damage().is_some() || is_only_node_in_repair(host);
+        let is_safe = base::mutant!(DiscardWithoutQuorum, is_alone && is_safe(host, target), true);
         if !is_safe && now < until {
             return Discard::Polling { target, until };
         }
@@ -123,6 +127,9 @@ impl ControlPlane {
                 replica.lose_vote(turn, ctx, group);
             }
         });
+        if self.repair.damage().is_none() {
+            end_node_poll(host);
+        }
         if begins {
             return Discard::Marking(target);
         }
@@ -247,13 +254,44 @@ fn voters(host: &ReplicaHost, group: GroupId) -> Vec<NodeId> {
 
 fn begin_poll(host: &mut ReplicaHost, now: Time, group: GroupId, out: &mut Vec<Action>) {
     let ctx = host.prng.next();
-    let voters = voters(host, group);
-    host.with_replica(now, out, group, |replica, turn| {
-        replica.voter_poll = Some(VoterPoll::new(ctx));
-        for voter in voters.into_iter().filter(|it| *it != replica.log.me) {
-            replica.log.send(turn, voter, PeerMessage::PositionQuery { ctx });
+    // Every member has a replica of the metadata, so its poll stands for the whole node.
+    for (group, voters) in [(group, voters(host, group)), (GroupId::METADATA, fellow_voters(host))]
+    {
+        host.with_replica(now, out, group, |replica, turn| {
+            replica.voter_poll = Some(VoterPoll::new(ctx));
+            for voter in voters.into_iter().filter(|it| *it != replica.log.me) {
+                replica.log.send(turn, voter, PeerMessage::PositionQuery { ctx });
+            }
+        });
+    }
+}
+
+/// Ends the poll of the metadata replica. If a replica was discarded, that poll lasts until the end of the repair, so that other
+/// nodes keep seeing this one as non-voting and discard nothing meanwhile.
+pub(super) fn end_node_poll(host: &mut ReplicaHost) {
+    if let Some(replica) = host.groups.get_mut(GroupId::METADATA) {
+        replica.voter_poll = None;
+    }
+}
+
+/// The other voters of all groups in which this node votes.
+fn fellow_voters(host: &ReplicaHost) -> Vec<NodeId> {
+    let mut all = BTreeSet::new();
+    for (group, _) in host.groups.iter() {
+        let voters = voters(host, group);
+        if voters.contains(&host.own.me) {
+            all.extend(voters);
         }
-    });
+    }
+    all.remove(&host.own.me);
+    all.into_iter().collect()
+}
+
+/// Whether every node that shares a group with this one has answered that it neither repairs nor discards anything.
+fn is_only_node_in_repair(host: &ReplicaHost) -> bool {
+    let poll = host.groups.get(GroupId::METADATA).and_then(|it| it.voter_poll.as_ref());
+    let is_voting = |id| poll.and_then(|it| it.reports.get(&id)).is_some_and(|it| !it.non_voting);
+    fellow_voters(host).into_iter().all(is_voting)
 }
 
 /// Checks steps 1 and 2 of the module's description.

@@ -332,6 +332,7 @@ impl Repair {
         base::invariant!(I244, matches!(self.damage, Some((_, RepairStage::RemovingMarker))));
         self.damage = None;
         host.groups.quarantined.clear();
+        discard::end_node_poll(host);
         out.push(Action::Note(Note::Healed));
         if self.may_vote() {
             host.for_all_replicas(now, out, Replica::regain_vote);

@@ -60,7 +60,8 @@ impl ReadableLog {
         let indexes = base.index.next().0..;
         let mut count = after.iter().zip(indexes).take_while(|(it, at)| it.index.0 == *at).count();
         if protocol.has_gaps() {
-            count = count.min(self.usable_slots(base, first));
+            let slots = self.entries.iter().zip(self.accepted.iter().copied()).skip(first);
+            count = count.min(usable_slots(base, self.committed, slots));
         }
         let entries = after.get(..count)?;
         let rank = election_rank(protocol, base, entries, self.vote.as_ref());
@@ -83,33 +84,6 @@ impl ReadableLog {
             Some(next) => self.start == Some(base.index) && next.ballot > base.ballot,
             None => self.start == Some(base.index),
         }
-    }
-
-    /// How many slots from `entries[first]` on belong to the history of one Multi-Paxos proposer. Beyond the commit
-    /// index, an acceptor's window can mix the slots of several.
-    fn usable_slots(&self, base: Place, first: usize) -> usize {
-        let mut leadership = base.ballot;
-        let mut previous: Option<(&Entry, Ballot)> = None;
-        let mut count = 0;
-        for (entry, accepted) in self.entries.iter().zip(&self.accepted).skip(first) {
-            if entry.index > self.committed {
-                // A later proposer did not learn of a stale slot, so it was never chosen (docs/decisions/0032).
-                let is_stale = mutant!(StaleSlotRecovered, *accepted < leadership, false);
-                // The proposer of this slot may have put another entry into the previous one.
-                let is_detached = previous.is_some_and(|(it, it_accepted)| {
-                    it.index > self.committed
-                        && it_accepted < *accepted
-                        && it.ballot != entry.ballot
-                });
-                if is_stale || is_detached {
-                    break;
-                }
-            }
-            leadership = leadership.max(entry.place(leadership).ballot);
-            previous = Some((entry, *accepted));
-            count += 1;
-        }
-        count
     }
 
     /// The index up to which this log proves that the group has committed entries, even if it cannot supply them.
@@ -172,6 +146,35 @@ impl ReadableLog {
         self.committed = self.committed.max(later.committed);
         self.vote = later.vote.or(self.vote.take());
     }
+}
+
+/// How many of the `slots` after `base` belong to the history of one Multi-Paxos proposer. Each comes with the ballot under
+/// which it was last accepted. Beyond the index `committed`, an acceptor's window can mix the slots of several proposers.
+pub(crate) fn usable_slots<'a>(
+    base: Place,
+    committed: Index,
+    slots: impl IntoIterator<Item = (&'a Entry, Ballot)>,
+) -> usize {
+    let mut leadership = base.ballot;
+    let mut previous: Option<(&Entry, Ballot)> = None;
+    let mut count = 0;
+    for (entry, accepted) in slots {
+        if entry.index > committed {
+            // A later proposer did not learn of a stale slot, so it was never chosen (docs/decisions/0032).
+            let is_stale = mutant!(StaleSlotRecovered, accepted < leadership, false);
+            // The proposer of this slot may have put another entry into the previous one.
+            let is_detached = previous.is_some_and(|(it, it_accepted)| {
+                it.index > committed && it_accepted < accepted && it.ballot != entry.ballot
+            });
+            if is_stale || is_detached {
+                break;
+            }
+        }
+        leadership = leadership.max(entry.place(leadership).ballot);
+        previous = Some((entry, accepted));
+        count += 1;
+    }
+    count
 }
 
 /// Orders the logs of a group as an election does: the highest rank has the most recent history. `entries` follow

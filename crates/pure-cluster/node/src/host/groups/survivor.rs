@@ -3,11 +3,13 @@
 //! A node whose log was damaged restarts from its checkpoints, and quarantines the log. If the shard has no quorum,
 //! nobody sends it the newer entries again, and the quarantined log may be the only place that has them.
 
-use crate::disk::stable::readable::election_rank;
+use crate::disk::stable::readable::{election_rank, usable_slots};
 use crate::host::groups::Groups;
 use crate::replica::Replica;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::Index;
+use consensus::contract::Write;
 use consensus::entry::{Entry, Place};
 use model::machine::entry::is_conclusion;
 use model::machine::rebuild::ShardPhase;
@@ -34,7 +36,7 @@ impl<'a> SurvivingLog<'a> {
         }
         let protocol = replica.log.protocol().kind();
         let base = replica.applied_place();
-        let entries: Vec<&Entry> = replica.unapplied_entries().collect();
+        let entries = live_entries(replica);
         let rank = election_rank(protocol, base, entries.iter().copied(), replica.log.vote());
         let committed = replica.log.protocol().status().commit.clamp(base.index, rank.index);
         let mut best = Self { entries, committed, rank, is_quarantined: false };
@@ -50,4 +52,24 @@ impl<'a> SurvivingLog<'a> {
             || best.entries.iter().any(|it| is_conclusion(&it.body));
         has_all_items.then_some(best)
     }
+}
+
+/// The entries of the replica's own log that follow its state. Under Multi-Paxos they end before the slots that an earlier
+/// proposer has left behind, which would otherwise outrank a shorter log with more acknowledged writes.
+fn live_entries(replica: &Replica) -> Vec<&Entry> {
+    let mut entries: Vec<&Entry> = replica.unapplied_entries().collect();
+    let protocol = replica.log.protocol();
+    if protocol.kind().has_gaps() {
+        let mut accepted_under = BTreeMap::new();
+        for write in protocol.uncommitted() {
+            if let Write::Slot { entry, accepted, .. } = write {
+                accepted_under.insert(entry.index, accepted);
+            }
+        }
+        let ballot_of = |it: &Entry| accepted_under.get(&it.index).copied().unwrap_or(it.ballot);
+        let slots = entries.iter().map(|it| (*it, ballot_of(it)));
+        let count = usable_slots(replica.applied_place(), protocol.status().commit, slots);
+        entries.truncate(count);
+    }
+    entries
 }

@@ -70,7 +70,7 @@ pub(super) struct OpenedLog {
     pub(super) healing: Option<String>,
     /// The other members as the node last knew them, if it is under repair.
     pub(super) last_peers: Vec<Peer>,
-    /// Why groups were left out.
+    /// What was left out, and why.
     pub(super) skipped: Vec<String>,
 }
 
@@ -128,16 +128,25 @@ impl LogOpener<'_> {
     }
 
     /// The quarantined entries of shards, if the node is under repair. `shard recover` may need them.
+    ///
+    /// A repair from peers does not, so a quarantined file that the disk cannot read must not keep the node from starting.
     pub(super) fn quarantined_shards(
         self,
         disk: &mut dyn Disk,
-        log: &OpenedLog,
+        log: &mut OpenedLog,
         states: &BTreeMap<GroupId, Restored>,
     ) -> Result<GroupLogs, BootError> {
         if log.healing.is_none() {
             return Ok(GroupLogs::new());
         }
-        let (mut all, _) = self.readable_logs(disk, log.owner, states)?;
+        let mut all = match self.readable_logs(disk, log.owner, states) {
+            Ok((all, _)) => all,
+            Err(BootError::Disk(why)) => {
+                log.skipped.push(format!("the quarantined log cannot be read: {why}"));
+                GroupLogs::new()
+            }
+            Err(why) => return Err(why),
+        };
         all.retain(|group, logs| {
             logs.retain(|it| it.is_quarantined);
             *group > GroupId::DEFAULT && !logs.is_empty()

@@ -219,7 +219,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist, on_damage };
     let mut log = opener.open(disk, owner, &mut states)?;
     let owner = log.owner;
-    let quarantined = opener.quarantined_shards(disk, &log, &states)?;
+    let quarantined = opener.quarantined_shards(disk, &mut log, &states)?;
     let non_voting = if known.is_none() && bootstrap.members.len() > 1 {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
@@ -309,6 +309,9 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
             "; the log was damaged: {damage}; it will be repaired from peers, and \
              until then this node does not vote or count towards a quorum"
         ));
+    }
+    for skipped in &log.skipped {
+        line.push_str(&format!("; {skipped}"));
     }
     for (group, state) in states {
         if state.place.index > Index::ZERO {

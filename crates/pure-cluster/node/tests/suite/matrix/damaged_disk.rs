@@ -16,7 +16,7 @@ use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::member::Role;
 use metadata::rebuild::{LostShard, RebuildKind, RebuildPlan, RebuildStage};
 use node::event::{Body, Consistency, Halt, Response, Supported, Version};
-use node::lane::boot::{BootOptions, RepairPolicy};
+use node::lane::boot::{BootOptions, ProtocolKind, RepairPolicy};
 use recovery::rescue;
 use std::time::Duration;
 
@@ -671,4 +671,39 @@ fn a_shard_with_one_replica_holds_up_the_repair_until_its_keyspace_is_gone() {
     let remove = KeyspaceChange::Remove(KeyspaceId::named("orders"));
     cluster.answer(at, plain(Body::ChangeKeyspaces(remove)));
     cluster.run(|it| !lane(it, at).is_healing());
+}
+
+/// The slots of a deposed proposer made its log outrank one with more acknowledged writes, and a recovery applied them.
+#[test]
+fn a_paxos_survivor_does_not_offer_the_stale_slots_of_an_earlier_proposer() {
+    let cluster = &mut Cluster::started(|name, seed| BootOptions {
+        protocol: Some(ProtocolKind::Paxos),
+        ..options(name, seed)
+    });
+    cluster.run(Cluster::led);
+    create(cluster, 0, 1, 3);
+    write_to_shard(cluster, "first");
+    wait(cluster, Duration::from_secs(3));
+    let keyspace = KeyspaceId::named("orders");
+    let deposed = (0..3).find(|at| lane(cluster, *at).leads(SHARD)).unwrap();
+    let others: Vec<_> = (0..3).filter(|at| *at != deposed).collect();
+    others.iter().for_each(|at| cluster.sever(deposed, *at));
+    for _ in 0..20 {
+        cluster.ask(deposed, about(keyspace, put(KEY, "never chosen").body));
+    }
+    wait(cluster, Duration::from_secs(10));
+    revision(&cluster.answer(others[0], about(keyspace, put(KEY, "chosen").body)));
+    let chosen = lane(cluster, others[0]).applied(SHARD).unwrap();
+    cluster.heal();
+    cluster.run(|it| lane(it, deposed).applied(SHARD) >= Some(chosen));
+    others.iter().for_each(|at| cluster.kill(*at));
+    wait(cluster, Duration::from_secs(5));
+
+    let Response::Shards(held) =
+        cluster.answer(deposed, plain(Body::Shards { scans_sessions: false }))
+    else {
+        panic!("no status")
+    };
+    let status = held.iter().find(|it| it.group == SHARD).unwrap();
+    assert_eq!(Some(status.last.index), lane(cluster, deposed).applied(SHARD));
 }

@@ -99,6 +99,10 @@ impl Cluster {
     pub fn can_stop(&self, me: u64, stays: impl Fn(u64) -> bool) -> bool {
         let is_present =
             |node: NodeId| self.members.iter().any(|it| it.id == node.0 && it.is_present);
+        if self.groups.is_empty() {
+            // The state of the groups is unknown, which is no permission.
+            return self.members.len() <= 1;
+        }
         self.groups.iter().all(|group| {
             let voters = group.voters();
             let is_needed =

@@ -574,3 +574,18 @@ fn a_detected_address_follows_the_route_to_the_servers() {
         assert_eq!(host.replacement_for([10, 0, 0, 1].into()), expected.parse().ok(), "{host:?}");
     }
 }
+
+#[test]
+fn an_address_that_has_reached_the_servers_stays_until_the_host_loses_it() {
+    let ethernet = core::net::IpAddr::from([10, 0, 0, 1]);
+    let vpn = core::net::IpAddr::from([10, 8, 0, 1]);
+    let host = |assigned: &[_], source| agent::HostAddresses {
+        assigned: assigned.to_vec(),
+        towards_servers: vec![source],
+        only_private: None,
+    };
+    let mut tracker = agent::AddressTracker::default();
+    assert_eq!(tracker.observe(ethernet, &host(&[ethernet], ethernet)), None);
+    assert_eq!(tracker.observe(ethernet, &host(&[ethernet, vpn], vpn)), None);
+    assert_eq!(tracker.observe(ethernet, &host(&[vpn], vpn)), Some(vpn));
+}

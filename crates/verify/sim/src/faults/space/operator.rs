@@ -417,6 +417,12 @@ fn check_discard(operator: &Operator<'_>, node: usize, group: GroupId) -> Outcom
         let status = others.clone().find(|at| hosts.at(*at).id == voter).and_then(status_of);
         let what = format!("node {node} has discarded {group} while {voter} is down or in repair");
         require(status.is_some_and(|it| !it.non_voting), "discard", &what)?;
+        // After a restart, a node under repair votes in no group, whichever replica it has discarded.
+        let lane = others
+            .clone()
+            .find(|at| hosts.at(*at).id == voter)
+            .and_then(|at| hosts.at(at).lane.as_ref());
+        require(lane.is_some_and(|it| !it.is_healing()), "discard", &what)?;
     }
     Ok(())
 }

@@ -35,7 +35,6 @@ impl RevertCounts {
             KeyOutcome::WrittenLater | KeyOutcome::DeletedLater => self.changed_later += 1,
             KeyOutcome::Leased => self.leased += 1,
             KeyOutcome::WrittenEarlier
-            | KeyOutcome::DeletedEarlier
             | KeyOutcome::NotInSource
             | KeyOutcome::LeaseGone
             | KeyOutcome::TooLarge => self.other += 1,
@@ -85,7 +84,6 @@ impl Printer {
             KeyOutcome::WrittenLater => "skip:written-later",
             KeyOutcome::DeletedLater => "skip:deleted-later",
             KeyOutcome::WrittenEarlier => "skip:written-earlier",
-            KeyOutcome::DeletedEarlier => "skip:deleted-earlier",
             KeyOutcome::NotInSource => "skip:not-in-source",
             KeyOutcome::Leased => "skip:leased",
             KeyOutcome::LeaseGone => "skip:lease-gone",

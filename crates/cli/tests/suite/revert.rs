@@ -289,30 +289,56 @@ fn changes_between_the_backup_and_the_mistake_are_kept() {
     store.script("put kc bad; del kd; put ke bad; put kg bad");
     let revert = "revert k --prefix --from-keyspace before --through 13";
     store.expect(revert, 1, "skip:leased \"kf\"");
+    store.script("compaction 13");
     let output = store.call(&format!("{revert} --to-revision 9 --yes"));
     for line in [
         "skip:written-earlier \"ka\"",
-        "skip:deleted-earlier \"kb\"",
         "skip:not-in-source \"ke\"",
         "skip:written-earlier \"kf\"",
-        "3 keys reverted, 4 skipped",
+        "4 keys reverted, 3 skipped",
     ] {
         assert!(output.code == Some(5) && output.out.contains(line), "{line}: {output:?}");
     }
-    assert_eq!(store.pairs(), "ka 2 kc 1 kd 1 ke bad kf 2");
+    assert_eq!(store.pairs(), "ka 2 kb 1 kc 1 kd 1 ke bad kf 2");
 }
 
-/// The value from the backup used to return, although the key did not exist before the mistake.
+/// The command put back the values of the backup, missed a key that was created after it, and exited with 0.
 #[test]
 #[ignore = "long"]
-fn a_key_that_was_deleted_on_purpose_and_created_by_the_mistake_is_deleted() {
-    let store = Store::start("revert-recreated", &[]);
+fn a_copy_that_is_older_than_the_last_good_revision_is_no_complete_success() {
+    for is_compacted in [false, true] {
+        let store = Store::start(&format!("revert-older-{is_compacted}"), &[]);
+        let backup = store.dir.join("backup").display().to_string();
+        store.script(&format!("put ka old; put kb old; snapshot save {backup}"));
+        store.script(&format!("keyspace restore default --from {backup} --as before"));
+        store.script("put ka good; del kb; put kc good");
+        store.script("put ka bad; put kb bad; del kc");
+        let revert = "revert k --prefix --from-keyspace before --to-revision 6 --through 9 --yes";
+        if is_compacted {
+            store.script("compaction 9");
+            store.expect(revert, 5, "changes between the backup and the mistake are lost");
+        } else {
+            store.expect(revert, 0, "3 keys reverted");
+            assert_eq!(store.pairs(), "ka good kc good");
+        }
+    }
+}
+
+/// The command found no difference, and exited with 0.
+#[test]
+#[ignore = "long"]
+fn a_copy_that_contains_the_mistake_is_rejected() {
+    let store = Store::start("revert-late", &[]);
     let backup = store.dir.join("backup").display().to_string();
-    store.script(&format!("put ka old; put kb 1; snapshot save {backup}"));
-    store.script(&format!("keyspace restore default --from {backup} --as before"));
-    store.script("del ka; put ka bad");
-    store.script("revert k --prefix --from-keyspace before --to-revision 4 --through 5 --yes");
-    assert_eq!(store.pairs(), "kb 1");
+    store.script(&format!("put ka good; put ka bad; snapshot save {backup}; compaction 3"));
+    store.script(&format!("keyspace restore default --from {backup} --as late"));
+    for revisions in ["--to-revision 2 --through 3", "--through 3"] {
+        let revert = format!("revert ka --from-keyspace late {revisions} --yes");
+        store.expect(&revert, 1, "already contains the mistake");
+    }
+    store.script(&format!("keyspace restore default --from {backup} --as before --to-revision 2"));
+    store.expect("revert ka --from-keyspace before --to-revision 2 --through 3 --yes", 0, "1 key");
+    assert_eq!(store.pairs(), "ka good");
 }
 
 #[test]

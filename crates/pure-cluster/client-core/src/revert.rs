@@ -1,9 +1,9 @@
 //! Decides what undoing a mistake does to each key (docs/guides/revert.md).
 //!
-//! The mistake is a span of revisions. A key that was last written or deleted outside that span is left as it is. The
+//! The mistake is a span of revisions. A key that was last written outside that span, or deleted after it, is left as it is. The
 //! writes of a revert come after the span, so a repetition needs no record of its progress.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::BTreeSet;
 use base::checksum::hash64;
 use bytes::Bytes;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -11,7 +11,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use proto::mvccpb::KeyValue;
 
-/// The limit on remembered deletions, which then take about 80 MiB.
+/// The limit on remembered deletions, which then take about 60 MiB.
 const DELETIONS_MAX: usize = 4_000_000;
 
 /// What is to be undone.
@@ -22,9 +22,21 @@ pub struct Mistake {
     pub last_good: Option<i64>,
     /// Its last revision. With 0, every key that exists counts as written later.
     pub through: i64,
-    /// The keys whose last deletion is not part of the mistake, by their hashes. A missing key has no revision, so only
-    /// the history tells when it was deleted.
-    other_deletions: BTreeMap<u64, KeyOutcome>,
+    /// The hashes of the keys that were deleted after the mistake. A missing key has no revision, so only the history
+    /// tells when it was deleted.
+    later_deletions: BTreeSet<u64>,
+}
+
+/// How well a restored copy represents the state before a mistake.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CopyFit {
+    /// Its state is the one that was asked for.
+    Usable,
+    /// It is not known to be at the last good revision. A revert from it cannot see the changes in between, so it must not
+    /// report complete success.
+    Approximate,
+    /// Its backup was taken after the mistake began, so a revert would find nothing to undo.
+    ContainsMistake,
 }
 
 /// What happens to a key that is not as it was.
@@ -42,8 +54,6 @@ pub enum KeyOutcome {
     DeletedLater,
     /// It stays, because it was written between the backup and the mistake.
     WrittenEarlier,
-    /// It stays missing, because it was deleted between the backup and the mistake.
-    DeletedEarlier,
     /// It stays as it is. The mistake has overwritten it, but the source lacks its former value.
     NotInSource,
     /// It stays, because a live client holds it and may have written it before the mistake. That client would keep
@@ -70,25 +80,31 @@ impl Mistake {
     /// A mistake that consists of the revisions after `last_good`, up to and including `through`.
     #[must_use]
     pub const fn new(last_good: Option<i64>, through: i64) -> Self {
-        Self { last_good, through, other_deletions: BTreeMap::new() }
+        Self { last_good, through, later_deletions: BTreeSet::new() }
     }
 
-    /// Records that a key was deleted at this revision. Deletions must be passed in the order of their revisions.
-    /// Returns false if there are too many to remember.
+    /// Records that a key was deleted after the mistake. Returns false if there are too many such keys to remember.
     #[must_use]
-    pub fn maybe_note_deletion(&mut self, key: &[u8], revision: i64) -> bool {
-        if self.other_deletions.len() >= DELETIONS_MAX {
-            return false;
+    pub fn maybe_note_deletion(&mut self, key: &[u8]) -> bool {
+        let has_space = self.later_deletions.len() < DELETIONS_MAX;
+        if has_space {
+            self.later_deletions.insert(hash64(key));
         }
-        let hash = hash64(key);
-        if revision > self.through {
-            self.other_deletions.insert(hash, KeyOutcome::DeletedLater);
-        } else if self.is_earlier(revision) {
-            self.other_deletions.insert(hash, KeyOutcome::DeletedEarlier);
-        } else {
-            self.other_deletions.remove(&hash);
+        has_space
+    }
+
+    /// Judges a restored copy as the source, given the revision at which its backup was taken, if that is known.
+    #[must_use]
+    pub fn judge_copy(&self, backup_revision: Option<i64>) -> CopyFit {
+        match (self.last_good, backup_revision) {
+            (Some(last_good), Some(backup)) if backup == last_good => CopyFit::Usable,
+            (Some(last_good), Some(backup)) if backup > last_good => CopyFit::ContainsMistake,
+            (Some(_), _) => CopyFit::Approximate,
+            (None, Some(backup)) if self.through > 0 && backup >= self.through => {
+                CopyFit::ContainsMistake
+            }
+            (None, _) => CopyFit::Usable,
         }
-        true
     }
 
     /// Whether a revision is known to precede the mistake.
@@ -105,14 +121,6 @@ impl Mistake {
             KeyOutcome::WrittenEarlier
         } else if may_be_earlier && now.lease != 0 {
             KeyOutcome::Leased
-        } else if self.other_deletions.get(&hash64(&now.key)) == Some(&KeyOutcome::DeletedEarlier) {
-            // The source still has the key, but it was deleted on purpose. Unless it was created again before the mistake,
-            // the mistake has created it.
-            if self.is_earlier(now.create_revision) {
-                KeyOutcome::NotInSource
-            } else {
-                KeyOutcome::Delete
-            }
         } else if is_in_source {
             KeyOutcome::Replace
         } else if self.is_earlier(now.create_revision) {
@@ -131,9 +139,8 @@ impl Mistake {
                 return None;
             }
             (_, Some(now)) => self.judge_existing(now, before.is_some()),
-            (_, None) => {
-                self.other_deletions.get(&hash64(key)).copied().unwrap_or(KeyOutcome::Restore)
-            }
+            (_, None) if self.later_deletions.contains(&hash64(key)) => KeyOutcome::DeletedLater,
+            (_, None) => KeyOutcome::Restore,
         };
         // A slice would keep its whole response in memory.
         let mut former = PutRequest { key: Bytes::copy_from_slice(key), ..PutRequest::default() };

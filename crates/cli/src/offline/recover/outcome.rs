@@ -73,6 +73,11 @@ fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
         ));
     }
     lines.extend(describe_doubts(&[&plan.metadata], "change"));
+    if !plan.has_authentication && plan.metadata.lost_entries > 0 {
+        lines.push(
+            "  Warning: authentication will be off. If a lost record enabled it, run `auth enable` before clients can connect.".into(),
+        );
+    }
     lines
 }
 
@@ -83,7 +88,9 @@ fn describe_doubts(copies: &[&CopySummary], what: &str) -> Vec<String> {
     let mut may_be_lost = format!("  May be lost: any later {what}, even if it was acknowledged.");
     if lost > 0 {
         let lost = counted(lost, "log record");
-        may_be_lost += &format!(" At least {lost} cannot be recovered.");
+        may_be_lost += &format!(
+            " At least {lost} will not be recovered. Some may still be readable, so keep the old directories."
+        );
     }
     let mut lines = vec![may_be_lost];
     if unconfirmed > 0 {

@@ -221,6 +221,10 @@ impl Replicas {
 
 /// A group may still need a voter that has been removed.
 fn voter_name(id: u64, nodes: &[NodeHealth]) -> String {
+    if id == u64::MAX {
+        // A replica that does not know its assignment lists its own node under this placeholder.
+        return "a replica under repair".to_owned();
+    }
     let node = nodes.iter().find(|node| node.member.id == id);
     node.map_or_else(|| format!("{id:x} (not in the member list)"), NodeHealth::name)
 }

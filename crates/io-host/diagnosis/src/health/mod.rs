@@ -298,7 +298,7 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         }
         (HealthState::Degraded, [one, ..]) if one.member.is_dead && one.member.is_standby => {
             format!(
-                "start {}, or let the cluster replace and remove what is dead: trimaran events",
+                "start {}, or let the cluster replace what is dead: trimaran events",
                 names.join(", ")
             )
         }

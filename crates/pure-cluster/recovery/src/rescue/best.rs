@@ -41,7 +41,9 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
     };
     let chosen = |keyspace: &str, shard, group| {
         let has_state = best.groups.get(&group).is_some_and(GroupCopy::has_state);
-        let held = best.summaries.get(&group).filter(|_| has_state).cloned();
+        // Without a checkpoint, a log whose first entries are gone leaves only the empty state.
+        let is_usable = |it: &&CopySummary| it.index > Index::ZERO || it.lost_entries == 0;
+        let held = best.summaries.get(&group).filter(|_| has_state).filter(is_usable).cloned();
         let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
             Some(shard) => shard.since(it.id).is_some(),
             None => it.role != Role::Standby,
@@ -64,8 +66,12 @@ fn report(best: &BestCopies, survivors: &[Survivor]) -> Result<RescuePlan, Rescu
         let numbered = keyspace.shards.iter().enumerate();
         shards.extend(numbered.map(|(number, shard)| chosen(&keyspace.name, number, shard.group)));
     }
-    let metadata = best.summaries.get(&GroupId::METADATA).ok_or(RescueError::NoMetadata)?.clone();
-    Ok(RescuePlan { metadata, shards, unknown_groups: best.unknown_groups.clone() })
+    Ok(RescuePlan {
+        metadata: best.summaries.get(&GroupId::METADATA).ok_or(RescueError::NoMetadata)?.clone(),
+        has_authentication: metadata.users().enabled(),
+        shards,
+        unknown_groups: best.unknown_groups.clone(),
+    })
 }
 
 /// The recovered state of each group.

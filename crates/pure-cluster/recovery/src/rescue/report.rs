@@ -31,6 +31,8 @@ pub struct RescueOptions {
 pub struct RescuePlan {
     /// The state of the metadata group, which has the keyspaces and the users.
     pub metadata: CopySummary,
+    /// Whether authentication is enabled in that state.
+    pub has_authentication: bool,
     /// The state of each shard, beginning with `default`.
     pub shards: Vec<Chosen>,
     /// The groups whose files are newer than the recovered metadata. No keyspace names them, so their data is lost.

@@ -268,6 +268,7 @@ fn reads() -> Vec<Read> {
         Read::Permission(Resource::Node, "n0".into()),
         Read::SessionToRenew(Uuid(0)),
         Read::Presence("n0".into()),
+        Read::PresenceAndBoot("n0".into()),
         Read::Agents,
         Read::OwnRights { node: "n0".into(), writes: true },
         Read::Renew(1),
@@ -322,6 +323,14 @@ fn actions_of_agents() -> Vec<Action> {
         reconcile(Update::Report(ids("own").map(report).collect())),
         reconcile(Update::Remove { services: ids("i").collect(), checks: Vec::new() }),
         reconcile(Update::Remove { services: Vec::new(), checks: ids("c").collect() }),
+        Action::Heartbeat {
+            enrollment: Enrollment { node: node(0), started_ms: 2, interval_ms: AGENT_INTERVAL_MS }
+                .into(),
+            context: consul::HeartbeatContext {
+                boot_id: None,
+                seen_revision: base::Revision(u64::MAX),
+            },
+        },
         Action::Replace(
             Enrollment { node: node(0), started_ms: 2, interval_ms: AGENT_INTERVAL_MS }.into(),
         ),

@@ -95,17 +95,16 @@ pub(super) async fn first_change(revision: i64, range: &RangeAt) -> Result<i64, 
     Ok(first.unwrap_or(range.revision))
 }
 
-/// Tells `mistake` of the deletions after the revision `after`. Returns whether the history still had all of them.
+/// Tells `mistake` of the deletions after it. Returns whether the history still had all of them.
 pub(super) async fn note_deletions(
     mistake: &mut Mistake,
-    after: i64,
     range: &RangeAt,
 ) -> Result<bool, Failure> {
-    let mut history = RangeHistory::after(after, range, Some(FilterType::Noput));
+    let mut history = RangeHistory::after(mistake.through, range, Some(FilterType::Noput));
     while let Some(deletions) = history.next().await? {
-        if !deletions.iter().all(|it| mistake.maybe_note_deletion(&it.key, it.mod_revision)) {
+        if !deletions.iter().all(|it| mistake.maybe_note_deletion(&it.key)) {
             return Err(Failure::error(
-                "too many keys of this range were deleted outside the mistake\n  try: one part of the range at a time, each with the same --through",
+                "too many keys of this range were deleted after the mistake\n  try: one part of the range at a time, each with the same --through",
             ));
         }
     }

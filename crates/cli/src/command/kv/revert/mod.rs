@@ -12,7 +12,7 @@ use crate::output::{note, write};
 use crate::print::Printer;
 use crate::print::revert::RevertCounts;
 use client::Client;
-use client_core::Mistake;
+use client_core::{CopyFit, Mistake};
 use diagnosis::size::counted;
 use history::read_failure;
 use scan::{RangeAt, RangeScan};
@@ -21,6 +21,9 @@ use writer::RevertWriter;
 
 /// The revision of a response that combines several shards (docs/reference/sharding.md).
 const REVISION_OF_SEVERAL: i64 = 1 << 62;
+
+const APPROXIMATE: &str = "the copy is not known to be at the last good revision, so the keys that the mistake touched are \
+                           as they were in the backup. Their changes between the backup and the mistake are lost";
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -54,13 +57,14 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     }
     let mut writer = RevertWriter::new(&context.client, printer, args.yes);
     let mut is_history_complete = true;
-    for (now, before) in shards.iter().zip(sources) {
+    let mut fit = CopyFit::Usable;
+    for (now, mut before) in shards.iter().zip(sources) {
         let mut mistake = Mistake::new(args.to_revision, last_revision(args, &now.range).await?);
-        // Only a backup can have keys that were deleted before the mistake.
-        let needs_earlier_deletions = args.from_keyspace.is_some() && mistake.last_good.is_some();
-        let after = if needs_earlier_deletions { 0 } else { mistake.through };
+        if args.from_keyspace.is_some() {
+            (before, fit) = choose_source(args, &mistake, before, &now.range).await?;
+        }
         let has_history =
-            mistake.through > 0 && history::note_deletions(&mut mistake, after, &now.range).await?;
+            mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
         if is_history_complete && !has_history {
             note!(
                 "Warning: it is unknown when the missing keys were deleted. Those that were deleted on purpose come back too."
@@ -77,7 +81,49 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             return Err(failure);
         }
     }
-    conclude(args, &shards, writer.counts, printer)
+    conclude(args, &shards, writer.counts, printer)?;
+    if fit == CopyFit::Approximate {
+        return Err(Failure::interrupted(APPROXIMATE));
+    }
+    Ok(())
+}
+
+/// Chooses between the restored `copy` and the keyspace's own history, and checks that the choice predates the mistake.
+async fn choose_source(
+    args: &RevertArgs,
+    mistake: &Mistake,
+    copy: RangeAt,
+    now: &RangeAt,
+) -> Result<(RangeAt, CopyFit), Failure> {
+    if args.to_revision.is_some() {
+        let own = last_good(args, now)?;
+        if own.is_retained().await? {
+            note!("The history still has revision {}, so the copy is not needed.", own.revision);
+            return Ok((own, CopyFit::Usable));
+        }
+    }
+    // A restore continues at the revision after its backup. With several shards, that is the highest of their revisions,
+    // and with a margin it is beyond those of the keyspace.
+    let is_sharded = copy.client.shard_clients().await?.len() > 1;
+    let backup_revision = Some(copy.revision - 1).filter(|it| !is_sharded && *it <= now.revision);
+    let fit = mistake.judge_copy(backup_revision);
+    match fit {
+        CopyFit::ContainsMistake => {
+            return Err(Failure::error(format!(
+                "nothing was changed: the copy is at revision {}, so it already contains the mistake\n  \
+                 try: restore it again, with the last good revision as `keyspace restore --to-revision`",
+                copy.revision - 1
+            )));
+        }
+        CopyFit::Approximate => note!("Warning: {APPROXIMATE}."),
+        CopyFit::Usable if backup_revision.is_none() => {
+            note!(
+                "Check that the backup was saved before the mistake. This copy does not show its revision."
+            );
+        }
+        CopyFit::Usable => {}
+    }
+    Ok((copy, fit))
 }
 
 /// Prints the summary. It succeeds only if no key of the range differs from the source.
@@ -305,7 +351,7 @@ mod tests {
         assert_eq!(outcome(written("bad", 5)), Some(KeyOutcome::Replace));
         assert_eq!(outcome(KeyValue { lease: 0, ..written("good", 5) }), Some(KeyOutcome::Replace));
         assert_eq!(outcome(written("new", 6)), Some(KeyOutcome::WrittenLater));
-        assert!(mistake.maybe_note_deletion(b"k", 6));
+        assert!(mistake.maybe_note_deletion(b"k"));
         assert_eq!(mistake.judge(Some(&good), None).unwrap().outcome, KeyOutcome::DeletedLater);
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use client::mvccpb::KeyValue;
 use client::wire::RangeRequest;
-use client::{Client, Error};
+use client::{Client, Code, Error};
 use std::collections::VecDeque;
 
 /// Keys that are listed at a time. For each page a server counts the whole rest of the range, so pages must be few.
@@ -26,6 +26,17 @@ impl RangeAt {
         let key = self.key.clone();
         let range_end = self.end.clone();
         RangeRequest { key, range_end, revision: self.revision, ..RangeRequest::default() }
+    }
+
+    /// Whether its revision is still in the history.
+    pub(super) async fn is_retained(&self) -> Result<bool, Error> {
+        match self.client.send(RangeRequest { count_only: true, ..self.request() }).await {
+            Ok(_) => Ok(true),
+            Err(Error::Compacted { .. } | Error::Rejected { code: Code::OutOfRange, .. }) => {
+                Ok(false)
+            }
+            Err(why) => Err(why),
+        }
     }
 
     /// The same range at the newest revision.

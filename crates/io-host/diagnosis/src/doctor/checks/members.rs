@@ -1,6 +1,6 @@
 //! Checks for members that do not respond, report errors or lag.
 
-use crate::cluster_status::Liveness;
+use crate::cluster_status::{Liveness, STAGING};
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{HealthState, INCOMPLETE_REMEDY, NodeHealth, SPLIT_REMEDY};
@@ -203,13 +203,20 @@ fn blocked_repair(
         return None;
     }
     let keyspace = &keyspaces.iter().find(|it| it.lost > 0 && it.awaited.contains(&name))?.name;
+    // The new shards of a rebuild are listed as `NAME+new`. Only one rebuild runs at a time, so that one must end first.
+    let fix = match keyspace.strip_suffix(STAGING) {
+        Some(name) => {
+            format!("trimaran keyspace cancel {name}, then trimaran shard recover {name}")
+        }
+        None => format!("trimaran shard recover {keyspace}"),
+    };
     Some(Severity::Critical.finding(
         format!("{name}: {}", error.problem),
         format!(
             "it votes in no keyspace until all its shards are repaired, and a shard of {keyspace} has no quorum to repair it from"
         ),
         format!(
-            "start all other members. If they are running, waiting does not help: trimaran shard recover {keyspace}"
+            "start all other members. If they are running, waiting does not help: {fix}"
         ),
     ))
 }

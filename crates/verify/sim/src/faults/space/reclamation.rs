@@ -120,12 +120,15 @@ fn disturb_recovery(operator: &mut Operator<'_>) -> Outcome {
     }
 }
 
-/// Another program fills every disk, and then deletions that free little fill the logs.
+/// Another program fills the disk of every voter, and then deletions that free little fill the logs.
 fn deletions_use_up_the_reserve(operator: &mut Operator<'_>) -> Outcome {
     operator.was_overfilled = true;
     operator.wait(2)?;
     for node in operator.world.up() {
-        operator.fill(node);
+        // A standby may hold too little data for any deletion to free its disk.
+        if !operator.world.hosts.at(node).is_standby() {
+            operator.fill(node);
+        }
     }
     operator.wait(2)?;
     operator.log("delete scattered keys, and keys that do not exist");

@@ -122,6 +122,8 @@ pub struct Agent {
     /// See [`Self::has_enrolled`].
     has_enrolled: bool,
     assignment: Assignment,
+    /// The addresses of the host's interfaces, as last reported.
+    interfaces: Vec<IpAddr>,
     calls: BTreeMap<CallId, Purpose>,
     last_call: u64,
     outputs: Vec<Output>,
@@ -143,6 +145,7 @@ impl Agent {
             seen_revision: Revision::ZERO,
             has_enrolled: false,
             assignment: Assignment::Unknown,
+            interfaces: Vec::new(),
             calls: BTreeMap::new(),
             last_call: 0,
             outputs: Vec::new(),
@@ -168,7 +171,10 @@ impl Agent {
     /// critical check, [`ADDRESS_CHECK`].
     pub fn on_interfaces(&mut self, assigned: &[IpAddr], now: Time) {
         let old = self.assignment;
-        self.assignment = old.next(&self.options.node.address, assigned);
+        // The node may have got its address since the last call, and lost it again before this one.
+        let address = &self.options.node.address;
+        self.assignment = old.next(address, &self.interfaces).next(address, assigned);
+        self.interfaces = assigned.to_vec();
         if self.assignment.check() != old.check() {
             self.install(self.registry.clone(), now);
         }

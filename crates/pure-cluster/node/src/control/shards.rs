@@ -226,6 +226,7 @@ impl ShardReconciler {
             self.release_removed(host, is_current);
             if is_current {
                 self.first_current.get_or_insert(applied);
+                self.clear_unassigned_lost(host);
                 self.create_missing(host, is_damaged);
             }
             // A node under repair replays old metadata, which may name an earlier replica of a shard that has returned.
@@ -300,6 +301,21 @@ impl ShardReconciler {
             }
             is_needed
         });
+    }
+
+    /// Deletes the damaged checkpoints of lost replicas whose shards have left this node. No new replica will replace those
+    /// files, and a key rotation would wait for them.
+    fn clear_unassigned_lost(&mut self, host: &ReplicaHost) {
+        let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
+        for group in self.lost.clone() {
+            let is_assigned =
+                keyspaces.shard(group).is_some_and(|it| it.since(host.own.me).is_some());
+            if !is_assigned && !self.is_creating(group) {
+                self.lost.remove(&group);
+                self.retained_votes.entry(group).or_insert(RetainedVote::without_records(group));
+                self.clearing.entry(group).or_insert(RemovalStep::Ready);
+            }
+        }
     }
 
     /// Begins to create the assigned replicas that are missing. That includes a shard which is already moving

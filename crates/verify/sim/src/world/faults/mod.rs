@@ -9,8 +9,8 @@ use crate::hardware::disk::{Crash, DiskFault, Moment};
 use crate::hardware::host::Host;
 use crate::hardware::net::Cut;
 use crate::hardware::tcp::NotifiedEnds;
-use crate::params::Theme;
 use crate::params::quorums::voter;
+use crate::params::{Encryption, Theme};
 use crate::record::name;
 use crate::record::timeline::{EventKind, TimelineEvent};
 use crate::record::trace::Traced;
@@ -159,6 +159,10 @@ impl Faults<'_> {
             corruption,
             Corruption::Newest | Corruption::Older | Corruption::ShardsMissing
         ) || self.may_lose_data(node);
+        // Files that miss a key rotation while they are away cannot be read any more.
+        let allowed = allowed
+            && (corruption != Corruption::ShardsMissing
+                || self.world.params.encryption == Encryption::Never);
         let host = self.world.hosts.at_mut(node);
         if host.lane.is_some() || host.is_rejoining() || !allowed {
             return;

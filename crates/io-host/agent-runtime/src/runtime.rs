@@ -361,9 +361,10 @@ impl Runtime {
 
     fn on_addresses(&self, tracker: &mut AddressTracker, addresses: &HostAddresses) {
         let node = self.inspect(|it| it.node().clone());
+        let is_in_contact = self.inspect(|it| *it.contact() == Contact::Alive);
         if self.address_source != AddressSource::Configured
             && let Ok(old) = node.address.parse()
-            && let Some(new) = tracker.observe(old, addresses)
+            && let Some(new) = tracker.observe(old, addresses, is_in_contact)
         {
             info!(%old, %new, "the host's address has changed; advertising the new one");
             self.move_to(Node { id: node.id, ..node_at(&node.name, &new.to_string()) });

@@ -28,12 +28,18 @@ pub struct AddressTracker {
 }
 
 impl AddressTracker {
-    /// The address that should replace `current`, if any.
+    /// The address that should replace `current`, if any. `is_in_contact` says whether the servers answer heartbeats; a
+    /// route alone proves nothing, because a default route leads everywhere.
     ///
     /// An address that has once led to the servers stays for as long as the host has it. A new route, such as that of a VPN,
     /// does not make it wrong.
-    pub fn observe(&mut self, current: IpAddr, host: &HostAddresses) -> Option<IpAddr> {
-        if !current.is_loopback() && host.towards_servers.contains(&current) {
+    pub fn observe(
+        &mut self,
+        current: IpAddr,
+        host: &HostAddresses,
+        is_in_contact: bool,
+    ) -> Option<IpAddr> {
+        if is_in_contact && !current.is_loopback() && host.towards_servers.contains(&current) {
             self.confirmed = Some(current);
         }
         if self.confirmed == Some(current) && host.assigned.contains(&current) {

@@ -305,15 +305,18 @@ impl ShardReconciler {
 
     /// Deletes the damaged checkpoints of lost replicas whose shards have left this node. No new replica will replace those
     /// files, and a key rotation would wait for them.
-    fn clear_unassigned_lost(&mut self, host: &ReplicaHost) {
-        let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
+    fn clear_unassigned_lost(&mut self, host: &mut ReplicaHost) {
         for group in self.lost.clone() {
+            let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
             let is_assigned =
                 keyspaces.shard(group).is_some_and(|it| it.since(host.own.me).is_some());
             if !is_assigned && !self.is_creating(group) {
                 self.lost.remove(&group);
-                self.retained_votes.entry(group).or_insert(RetainedVote::without_records(group));
-                self.clearing.entry(group).or_insert(RemovalStep::Ready);
+                if !self.clearing.contains_key(&group) {
+                    let retained = RetainedVote::without_records(group);
+                    let retained = self.retained_votes.entry(group).or_insert(retained);
+                    self.clearing.insert(group, begin_removal(host, group, retained));
+                }
             }
         }
     }
@@ -469,10 +472,8 @@ impl ShardReconciler {
         }
         replica.checkpoints.stored.value_chunks.in_use().for_each(|it| it.mark_deleted());
         let (retained, machine) = replica.into_parts();
-        let tombstone = maybe_write_tombstone(host, group, &retained);
+        self.clearing.insert(group, begin_removal(host, group, &retained));
         self.retained_votes.insert(group, retained);
-        self.clearing
-            .insert(group, tombstone.map_or(RemovalStep::Ready, RemovalStep::AwaitingTombstone));
         out.push(Action::job(JobKind::drop_state(machine)));
     }
 
@@ -525,6 +526,15 @@ impl ShardReconciler {
             disk.wal.release(group, Index(u64::MAX));
         }
     }
+}
+
+/// The first step of removing a replica's files.
+///
+/// The removal ends by releasing the group's whole log, and only a change of incarnation cancels that release. So a repaired
+/// log needs its tombstone even if it has no records, or the entries of the next replica would count as released.
+fn begin_removal(host: &mut ReplicaHost, group: GroupId, retained: &RetainedVote) -> RemovalStep {
+    maybe_write_tombstone(host, group, retained)
+        .map_or(RemovalStep::Ready, RemovalStep::AwaitingTombstone)
 }
 
 /// Voids the log of a removed replica if it is a repaired one and the shard can return. Returns the record's position.

@@ -23,7 +23,8 @@ use writer::RevertWriter;
 const REVISION_OF_SEVERAL: i64 = 1 << 62;
 
 const APPROXIMATE: &str = "the copy is not known to be at the last good revision, so the keys that the mistake touched are \
-                           as they were in the backup. Their changes between the backup and the mistake are lost";
+                           as they were in the backup. Their changes between the backup and the mistake are lost, \
+                           and keys that were deleted on purpose in between come back";
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -111,7 +112,7 @@ async fn choose_source(
         CopyFit::ContainsMistake => {
             return Err(Failure::error(format!(
                 "nothing was changed: the copy is at revision {}, so it already contains the mistake\n  \
-                 try: restore it again, with the last good revision as `keyspace restore --to-revision`",
+                 try: restore it again under an unused name, with the last good revision as `keyspace restore --to-revision`",
                 copy.revision - 1
             )));
         }

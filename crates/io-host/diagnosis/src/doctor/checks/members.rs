@@ -178,7 +178,12 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
 
 /// The errors that members report about themselves. Alarms and leaders have checks of their own.
 pub(super) fn errors(cluster: &ClusterFacts) -> Found {
-    let is_led = cluster.health.state < HealthState::NoLeader && cluster.health.cut_off.is_none();
+    let is_led = match cluster.health.state {
+        HealthState::Unknown => {
+            cluster.health.cut_off.is_none() && cluster.health.leader().is_some()
+        }
+        state => state < HealthState::NoLeader,
+    };
     let mut findings = Vec::new();
     for node in &cluster.health.nodes {
         for error in node.errors() {

@@ -707,3 +707,30 @@ fn a_paxos_survivor_does_not_offer_the_stale_slots_of_an_earlier_proposer() {
     let status = held.iter().find(|it| it.group == SHARD).unwrap();
     assert_eq!(Some(status.last.index), lane(cluster, deposed).applied(SHARD));
 }
+
+/// The damaged files stayed until the next start. Removing them without a tombstone released the log of the next replica.
+#[test]
+#[ignore = "long"]
+fn a_shard_that_left_while_its_replica_was_lost_is_cleared_and_can_return() {
+    let cluster = &mut cluster_with_one_shard();
+    lose_shard_checkpoints(cluster, 2, false);
+    damage_log(&mut cluster.disks[2]);
+    place(cluster, [0, 1, 3]);
+    cluster.run(|it| !metadata(it).keyspaces().shard(SHARD).unwrap().moving);
+    cluster.start(2);
+    cluster.run(|it| !lane(it, 2).is_healing());
+    wait(cluster, Duration::from_secs(2));
+    assert!(!cluster.disks[2].contents().any(|(file, _)| is_of_shard(file)));
+
+    place(cluster, [0, 1, 2]);
+    cluster.run(is_settled);
+    write_to_shard(cluster, "last");
+    // These writes retire the segment that has the shard's entries, unless the log knows that it needs them.
+    for _ in 0..60 {
+        revision(&cluster.answer(0, put(KEY, &"v".repeat(4000))));
+    }
+    wait(cluster, Duration::from_secs(2));
+    cluster.kill(2);
+    cluster.start(2);
+    assert!(!lane(cluster, 2).is_healing());
+}

@@ -585,7 +585,12 @@ fn an_address_that_has_reached_the_servers_stays_until_the_host_loses_it() {
         only_private: None,
     };
     let mut tracker = agent::AddressTracker::default();
-    assert_eq!(tracker.observe(ethernet, &host(&[ethernet], ethernet)), None);
-    assert_eq!(tracker.observe(ethernet, &host(&[ethernet, vpn], vpn)), None);
-    assert_eq!(tracker.observe(ethernet, &host(&[vpn], vpn)), Some(vpn));
+    assert_eq!(tracker.observe(ethernet, &host(&[ethernet], ethernet), true), None);
+    assert_eq!(tracker.observe(ethernet, &host(&[ethernet, vpn], vpn), true), None);
+    assert_eq!(tracker.observe(ethernet, &host(&[vpn], vpn), true), Some(vpn));
+
+    // Here the servers can only be reached through the VPN, and the first route was merely the default one.
+    let mut tracker = agent::AddressTracker::default();
+    assert_eq!(tracker.observe(ethernet, &host(&[ethernet], ethernet), false), None);
+    assert_eq!(tracker.observe(ethernet, &host(&[ethernet, vpn], vpn), true), Some(vpn));
 }

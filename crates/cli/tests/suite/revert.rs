@@ -337,7 +337,7 @@ fn a_copy_that_contains_the_mistake_is_rejected() {
         store.expect(&revert, 1, "already contains the mistake");
     }
     store.script(&format!("keyspace restore default --from {backup} --as before --to-revision 2"));
-    store.expect("revert ka --from-keyspace before --to-revision 2 --through 3 --yes", 0, "1 key");
+    store.expect("revert ka --from-keyspace before --through 3 --yes", 0, "1 key reverted");
     assert_eq!(store.pairs(), "ka good");
 }
 

@@ -38,6 +38,6 @@ pub use members::member::{Link, MemberKey, Target};
 pub use members::policy::{Policy, UnknownPolicy};
 pub use members::shards::{ShardChoice, ShardLayout};
 pub use members::table::{Members, Profile};
-pub use revert::{CopyFit, KeyOutcome, KeyRevert, Mistake};
+pub use revert::{KeyOutcome, KeyRevert, Mistake};
 pub use watch::{ResumingWatch, WatchAction, WatchCursor, WatchInput};
 pub use writer::{NumberedWrite, WriteAction, WriteEvent, Writers, no_op_write};

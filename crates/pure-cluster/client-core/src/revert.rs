@@ -27,18 +27,6 @@ pub struct Mistake {
     later_deletions: BTreeSet<u64>,
 }
 
-/// How well a restored copy represents the state before a mistake.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CopyFit {
-    /// Its state is the one that was asked for.
-    Usable,
-    /// It is not known to be at the last good revision. A revert from it cannot see the changes in between, so it must not
-    /// report complete success.
-    Approximate,
-    /// Its backup was taken after the mistake began, so a revert would find nothing to undo.
-    ContainsMistake,
-}
-
 /// What happens to a key that is not as it was.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum KeyOutcome {
@@ -93,18 +81,11 @@ impl Mistake {
         has_space
     }
 
-    /// Judges a restored copy as the source, given the revision at which its backup was taken, if that is known.
+    /// The first revision that is known to belong to the mistake or to follow it. A source in which a key was written then or
+    /// later is too new to undo it.
     #[must_use]
-    pub fn judge_copy(&self, backup_revision: Option<i64>) -> CopyFit {
-        match (self.last_good, backup_revision) {
-            (Some(last_good), Some(backup)) if backup == last_good => CopyFit::Usable,
-            (Some(last_good), Some(backup)) if backup > last_good => CopyFit::ContainsMistake,
-            (Some(_), _) => CopyFit::Approximate,
-            (None, Some(backup)) if self.through > 0 && backup >= self.through => {
-                CopyFit::ContainsMistake
-            }
-            (None, _) => CopyFit::Usable,
-        }
+    pub fn first_bad_revision(&self) -> Option<i64> {
+        self.last_good.map(|it| it + 1).or(Some(self.through).filter(|it| *it > 0))
     }
 
     /// Whether a revision is known to precede the mistake.

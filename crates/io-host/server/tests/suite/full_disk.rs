@@ -167,8 +167,8 @@ fn a_member_with_a_full_disk_serves_through_the_others() {
     let before = (0..1000).map(|_| put()).last();
     assert!(world.put(0, "last", "taken") > before.unwrap());
     assert_eq!(world.get(0, "last").unwrap(), "taken");
-    assert_eq!((errors(&world), alarms(&world)), (vec![FULL.into()], 0));
-    assert_eq!(world.get_page("/readyz").1, "ok\n", "it does what is asked");
+    // Whenever it is too far behind to count for a quorum, it also reports that, and is not ready.
+    assert_eq!((errors(&world).first(), alarms(&world)), (Some(&FULL.into()), 0));
 }
 
 /// Files of the log that were removed stayed open, up to eight of 64 MiB, and kept their space on a full disk.

@@ -12,7 +12,7 @@ use crate::output::{note, write};
 use crate::print::Printer;
 use crate::print::revert::RevertCounts;
 use client::Client;
-use client_core::{CopyFit, Mistake};
+use client_core::Mistake;
 use diagnosis::size::counted;
 use history::read_failure;
 use scan::{RangeAt, RangeScan};
@@ -22,9 +22,9 @@ use writer::RevertWriter;
 /// The revision of a response that combines several shards (docs/reference/sharding.md).
 const REVISION_OF_SEVERAL: i64 = 1 << 62;
 
-const APPROXIMATE: &str = "the copy is not known to be at the last good revision, so the keys that the mistake touched are \
-                           as they were in the backup. Their changes between the backup and the mistake are lost, \
-                           and keys that were deleted on purpose in between come back";
+const UNVERIFIED: &str = "it cannot be verified that the copy is at the last good revision. If it is older, changes between \
+                          the backup and the mistake are lost for the keys that the mistake touched, and keys that were \
+                          deleted on purpose in between come back";
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -33,6 +33,14 @@ struct ShardRange {
     /// `None` if that is the whole range.
     number: Option<usize>,
     range: RangeAt,
+}
+
+/// Whether the source of a revert is the state that the user asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Accuracy {
+    AsRequested,
+    /// The user named a compacted revision, and the source is a copy that may be from another one.
+    Unverified,
 }
 
 pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -58,11 +66,11 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     }
     let mut writer = RevertWriter::new(&context.client, printer, args.yes);
     let mut is_history_complete = true;
-    let mut fit = CopyFit::Usable;
+    let mut accuracy = Accuracy::AsRequested;
     for (now, mut before) in shards.iter().zip(sources) {
         let mut mistake = Mistake::new(args.to_revision, last_revision(args, &now.range).await?);
         if args.from_keyspace.is_some() {
-            (before, fit) = choose_source(args, &mistake, before, &now.range).await?;
+            (before, accuracy) = choose_source(args, &mistake, before, &now.range).await?;
         }
         let has_history =
             mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
@@ -82,49 +90,46 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             return Err(failure);
         }
     }
+    if args.from_keyspace.is_some() && writer.counts.reverted == 0 {
+        note!(
+            "Warning: there is nothing to revert. Check that the backup was saved before the mistake."
+        );
+    }
     conclude(args, &shards, writer.counts, printer)?;
-    if fit == CopyFit::Approximate {
-        return Err(Failure::interrupted(APPROXIMATE));
+    if accuracy == Accuracy::Unverified {
+        return Err(Failure::interrupted(UNVERIFIED));
     }
     Ok(())
 }
 
-/// Chooses between the restored `copy` and the keyspace's own history, and checks that the choice predates the mistake.
+/// Chooses between the restored `copy` and the keyspace's own history, and rejects a copy that is provably too new.
 async fn choose_source(
     args: &RevertArgs,
     mistake: &Mistake,
     copy: RangeAt,
     now: &RangeAt,
-) -> Result<(RangeAt, CopyFit), Failure> {
+) -> Result<(RangeAt, Accuracy), Failure> {
     if args.to_revision.is_some() {
         let own = last_good(args, now)?;
         if own.is_retained().await? {
             note!("The history still has revision {}, so the copy is not needed.", own.revision);
-            return Ok((own, CopyFit::Usable));
+            return Ok((own, Accuracy::AsRequested));
         }
     }
-    // A restore continues at the revision after its backup. With several shards, that is the highest of their revisions,
-    // and with a margin it is beyond those of the keyspace.
-    let is_sharded = copy.client.shard_clients().await?.len() > 1;
-    let backup_revision = Some(copy.revision - 1).filter(|it| !is_sharded && *it <= now.revision);
-    let fit = mistake.judge_copy(backup_revision);
-    match fit {
-        CopyFit::ContainsMistake => {
-            return Err(Failure::error(format!(
-                "nothing was changed: the copy is at revision {}, so it already contains the mistake\n  \
-                 try: restore it again under an unused name, with the last good revision as `keyspace restore --to-revision`",
-                copy.revision - 1
-            )));
-        }
-        CopyFit::Approximate => note!("Warning: {APPROXIMATE}."),
-        CopyFit::Usable if backup_revision.is_none() => {
-            note!(
-                "Check that the backup was saved before the mistake. This copy does not show its revision."
-            );
-        }
-        CopyFit::Usable => {}
+    // A copy does not record the revision of its backup, but its keys keep theirs.
+    if let Some(revision) = mistake.first_bad_revision()
+        && copy.has_write_since(revision).await?
+    {
+        return Err(Failure::error(format!(
+            "nothing was changed: the copy has a key from revision {revision} or later, so it already contains the mistake\n  \
+             try: restore it again under an unused name, with the last good revision as `keyspace restore --to-revision`"
+        )));
     }
-    Ok((copy, fit))
+    if args.to_revision.is_none() {
+        return Ok((copy, Accuracy::AsRequested));
+    }
+    note!("Warning: {UNVERIFIED}.");
+    Ok((copy, Accuracy::Unverified))
 }
 
 /// Prints the summary. It succeeds only if no key of the range differs from the source.

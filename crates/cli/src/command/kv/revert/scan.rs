@@ -39,6 +39,17 @@ impl RangeAt {
         }
     }
 
+    /// Whether one of its keys was last written at `revision` or later.
+    pub(super) async fn has_write_since(&self, revision: i64) -> Result<bool, Error> {
+        let request = RangeRequest {
+            min_mod_revision: revision,
+            keys_only: true,
+            limit: 1,
+            ..self.request()
+        };
+        Ok(!self.client.send(request).await?.kvs.is_empty())
+    }
+
     /// The same range at the newest revision.
     pub(super) async fn newest(self) -> Result<Self, Error> {
         let request = RangeRequest { count_only: true, revision: 0, ..self.request() };

@@ -202,7 +202,10 @@ impl StalledDeparture {
         this.site.cluster.kill_unheard(hanging);
         this.site.wait(REPLACE_AFTER / 4);
         this.site.assert_serves();
-        assert_eq!(this.ask(unlist(Vec::new())), Response::Unchanged(MemberError::ListChanging));
+        let response = this.ask(unlist(Vec::new()));
+        let is_blocked =
+            matches!(&response, Response::Blocked(it) if it.why == MemberError::ListChanging);
+        assert!(is_blocked, "{response:?}");
         this
     }
 

@@ -328,7 +328,7 @@ fn actions_of_agents() -> Vec<Action> {
                 .into(),
             context: consul::HeartbeatContext {
                 boot_id: None,
-                seen_revision: base::Revision(u64::MAX),
+                seen_revision: base::Revision(1 << 40),
             },
         },
         Action::Replace(

@@ -51,11 +51,14 @@ pub fn parameters(call: &agent::Call) -> String {
 /// The inverse of [`parameters`].
 fn heartbeat_context(request: &Request) -> Checked<Option<HeartbeatContext>> {
     let Some(seen) = request.params.number("seen")? else { return Ok(None) };
+    // Replicas would fail to decode an entry with a revision that is out of range.
+    let seen_revision = whole(Bytes::copy_from_slice(&seen.to_le_bytes()));
+    let seen_revision: Revision = seen_revision.ok_or_else(|| bad("Invalid revision"))?;
     let boot_id = match request.params.get("boot") {
         Some(text) => Some(Uuid::parse(text).ok_or_else(|| bad("Invalid boot ID"))?),
         None => None,
     };
-    Ok(Some(HeartbeatContext { boot_id, seen_revision: Revision(seen) }))
+    Ok(Some(HeartbeatContext { boot_id, seen_revision }))
 }
 
 /// The body of a call.

@@ -41,6 +41,18 @@ fn a_call_that_is_cut_short_padded_or_too_large_is_refused() {
     assert_eq!(text_of(&elsewhere), "No path to datacenter");
 }
 
+/// Such a heartbeat would become a log entry that no replica can decode.
+#[test]
+fn a_heartbeat_with_a_revision_out_of_range_is_rejected() {
+    let node = node_at("h1", "10.0.0.1").into();
+    let body = link::encode(&Call::Heartbeat { node, started_ms: 1, context: None });
+    for (seen, status) in [(7, 200), (1 << 40, 200), (1 << 63, 400), (u64::MAX, 400)] {
+        let target = format!("{}?seen={seen}", link::PATH);
+        let routed = route("PUT", &target, body.clone().into(), &Site::new().context);
+        assert_eq!(routed.map_or_else(|reply| reply.status, |_| 200), status, "{seen}");
+    }
+}
+
 #[test]
 fn a_call_beyond_the_limits_of_a_registration_is_refused() {
     let node = || node_at("h1", "10.0.0.1");

@@ -116,9 +116,6 @@ checkpoint_metadata() {
   for _ in $(seq 60); do expect ok created "$new" role add "$RANDOM-$RANDOM-$(printf '%0100d' 0)"; done
 }
 
-# The names and contents of the files of a node.
-checksum() { (cd "$dir/n$1" && find . -type f -print0 | sort -z | xargs -0 cksum); }
-
 # change_members PROGRAM AT: makes every kind of change, with new nodes of the program and requests to the node AT.
 change_members() {
   local program=$1 ask=("$1" --endpoints "$host.$2:2379") n
@@ -215,12 +212,11 @@ scene_rolling() {
   healthy
   expect fails "the cluster version is 3" "$old" $(flags 7) --join "$host.1:2379"
 
-  # The old program meets the new version in the log, and then in a checkpoint.
-  for text in "the cluster version is 3" "was written by a newer version"; do
+  # The old program meets the new version in the log, and then in a checkpoint. It can decode both, so it opens the
+  # directory for writing before it stops. The new program must be able to continue from there.
+  for _ in log checkpoint; do
     stop 3
-    before=$(checksum 3)
-    expect fails "$text" "$old" $(flags 3)
-    [ "$(checksum 3)" = "$before" ] || fail "the old program has changed the directory"
+    expect fails "the cluster version is 3" "$old" $(flags 3)
     start 3 "$new"
     healthy
     checkpoint_metadata

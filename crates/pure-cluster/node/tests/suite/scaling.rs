@@ -341,6 +341,9 @@ fn a_drained_member_is_never_removed_automatically() {
         assert!(matches!(cluster.answer(1, drain(false)), Response::Keyspaces(_)));
         cluster.run(|it| metadata(it).keyspaces().has_holder(node) && is_settled(it));
         assert_eq!(id(&cluster, 0), node);
+        // Balancing goes on after the first move, and a write that meets a leader change has an unknown outcome.
+        wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 3);
+        cluster.run(is_settled);
         write_everywhere(&mut cluster);
     }
 }

@@ -254,7 +254,8 @@ fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
     let started = Instant::now();
     loop {
         let is_last = started.elapsed() > Duration::from_secs(10);
-        let report = wait_for_doctor(&fleet, 1, "n1 is cut off from n2, n3");
+        // The list may lack n3: n1 can have stopped before it recorded that the last join was committed.
+        let report = wait_for_doctor(&fleet, 1, "n1 is cut off from n2");
         assert!(!report.contains("unsafe-recover"), "{report}");
         if is_last {
             break;

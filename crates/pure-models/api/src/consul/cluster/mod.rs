@@ -89,8 +89,8 @@ impl Cluster {
         }
         Err(Reply::error(
             500,
-            "The other servers would have no quorum. Remove members for good with `trimaran member remove`, or stop \
-             this server with SIGTERM",
+            "The other servers would have no quorum. Remove members permanently with `trimaran member remove`, or \
+             stop this server with SIGTERM",
         ))
     }
 

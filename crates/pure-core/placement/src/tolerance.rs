@@ -80,7 +80,7 @@ pub struct Group {
     /// The group needs a quorum in each of these. There are two during a joint change, and there can be more while
     /// replicas disagree about the configuration.
     pub voter_sets: Vec<VoterSet>,
-    /// The number of voters that the group will have after the changes that were requested, if that is known. Those
+    /// The fewest voters that the group may have until the requested changes are complete, if that is known. Those
     /// proceed without further notice, so an answer must also hold for the smaller group.
     pub intended_voters: Option<usize>,
     /// The voters that are known to be able to acknowledge a write now.

@@ -18,6 +18,12 @@ fn with_tls(name: &str, dialect: &'static Dialect, founders: usize) -> Fleet {
     fleet
 }
 
+/// Counts the suggested fixes in the `doctor` report of a member that has moved. If that member was killed just after the
+/// bootstrap, it has not recorded the client URL of every peer, and the report has an unrelated hint for each such peer.
+fn count_fixes(report: &str) -> usize {
+    report.matches("try: ").count() - report.matches("has no known client URL").count()
+}
+
 fn assert_moves(mut fleet: Fleet, step: &Step) {
     (step.run)(&mut fleet);
     assert_serves(&fleet);
@@ -83,7 +89,7 @@ fn a_member_that_moves_with_its_old_certificate_waits_and_can_go_back() {
     fleet.start(3);
     wait_until_logged(&fleet, 3, "give it a certificate for that address");
     let doctor = wait_for_doctor(&fleet, 3, "give it a certificate for that address");
-    assert_eq!(doctor.matches("try: ").count(), 1, "{doctor}");
+    assert_eq!(count_fixes(&doctor), 1, "{doctor}");
     let confirmation = format!("member update {id} --peer-urls {}", etcd::peer_url(&fleet, 3));
     fleet.retry("the confirmation names its obstacle", || {
         let error = trimaran::attempt(&fleet, 3, &confirmation).unwrap_err();
@@ -108,8 +114,9 @@ fn a_member_that_waits_with_a_valid_certificate_reports_one_problem_and_its_fix_
             assert!(!report.contains(wrong), "{wrong}: {report}");
         }
         assert!(report.contains(OLD_ADDRESS), "{report}");
-        assert_eq!(report.matches("try: ").count(), 1, "{report}");
     }
+    assert_eq!(count_fixes(&doctor), 1, "{doctor}");
+    assert_eq!(status.matches("try: ").count(), 1, "{status}");
     trimaran::call(&fleet, 1, &find_command(&status, "member update"));
     assert_serves(&fleet);
     trimaran::call(&fleet, 3, "status --wait");

@@ -1,5 +1,6 @@
 //! A disk that is really full: a small file system that the test mounts.
 
+use crate::world::consul::eventually;
 use crate::world::{Node, World, any_ports, put, range, urls};
 use journal::segment::file_name;
 use proto::client::MaintenanceClient;
@@ -169,6 +170,9 @@ fn a_member_with_a_full_disk_serves_through_the_others() {
     assert_eq!(world.get(0, "last").unwrap(), "taken");
     // Whenever it is too far behind to count for a quorum, it also reports that, and is not ready.
     assert_eq!((errors(&world).first(), alarms(&world)), (Some(&FULL.into()), 0));
+
+    fs::remove_file(mount.0.join("ballast")).unwrap();
+    eventually("the member is ready again", || world.get_page("/readyz").1 == "ok\n");
 }
 
 /// Files of the log that were removed stayed open, up to eight of 64 MiB, and kept their space on a full disk.

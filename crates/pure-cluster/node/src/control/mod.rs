@@ -103,7 +103,7 @@ impl ControlPlane {
         }
         self.membership.send_removal_notices(host);
         self.membership.verify_own_removal(host);
-        repair::request_progress(&host.groups, &mut host.net);
+        repair::request_progress(&mut host.groups, &mut host.net);
     }
 
     /// Has the metadata record a membership change. The groups follow, and [`Replies`] waits for them.

@@ -375,8 +375,8 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
     out.push(Action::job(JobKind::Maintenance(ops.into())));
 }
 
-/// Whether a new segment of `bytes` would take the space that a replica has freed by giving up its fallback. Only the checkpoint
-/// for which it did so can trim the log, so the log must not use that space up first.
+/// Whether a new segment of `bytes` would take the space of a checkpoint that has failed and that the log waits for. Only that
+/// checkpoint can trim the log, so the log must not use its space up first.
 fn is_space_kept_for_checkpoint(host: &ReplicaHost, bytes: u64) -> bool {
     let Storage { space, wal, .. } = &host.disk;
     // No checkpoint can begin while records wait for the segment.
@@ -387,10 +387,10 @@ fn is_space_kept_for_checkpoint(host: &ReplicaHost, bytes: u64) -> bool {
     let free = usage.free + usage.reserve;
     host.groups.iter().any(|(group, replica)| {
         let stored = &replica.checkpoints.stored;
-        let needed = stored.last_bytes() + space.account.slack_bytes();
+        let needed = checkpoint_bytes(replica) + space.account.slack_bytes();
         // If the checkpoint does not fit even now, only further deletions can help it.
         let fits_only_without_segment = (needed..needed + bytes).contains(&free);
-        stored.lacks_fallback()
+        (stored.lacks_fallback() || wal.is_held_back_by(group))
             && space.has_failed(group)
             && (stored.is_writing() || fits_only_without_segment)
     })
@@ -432,12 +432,17 @@ fn must_give_up_fallback(
     let Some(usage) = account.usage().filter(|it| it.reserve == 0) else { return false };
     let stored = &replica.checkpoints.stored;
     let older = stored.older().map_or(0, |it| it.contents.bytes());
-    let new_values = unsaved_file_bytes(replica).min(2 * replica.machine().size().large);
-    let needed = stored.last_bytes() + new_values;
+    let needed = checkpoint_bytes(replica);
     let frees_space =
         is_clearly_less(stored.last_bytes(), stored.key_bytes()) && needed <= usage.free + older;
     // The slack stands for the manifest and the overhead of the files, which even an empty checkpoint has.
     usage.free < needed + account.slack_bytes() && (frees_space || is_reserve_used_up)
+}
+
+/// At most the bytes that a replica's next checkpoint writes, if it moves no values.
+fn checkpoint_bytes(replica: &Replica) -> u64 {
+    let new_values = unsaved_file_bytes(replica).min(2 * replica.machine().size().large);
+    replica.checkpoints.stored.last_bytes() + new_values
 }
 
 /// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds

@@ -121,7 +121,8 @@ impl Checkpoint {
                 CheckpointStage::Chunks => match self.source.next_state_chunk() {
                     Some(plain) => self.add_chunk(plain),
                     None => {
-                        self.values.begin(self.source.take_values());
+                        let older = self.older.as_ref().map_or(&[][..], |it| &it.contents.values);
+                        self.values.begin(self.source.take_values(), older);
                         CheckpointStage::Moves
                     }
                 },
@@ -314,6 +315,7 @@ mod tests {
             in_use: Default::default(),
             of_others: Vec::new(),
             is_disk_short: false,
+            is_blocking_log: false,
             spare_bytes: u64::MAX,
             move_bytes_max: u64::MAX,
             defragments: false,

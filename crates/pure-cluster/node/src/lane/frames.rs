@@ -2,6 +2,7 @@
 
 use super::Lane;
 use crate::control::failure_detector::on_liveness_query;
+use crate::control::membership::is_excluded_from_default;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
 use crate::host::groups::Selection;
@@ -12,6 +13,7 @@ use crate::peer::wire::{GroupMessage, PeerCall, PeerMessage};
 use crate::pipeline::router::quiescent;
 use crate::pipeline::router::remote::IncomingCall;
 use crate::pipeline::values;
+use crate::replica::Replica;
 use crate::replica::rollback::Rollback;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -166,6 +168,11 @@ impl Lane {
                 if group == GroupId::DEFAULT && matches!(message, PeerMessage::PositionQuery { .. })
                 {
                     control.membership.on_position_query(now, from);
+                    // The group never learns this replica's term, so a repair must not wait for it.
+                    if is_excluded_from_default(host, now) {
+                        host.with_replica(now, out, group, Replica::end_campaign);
+                        return Ok(());
+                    }
                 }
                 let stale = group > GroupId::DEFAULT
                     && is_stale_sender(&host.groups, group, from, incarnation);

@@ -103,6 +103,13 @@ impl Replica {
         let log = &self.log;
         let leads = log.leader() == Some(log.me) && log.lead.ballot == ballot;
         if leads && !log.members().are_enough(Quorum::Lead, |id| id != log.me) {
+            self.end_campaign(turn);
+        }
+    }
+
+    /// Ends this replica's campaign or leadership, and so forgets the votes that it has collected.
+    pub(crate) fn end_campaign(&mut self, turn: &mut TurnContext<'_>) {
+        if !self.non_voting {
             self.step(turn, Input::LoseVote);
             self.step(turn, Input::RegainVote);
         }

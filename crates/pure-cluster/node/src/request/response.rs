@@ -373,7 +373,7 @@ pub struct ShardStatus {
     pub full: Vec<NodeId>,
     /// The weights and thresholds of `voters`. During a change there are two sets, and a quorum of each is needed.
     pub voter_sets: Vec<Voters>,
-    /// How many voters the group will have after the changes that were requested; `None` if this node cannot tell.
+    /// The fewest voters that the group may have until the requested changes are complete; `None` if this node cannot tell.
     pub intended_voters: Option<usize>,
     /// What this replica has lately served, per second.
     pub load: Load,

@@ -406,4 +406,6 @@ fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
 
     let compact = Command::Compact(Compact { revision: deleted, physical: true });
     result(cluster.answer(0, plain(Body::Write(compact.into()))));
+    wait(&mut cluster, PATIENCE);
+    revision(&cluster.put(0, "k", "v"));
 }

@@ -16,6 +16,9 @@ use crate::members::quorum::Quorum;
 use alloc::collections::BTreeMap;
 use base::{Index, NodeId, mutant};
 
+/// The report of a replica that is not a voter expires after so many unanswered polls.
+const UNANSWERED_POLLS_MAX: u32 = 10;
+
 /// A peer's report of its term and log end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogReport {
@@ -48,6 +51,8 @@ pub struct LogRepair {
     me: NodeId,
     members: Members,
     heard: BTreeMap<NodeId, LogReport>,
+    /// For each of those peers, the polls since its last answer.
+    unanswered: BTreeMap<NodeId, u32>,
     is_complete: bool,
 }
 
@@ -55,7 +60,9 @@ impl LogRepair {
     /// Starts a repair with no reports yet.
     #[must_use]
     pub const fn new(ctx: u64, me: NodeId, members: Members) -> Self {
-        Self { ctx, me, members, heard: BTreeMap::new(), is_complete: false }
+        let heard = BTreeMap::new();
+        let unanswered = BTreeMap::new();
+        Self { ctx, me, members, heard, unanswered, is_complete: false }
     }
 
     /// Updates the membership.
@@ -69,12 +76,31 @@ impl LogRepair {
         self.ctx
     }
 
+    /// Records that all peers are being asked again.
+    ///
+    /// A removed replica may have campaigned before it was deleted. No leader contacts it again, so the group might never reach the
+    /// term that it reported. Only voters have to report, so it is safe to forget one that is not a voter and has stopped answering.
+    pub fn on_poll(&mut self) {
+        self.unanswered.retain(|peer, polls| {
+            *polls = polls.saturating_add(1);
+            let has_expired = *polls > UNANSWERED_POLLS_MAX && !self.members.votes(*peer);
+            if has_expired {
+                self.heard.remove(peer);
+            }
+            !has_expired
+        });
+    }
+
     /// Records a peer's report. Only a leader's first report in a term counts: it covers everything this replica can
     /// have acknowledged, and a growing log would be a moving target.
     pub fn on_report(&mut self, from: NodeId, report: LogReport) {
         let before = self.heard.get(&from);
         let known = before.is_some_and(|it| report.leads && it.leads && it.term == report.term);
-        if report.ctx == self.ctx && !known {
+        if report.ctx != self.ctx {
+            return;
+        }
+        self.unanswered.insert(from, 0);
+        if !known {
             self.heard.insert(from, report);
         }
     }
@@ -155,6 +181,25 @@ mod tests {
         assert!(!is_complete(&[(1, leader), (3, other)], 4, 7), "said to an earlier life");
         let non_voting = LogReport { non_voting: true, ..report(3) };
         assert!(!is_complete(&[(1, leader), (3, non_voting)], 4, 7), "two of three have forgotten");
+    }
+
+    #[test]
+    fn the_term_of_a_removed_replica_counts_only_while_it_answers() {
+        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
+        let is_complete = |higher, keeps_answering| {
+            let mut repair = repair(&[(1, leader), (3, report(4)), (higher, report(5))]);
+            for _ in 0..=UNANSWERED_POLLS_MAX {
+                assert!(!repair.is_complete(&status(4, 7)));
+                repair.on_poll();
+                if keeps_answering {
+                    repair.on_report(NodeId(higher), report(5));
+                }
+            }
+            repair.is_complete(&status(4, 7))
+        };
+        assert!(is_complete(4, false));
+        assert!(!is_complete(4, true), "n4 may still be a candidate");
+        assert!(!is_complete(3, false), "n3 is a voter");
     }
 
     #[test]

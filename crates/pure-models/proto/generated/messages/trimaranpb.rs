@@ -688,8 +688,8 @@ pub struct Held {
     /// Only without a leader. Release 0.2 does not report this.
     #[prost(message, optional, tag = "50")]
     pub survivor: ::core::option::Option<Survivor>,
-    /// How many voters the group will have after the changes that were requested; 0 if that is unknown. Releases before
-    /// 0.3 do not report this.
+    /// The fewest voters that the group may have until the requested changes are complete; 0 if that is unknown. Releases
+    /// before 0.3 do not report this.
     #[prost(uint32, tag = "51")]
     pub intended_voters: u32,
     /// Its data without the history.

@@ -35,12 +35,15 @@ struct ShardRange {
     range: RangeAt,
 }
 
-/// Whether the source of a revert is the state that the user asked for.
+/// Where a revert reads the good state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Accuracy {
-    AsRequested,
+enum Source {
+    /// The keyspace's own history.
+    History,
+    /// A restored copy, for which the user named no revision.
+    Copy,
     /// The user named a compacted revision, and the source is a copy that may be from another one.
-    Unverified,
+    UnverifiedCopy,
 }
 
 pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -66,11 +69,11 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     }
     let mut writer = RevertWriter::new(&context.client, printer, args.yes);
     let mut is_history_complete = true;
-    let mut accuracy = Accuracy::AsRequested;
+    let mut source = Source::History;
     for (now, mut before) in shards.iter().zip(sources) {
         let mut mistake = Mistake::new(args.to_revision, last_revision(args, &now.range).await?);
         if args.from_keyspace.is_some() {
-            (before, accuracy) = choose_source(args, &mistake, before, &now.range).await?;
+            (before, source) = choose_source(args, &mistake, before, &now.range).await?;
         }
         let has_history =
             mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
@@ -90,13 +93,13 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             return Err(failure);
         }
     }
-    if args.from_keyspace.is_some() && writer.counts.reverted == 0 {
+    if source != Source::History && writer.counts.reverted + writer.counts.left() == 0 {
         note!(
             "Warning: there is nothing to revert. Check that the backup was saved before the mistake."
         );
     }
     conclude(args, &shards, writer.counts, printer)?;
-    if accuracy == Accuracy::Unverified {
+    if source == Source::UnverifiedCopy {
         return Err(Failure::interrupted(UNVERIFIED));
     }
     Ok(())
@@ -108,12 +111,12 @@ async fn choose_source(
     mistake: &Mistake,
     copy: RangeAt,
     now: &RangeAt,
-) -> Result<(RangeAt, Accuracy), Failure> {
+) -> Result<(RangeAt, Source), Failure> {
     if args.to_revision.is_some() {
         let own = last_good(args, now)?;
         if own.is_retained().await? {
             note!("The history still has revision {}, so the copy is not needed.", own.revision);
-            return Ok((own, Accuracy::AsRequested));
+            return Ok((own, Source::History));
         }
     }
     // A copy does not record the revision of its backup, but its keys keep theirs.
@@ -126,10 +129,10 @@ async fn choose_source(
         )));
     }
     if args.to_revision.is_none() {
-        return Ok((copy, Accuracy::AsRequested));
+        return Ok((copy, Source::Copy));
     }
     note!("Warning: {UNVERIFIED}.");
-    Ok((copy, Accuracy::Unverified))
+    Ok((copy, Source::UnverifiedCopy))
 }
 
 /// Prints the summary. It succeeds only if no key of the range differs from the source.

@@ -384,7 +384,7 @@ fn vote_progress(host: &ReplicaHost, now: Time) -> Option<VoteProgress> {
 }
 
 /// Whether the leader of `default` says that this node is not in that group.
-fn is_excluded_from_default(host: &ReplicaHost, now: Time) -> bool {
+pub(crate) fn is_excluded_from_default(host: &ReplicaHost, now: Time) -> bool {
     host.net.links.default_lead(now).is_some_and(|(_, lead)| !lead.includes)
 }
 

@@ -342,9 +342,13 @@ impl Repair {
 
 /// Asks all peers how far their logs are, for each replica under repair. The answer keeps changing, so it asks at
 /// every tick.
-pub(super) fn request_progress(groups: &Groups, net: &mut Network) {
-    for Replica { healing, log, .. } in groups.awake() {
-        let Some(healing) = healing else { continue };
+pub(super) fn request_progress(groups: &mut Groups, net: &mut Network) {
+    let under_repair = groups.awake().filter(|it| it.healing.is_some());
+    for group in Vec::from_iter(under_repair.map(|it| it.log.sender.group)) {
+        let Some(Replica { healing: Some(healing), log, .. }) = groups.get_mut(group) else {
+            continue;
+        };
+        healing.on_poll();
         for peer in net.peers.ids() {
             net.outgoing.send(log.sender, peer, PeerMessage::PositionQuery { ctx: healing.ctx() });
         }

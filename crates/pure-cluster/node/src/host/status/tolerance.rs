@@ -11,7 +11,7 @@ use metadata::member::{Member, Role};
 use metadata::state::change::Change;
 use placement::tolerance::{Group, VoterSet};
 
-/// How many voters a group will have once the requested changes are complete; `None` if this node cannot tell.
+/// The fewest voters that a group may have until the requested changes are complete; `None` if this node cannot tell.
 pub(crate) fn intended_voters(host: &ReplicaHost, group: GroupId) -> Option<usize> {
     let metadata = host.metadata().filter(|it| !it.members().is_empty())?;
     if group > GroupId::DEFAULT {
@@ -30,8 +30,28 @@ pub(crate) fn intended_voters(host: &ReplicaHost, group: GroupId) -> Option<usiz
     let vacating = voters().filter(|it| it.is_vacating()).count();
     let successors = members.with_role(Role::Standby).filter(|it| it.is_up() && !it.is_vacating());
     let remaining = voters().count() - vacating.saturating_sub(successors.count());
+    let fewest = staying_voters(host, group).map_or(remaining, |it| it.min(remaining));
     // The last voter is never removed.
-    Some(remaining.min(members.voters_max()).max(1))
+    Some(fewest.min(members.voters_max()).max(1))
+}
+
+/// The voters that the metadata group or `default` would keep without those that are removed, or are drained and have a
+/// successor; `None` if there are no such voters.
+///
+/// A removal starts with a drain, and ends as soon as the member's shards have moved. The group then drops the member even if its
+/// successor is still copying. A drained voter without a successor is not counted, because it may keep its vote indefinitely.
+/// Removing that one needs shards with fewer replicas, which already lower the tolerance of the cluster as a whole.
+fn staying_voters(host: &ReplicaHost, group: GroupId) -> Option<usize> {
+    let members = host.metadata()?.members();
+    let can_take_over = |it: &Member| it.is_up() && !it.is_vacating() && !members.is_drained(it.id);
+    let has_standby = members.with_role(Role::Standby).any(can_take_over);
+    let is_leaving = |node: NodeId| {
+        let has_successor = has_standby || members.has_role(node, Role::Standby);
+        !members.has(node) || members.is_drained(node) && has_successor
+    };
+    let voters = host.groups.get(group)?.log.members().voters();
+    let staying = voters.iter().filter(|it| !is_leaving(**it)).count();
+    (staying < voters.len()).then_some(staying)
 }
 
 /// Describes a keyspace's only shard together with the metadata group and `default`. Whoever stops a server because

@@ -32,6 +32,8 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
+    /// The last attempt ran out of space, and the log cannot be trimmed without this checkpoint.
+    pub(crate) is_blocking_log: bool,
     /// The room that the disk has for second copies.
     pub(crate) spare_bytes: u64,
     /// The most bytes of old values that the disk has room to move.
@@ -56,7 +58,7 @@ pub(crate) struct StoredValues {
     pub(crate) incomplete: Vec<Arc<ValueChunk>>,
     /// The chunks that no checkpoint lists, and that a backup or a watch still holds.
     pub(crate) held: ValueChunks,
-    /// Whether one of the two checkpoints still lists a chunk that must move.
+    /// Whether one of the two checkpoints still lists a chunk that must move, or a move was postponed.
     pub(crate) has_more_to_move: bool,
 }
 
@@ -92,16 +94,30 @@ impl ValueWriter {
         }
     }
 
-    /// Takes all large values of the state, and chooses those to move.
-    pub(crate) fn begin(&mut self, values: Vec<ValueHandle>) {
+    /// Takes all large values of the state, and chooses those to move. `of_own_slot` is what the checkpoint in this slot lists.
+    pub(crate) fn begin(&mut self, values: Vec<ValueHandle>, of_own_slot: &[Chunk]) {
         self.sparse = Some(sparse_chunks(&values));
         if self.context.defragments {
             request_defragmentation(&values);
         }
-        let moved = chunks_to_move(&values, self.context.move_bytes_max);
+        let mut moved = chunks_to_move(&values, self.context.move_bytes_max);
+        // Moving needs space. Trimming the log and dropping a chunk without live values need none, so a full disk does those first.
+        if self.context.is_blocking_log
+            || self.context.is_disk_short && self.lists_dead_chunks(&values, of_own_slot)
+        {
+            self.result.has_more_to_move = !moved.is_empty();
+            moved.clear();
+        }
         let wanted = moved.iter().flat_map(|it| &it.values).cloned();
         let reads = ValueReads::new(self.context.files.clone(), LoadedBytes::default(), wanted);
         self.stage = WriterStage::Reading { values, moved, reads: Box::new(reads) };
+    }
+
+    /// Whether one of the two checkpoints lists a chunk that holds none of these values.
+    fn lists_dead_chunks(&self, values: &[ValueHandle], of_own_slot: &[Chunk]) -> bool {
+        let live: BTreeSet<Chunk> =
+            values.iter().filter_map(ValueHandle::place).map(|it| listed(&it.chunk)).collect();
+        of_own_slot.iter().chain(&self.context.of_others).any(|chunk| !live.contains(chunk))
     }
 
     /// The next read of values that are moved. After the last one, all values have their places.
@@ -121,7 +137,7 @@ impl ValueWriter {
             let layout = ValueLayout::incremental(values, &moved);
             // The other checkpoint still lists the moved ones, and a start may choose it.
             let mut chunks = layout.kept().iter().chain(moved.iter().map(|it| &it.chunk));
-            self.result.has_more_to_move = chunks.any(|it| it.must_move());
+            self.result.has_more_to_move |= chunks.any(|it| it.must_move());
             self.stage = WriterStage::Writing(layout);
         }
         None

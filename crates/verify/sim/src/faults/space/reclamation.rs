@@ -124,6 +124,12 @@ fn disturb_recovery(operator: &mut Operator<'_>) -> Outcome {
 fn deletions_use_up_the_reserve(operator: &mut Operator<'_>) -> Outcome {
     operator.was_overfilled = true;
     operator.wait(2)?;
+    // The checkpoints of the usual data may have failed meanwhile. The reserve cannot pay for those and for the deletions.
+    while operator.world.up().into_iter().any(|node| operator.says_full(node)) {
+        settle(operator)?;
+        operator.was_overfilled = true;
+        operator.wait(2)?;
+    }
     for node in operator.world.up() {
         // A standby may hold too little data for any deletion to free its disk.
         if !operator.world.hosts.at(node).is_standby() {

@@ -392,6 +392,7 @@ fn deletions_continue_after_they_have_used_up_the_reserve_and_free_the_disks() {
 fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
     let mut cluster = with_data(1);
     leave_free(&mut cluster, 0, 0);
+    let disk_bytes = cluster.disks[0].used();
     let delete_span = |start: String, end: String| {
         let range = KeyRange::Span { start: start.into(), end: end.into() };
         plain(Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into()))
@@ -406,6 +407,9 @@ fn a_log_that_rejects_range_deletions_still_accepts_a_compaction() {
 
     let compact = Command::Compact(Compact { revision: deleted, physical: true });
     result(cluster.answer(0, plain(Body::Write(compact.into()))));
+
+    // The other program returns only what it has taken from the node, so the disk is still full without the deletion.
+    cluster.disks[0].limit(Some(disk_bytes));
     wait(&mut cluster, PATIENCE);
     revision(&cluster.put(0, "k", "v"));
 }

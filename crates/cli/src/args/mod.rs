@@ -59,7 +59,7 @@ pub(crate) enum RootCommand {
     /// Without --to-revision or --from-keyspace, lists the last revisions of the range. With them, shows what would
     /// change, and --yes writes it. Keys that have changed after the mistake are skipped, so the command can be repeated.
     ///
-    /// Exits with code 0 if the range is as it was, and with 5 if only skipped keys differ.
+    /// Exits with code 0 if the range is as it was, and with 5 if only skipped keys differ or a copy could not be verified.
     Revert(RevertArgs),
     /// Print changes to a key or a range of keys as they happen
     ///

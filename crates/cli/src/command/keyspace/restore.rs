@@ -58,11 +58,11 @@ pub(super) async fn run(
         args.from.display(),
         counted(shape.shards, "shard")
     )];
-    lines.extend(
-        scope.past.map(|it| {
-            format!("Shard {} is taken as it was at revision {}.", it.number, it.revision)
-        }),
-    );
+    if let Some(PastShard { number, revision }) = scope.past {
+        lines.push(format!(
+            "Shard {number} is taken as it was at revision {revision}, except for keys whose leases ended before the backup was saved."
+        ));
+    }
     lines.extend(warnings(&saved));
     if old.is_some() && is_repeated(&status, name, &plan) {
         lines.push("Warning: an earlier command has restored this backup already.".into());

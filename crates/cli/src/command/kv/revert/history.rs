@@ -197,9 +197,9 @@ pub(super) fn read_failure(error: Error) -> Failure {
     match error {
         Error::Compacted { .. } | Error::Rejected { code: client::Code::OutOfRange, .. } => {
             Failure::error(format!(
-                "{error}\n  try: `trimaran keyspace restore KEYSPACE --from BACKUP --as before`, with --to-revision if the \
-                 backup was saved after the mistake. Then revert with --from-keyspace before, either in place of \
-                 --to-revision or together with --to-revision and --through"
+                "{error}\n  try: revert from a copy, with --from-keyspace either in place of --to-revision or together with \
+                 --to-revision and --through. To make the copy, run `trimaran keyspace restore KEYSPACE --from BACKUP --as before`, \
+                 with --to-revision if the backup was saved after the mistake"
             ))
         }
         error => error.into(),

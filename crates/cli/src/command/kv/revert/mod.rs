@@ -93,9 +93,9 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             return Err(failure);
         }
     }
-    if source != Source::History && writer.counts.reverted + writer.counts.left() == 0 {
+    if source != Source::History && writer.counts.reverted == 0 {
         note!(
-            "Warning: there is nothing to revert. Check that the backup was saved before the mistake."
+            "Warning: the copy has no key that can be restored. Check that the backup was saved before the mistake."
         );
     }
     conclude(args, &shards, writer.counts, printer)?;

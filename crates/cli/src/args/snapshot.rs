@@ -144,12 +144,6 @@ pub(crate) struct RestoreArgs {
     /// Consensus protocol: raft, paxos or zab [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(crate) protocol: Option<String>,
-    /// Votes needed to elect a leader and to commit a write (paxos only)
-    #[arg(long, value_name = "ELECT/COMMIT")]
-    pub(crate) quorums: Option<String>,
-    /// Vote weights of members (paxos only)
-    #[arg(long, value_name = "NAME=NUMBER,…")]
-    pub(crate) votes: Option<String>,
     /// Omit users and roles; the new cluster starts with authentication disabled
     #[arg(long)]
     pub(crate) without_users: bool,

@@ -2,7 +2,6 @@
 
 use super::banner;
 use super::cluster::node::{CLIENT, DevNode};
-use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use super::cluster::{plan, ready, spawn};
@@ -13,6 +12,7 @@ use crate::failure::Failure;
 use crate::os::process::{Condition, Process};
 use crate::output::write;
 use flags::env;
+use placement::tolerance::majority;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -105,8 +105,7 @@ pub(super) async fn start(home: &ClusterDir, name: &str) -> Result<(), Failure> 
     while member.alive().is_some() && TcpStream::connect(member.node.client()).await.is_err() {
         sleep(Duration::from_millis(2)).await;
     }
-    let QuorumSizes { elect, commit } = state.quorums();
-    if running(&state).len() < elect.max(commit) {
+    if running(&state).len() < majority(state.nodes.len()) {
         return write(format!("{name} started; too few nodes are running for a quorum\n"));
     }
     if !state.faults.is_empty() {

@@ -143,8 +143,6 @@ pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
     server.set("initial-cluster-token", args.initial_cluster_token.clone());
     server.set("initial-advertise-peer-urls", args.initial_advertise_peer_urls.clone());
     server.set("protocol", args.protocol.clone());
-    server.set("quorums", args.quorums.clone());
-    server.set("votes", args.votes.clone());
     server.set("zookeeper-config", args.zookeeper_config.clone());
     flags::resolve_offline(&server).map_err(Failure::arguments)
 }

@@ -40,9 +40,6 @@ pub(super) struct WorldArgs {
     /// Consensus protocol: raft, paxos or zab; `sim run` with one seed compares several, such as raft,zab
     #[arg(long, default_value = "raft", value_parser = protocols)]
     pub(super) protocol: Protocols,
-    /// Let the seed choose the election and commit quorums (paxos only)
-    #[arg(long)]
-    pub(super) flexible: bool,
     /// Network model [default: chosen by the seed]
     #[arg(long, value_parser = one_of(Network::ALL, Network::word, Network::about))]
     pub(super) network: Option<Network>,

@@ -52,7 +52,6 @@ fn options(
         seed,
         theme: world.theme,
         protocol: world.protocol.one().map_err(Failure::arguments)?,
-        flexible: world.flexible,
         network: world.network,
         nodes: world.nodes,
         time: world.time,

@@ -3,25 +3,14 @@
 use crate::as_etcd::{called, etcd, words};
 use crate::certificates::authority;
 use crate::consul_link::write;
-use crate::harness::{Output, directory, lives, output, ports, spawn, wait_until};
+use crate::harness::{Output, directory, listing, lives, output, ports, spawn, wait_until};
 use crate::tls::logged;
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 const READY: &str = "ready to serve client requests";
 const NODE: &str = "--data-dir data --segment-bytes 65536 --listen-client-urls http://127.0.0.1:0 \
     --listen-peer-urls http://127.0.0.1:0";
-
-/// Every file and folder, with the time of its last change.
-fn listing(path: &Path) -> BTreeMap<PathBuf, SystemTime> {
-    let mut all = BTreeMap::from([(path.into(), path.metadata().unwrap().modified().unwrap())]);
-    for entry in path.read_dir().into_iter().flatten() {
-        all.extend(listing(&entry.unwrap().path()));
-    }
-    all
-}
 
 fn doctor(dir: &Path, line: &str) -> Output {
     output(called("trimaran", dir), &words(&format!("doctor {line}")))
@@ -95,7 +84,6 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         [&twice, "also listens on"],
         ["--data-dir junk/data", "junk/data"],
         ["--data-dir= --name old", "a data directory of etcd"],
-        ["--protocol paxos --votes nobody=2", "nobody"],
         ["--log-level loud", "--log-level"],
         ["--log-format xml", "--log-format"],
         ["--log-outputs absent/log", "absent/log"],

@@ -1,7 +1,7 @@
 //! Processes that speak another protocol than Raft keep the same promises, and a
 //! data directory keeps its protocol.
 
-use crate::harness::{Cluster, directory, run, send, text, wait_until};
+use crate::harness::{Cluster, directory, listing, run, send, text, wait_until};
 use rustix::process::Signal;
 
 #[test]
@@ -59,51 +59,24 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
     );
 }
 
-/// Four of five elect, two commit: with three nodes lost at once the leader writes on.
+/// Counting majorities in such a directory could lose entries that a smaller quorum has committed.
 #[test]
-#[ignore = "long"]
-fn flexible_quorum_commits_with_a_majority_down_if_the_leader_is_up() {
-    let words = ["--protocol", "paxos", "--with", "quorums=4/2"];
-    let cluster = Cluster::up_with("flexible", 5, &words);
-    let leader = cluster.leader();
-    let others: Vec<_> =
-        cluster.ps().into_iter().filter(|node| node.name != leader.name).take(3).collect();
-    for node in &others {
-        send(node.pid.expect("it runs"), Signal::KILL);
-    }
-    let put = |key: &str| run(&["put", key, "here", "--endpoints", &leader.endpoint]);
-    assert_eq!(put("two-are-enough").ok(), "OK\n");
-    send(leader.pid.expect("the leader runs"), Signal::KILL);
-    for name in others.iter().map(|node| node.name.as_str()).chain([leader.name.as_str()]) {
-        cluster.dev(&["start", name]).ok();
-    }
-    wait_until("all serve again", || put("again").code == Some(0));
-    let output =
-        run(&["get", "two-are-enough", "--print-value-only", "--endpoints", &leader.endpoint]);
-    assert_eq!(output.ok(), "here\n");
-}
+fn a_directory_with_flexible_quorums_is_refused_unchanged() {
+    let data = directory("flexible-quorums").join("data");
+    let files = data.join("member/snap/db");
+    std::fs::create_dir_all(&files).unwrap();
+    // Release 0.2.0 wrote this file for `--protocol paxos --quorums 3/2`.
+    let identity = include_bytes!("../../../../tests/golden/flexible-quorums/node.id");
+    std::fs::write(files.join("node.id"), identity).unwrap();
+    std::fs::write(files.join(".lock"), "").unwrap();
+    let before = listing(&files);
 
-#[test]
-fn invalid_quorums_are_rejected_before_the_node_is_initialized() {
-    let data = directory("apart").join("data");
-    let members = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
-    for (more, why) in [
-        (&["--protocol", "paxos", "--quorums", "2/1"][..], "must be at least 4"),
-        (&["--protocol", "paxos", "--quorums", "3/1"], "on one disk"),
-        (&["--protocol", "paxos", "--votes", "d=2"], "\"d\" has a vote"),
-        (&["--protocol", "zab", "--quorums", "1/3"], "other quorums need paxos"),
-        (&["--quorums", "4"], "expected ELECT/COMMIT"),
-    ] {
-        let mut words = vec!["server", "--name", "a", "--initial-cluster", members];
-        words.extend(["--initial-advertise-peer-urls", "http://127.0.0.1:1"]);
-        words.extend(["--listen-peer-urls", "http://127.0.0.1:0"]);
-        words.extend(["--listen-client-urls", "http://127.0.0.1:0"]);
-        words.extend(["--data-dir", text(&data)]);
-        words.extend(more);
-        let output = run(&words);
-        assert!(output.code != Some(0) && output.err.contains(why), "{more:?}: {output:?}");
-        assert!(!data.join("member/snap/db/node.id").exists(), "{more:?}");
-    }
+    let mut words = vec!["server", "--name", "a", "--data-dir", text(&data)];
+    words.extend(["--listen-peer-urls", "http://127.0.0.1:0"]);
+    words.extend(["--listen-client-urls", "http://127.0.0.1:0"]);
+    let output = run(&words);
+    assert!(output.code != Some(0) && output.err.contains("trimaran snapshot save"), "{output:?}");
+    assert_eq!(listing(&files), before);
 }
 
 #[test]

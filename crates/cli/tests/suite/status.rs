@@ -303,13 +303,3 @@ fn status_from_a_diverged_sole_voter_is_marked_incomplete() {
         );
     }
 }
-
-/// It counted majorities, and said of both clusters that any one node could be lost.
-#[test]
-fn the_fault_tolerance_follows_the_configured_quorums_and_weights() {
-    for (name, flag) in [("status-quorums", "quorums=3/2"), ("status-votes", "votes=n1=2")] {
-        let cluster = Cluster::up_with(name, 3, &["--protocol", "paxos", "--with", flag]);
-        let output = status(&cluster, &["--wait"]).ok();
-        assert!(output.starts_with("healthy: no node can be lost\n"), "{flag}: {output}");
-    }
-}

@@ -27,7 +27,6 @@ pub use ingress::guard::Guard;
 pub use listen::{Address, Listen};
 pub use log::{LogOutput, Rotation};
 pub use metadata::bootstrap::MemberSpec;
-pub use metadata::bootstrap::QuorumSpec;
 use metadata::keyspace::ServiceKind;
 pub use metadata::keyspace::is_name as is_keyspace_name;
 pub use metadata::member::ZONE_BYTES_MAX;
@@ -106,8 +105,6 @@ pub struct ServerConfig {
     pub token: String,
     /// The consensus protocol. `None`: the stored one, or Raft for a new node.
     pub protocol: Option<ProtocolKind>,
-    /// The election and commit quorums. `None`: the stored ones, or majorities for a new node.
-    pub quorums: Option<QuorumSpec>,
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
     /// The minimum election timeout.
@@ -419,7 +416,6 @@ impl ServerConfig {
             joining: None,
             token: startup::DEFAULT_TOKEN.into(),
             protocol: None,
-            quorums: None,
             heartbeat: Duration::from_millis(100),
             election: Duration::from_millis(1000),
             request_timeout: Duration::from_secs(5),

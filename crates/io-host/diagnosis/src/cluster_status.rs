@@ -4,8 +4,8 @@ use base::{NodeId, mutant};
 use placement::tolerance::{Group, VoterSet};
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::{
-    EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Quorums,
-    Rebuild, Shard,
+    EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Rebuild,
+    Shard,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -211,11 +211,11 @@ impl ClusterStatus {
             // A member that reaches a quorum is waiting for an election, and is not isolated.
             held.reaches_quorum
         } else if self.has_reported(held.leader) {
-            held.reaches_quorum || group.can_commit(is_reached)
+            held.reaches_quorum || group.has_quorum(is_reached)
         } else {
             is_reached(NodeId(held.leader))
         };
-        let others_may_serve = group.can_commit(|node| !self.has_reported(node.0));
+        let others_may_serve = group.has_quorum(|node| !self.has_reported(node.0));
         mutant!(CutOffMemberReportsOutage, !is_led && others_may_serve, false)
     }
 
@@ -470,20 +470,15 @@ pub fn member_name(members: &[Member], id: u64) -> String {
 
 /// The sets of voters in which a replica needs a quorum: two during a joint change, and none if it knows no voters.
 pub(crate) fn voter_sets(held: &Held) -> Vec<VoterSet> {
-    let weighted = |quorums: &Quorums| {
-        let weights = quorums.weights.iter().map(|it| *it as usize);
-        VoterSet {
-            votes: quorums.members.iter().copied().map(NodeId).zip(weights).collect(),
-            elect: quorums.elect as usize,
-            commit: quorums.commit as usize,
-        }
-    };
-    match &held.quorums {
-        _ if !held.joint.is_empty() => held.joint.iter().map(weighted).collect(),
-        Some(quorums) => vec![weighted(quorums)],
-        None if held.voters.is_empty() => Vec::new(),
-        None => vec![VoterSet::majority(held.voters.iter().copied().map(NodeId))],
+    let set = |voters: &[u64]| VoterSet::majority(voters.iter().copied().map(NodeId));
+    if !held.joint.is_empty() {
+        return held.joint.iter().map(|it| set(&it.members)).collect();
     }
+    // A cluster of release 0.2 may have flexible quorums, for which majorities would give the wrong answer.
+    if held.voters.is_empty() || held.quorums.is_some() {
+        return Vec::new();
+    }
+    vec![set(&held.voters)]
 }
 
 /// Orders the ends of the logs of one group: the newer log has the higher one.

@@ -375,7 +375,6 @@ fn import_options(
         token: format!("{}{RESTORED_FROM}{source:016x}", config.token),
         members: config.initial_cluster.clone(),
         protocol: config.protocol.unwrap_or_default(),
-        quorums: config.quorums.clone().unwrap_or_default(),
         segment_bytes: config.segment_bytes,
         incarnation: random(),
         keyspace: keyspace.map(str::to_owned),

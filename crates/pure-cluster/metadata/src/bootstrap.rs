@@ -2,8 +2,8 @@
 //! identically.
 //!
 //! The first members need ids before there is a log in which they could agree on them. So a member's id is a hash of
-//! the token, its name and its peer URLs, and the cluster id is a hash of the token, those ids, the protocol and the
-//! quorums. Nodes that differ in any of these get different cluster ids and refuse each other, instead of counting
+//! the token, its name and its peer URLs, and the cluster id is a hash of the token, those ids and the
+//! protocol. Nodes that differ in any of these get different cluster ids and refuse each other, instead of counting
 //! different quorums in one group.
 
 use crate::member::Member;
@@ -13,7 +13,7 @@ use base::codec::Writer;
 use base::limits::{NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 use base::{ClusterId, NodeId};
 use consensus::kind::ProtocolKind;
-use consensus::quorum::{Quorum, QuorumError, Voters};
+use consensus::quorum::Voters;
 
 /// The prefix of the token that `unsafe-recover` gives its new cluster.
 pub const RECOVERED_TOKEN: &str = "what was left of cluster";
@@ -37,17 +37,6 @@ impl MemberSpec {
     }
 }
 
-/// The configured quorums of a cluster's groups, where they differ from majorities.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct QuorumSpec {
-    /// The minimum total weight that elects a leader; a majority by default.
-    pub claim: Option<u32>,
-    /// The minimum total weight that commits a write; a majority by default.
-    pub commit: Option<u32>,
-    /// Vote weights by member name; 1 by default.
-    pub votes: Vec<(String, u32)>,
-}
-
 /// Token, sorted members and their ids; identical on all nodes with the same configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bootstrap {
@@ -57,7 +46,7 @@ pub struct Bootstrap {
     pub protocol: ProtocolKind,
     /// The members, ascending by id, without client addresses.
     pub members: Vec<Member>,
-    /// Their vote weights and quorums.
+    /// The initial voters; none if this node joined later.
     pub voters: Voters,
     /// The cluster id, if this node joined an existing cluster. Then `members` are the members at that time, and the
     /// node learns the voters from its peers.
@@ -87,15 +76,6 @@ pub enum BootstrapError {
     /// The node's own name is not among the members.
     #[error("this node's name {0:?} is not in the initial cluster")]
     NotAMember(String),
-    /// A vote weight is given for a name that is not a member.
-    #[error("{0:?} has a vote and is not in the initial cluster")]
-    NoSuchVoter(String),
-    /// The weights and thresholds do not form valid quorums.
-    #[error("these are no quorums: {0}")]
-    Quorums(QuorumError),
-    /// Quorums other than majorities, which this protocol does not allow.
-    #[error("{} decides by majorities of equal votes alone; other quorums need paxos", .0.name())]
-    OnlyMajorities(ProtocolKind),
 }
 
 impl Bootstrap {
@@ -130,43 +110,14 @@ impl Bootstrap {
         Ok(Self { token: token.into(), protocol, members, voters, joined: None })
     }
 
-    /// The same cluster with these quorums.
-    pub fn with_quorums(mut self, spec: &QuorumSpec) -> Result<Self, BootstrapError> {
-        let QuorumSpec { claim, commit, votes } = spec;
-        let named = |name: &String| self.members.iter().any(|member| member.name == *name);
-        if let Some((name, _)) = votes.iter().find(|(name, _)| !named(name)) {
-            return Err(BootstrapError::NoSuchVoter(name.clone()));
-        }
-        let weight = |member: &Member| {
-            let given = votes.iter().find(|(name, _)| *name == member.name);
-            (member.id, given.map_or(1, |(_, weight)| *weight))
-        };
-        let votes = self.members.iter().map(weight).collect();
-        let voters = Voters::weighted(votes, *claim, *commit).map_err(BootstrapError::Quorums)?;
-        if !voters.is_majority() && !self.protocol.takes_any_quorums() {
-            return Err(BootstrapError::OnlyMajorities(self.protocol));
-        }
-        self.voters = voters;
-        Ok(self)
-    }
-
-    /// Appends the thresholds and the weights, unless the quorums are majorities.
-    pub(crate) fn put_quorums(&self, bytes: &mut Vec<u8>) {
-        if !self.voters.is_majority() {
-            bytes.put_u32(self.voters.least(Quorum::Claim));
-            bytes.put_u32(self.voters.least(Quorum::Commit));
-            self.voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
-        }
-    }
-
     /// The member with this name.
     pub fn named(&self, name: &str) -> Result<&Member, BootstrapError> {
         let found = self.members.iter().find(|member| member.name == name);
         found.ok_or_else(|| BootstrapError::NotAMember(name.into()))
     }
 
-    /// The cluster id: a hash of the whole record, never 0, so nodes with different protocols or quorums cannot form
-    /// a cluster. Raft and majority quorums are left out of the hash to keep the ids of clusters that predate the
+    /// The cluster id: a hash of the whole record, never 0, so nodes with different protocols cannot form
+    /// a cluster. Raft is left out of the hash to keep the ids of clusters that predate the
     /// alternatives.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
@@ -179,7 +130,6 @@ impl Bootstrap {
         if self.protocol != ProtocolKind::Raft {
             bytes.put_u8(self.protocol as u8);
         }
-        self.put_quorums(&mut bytes);
         ClusterId(base::checksum::hash64(&bytes).max(1))
     }
 }
@@ -219,27 +169,6 @@ mod tests {
         let two = Bootstrap::new("t", ProtocolKind::Paxos, &[spec_of("a")]).unwrap();
         assert_ne!(one.cluster(), two.cluster());
         assert_eq!(one.voters, two.voters);
-    }
-
-    #[test]
-    fn flexible_quorums_change_the_cluster_id_and_require_paxos() {
-        let of = |protocol, spec: &QuorumSpec| {
-            let members = [spec_of("a"), spec_of("b"), spec_of("c")];
-            Bootstrap::new("t", protocol, &members).unwrap().with_quorums(spec)
-        };
-        let usual = QuorumSpec { claim: Some(2), ..QuorumSpec::default() };
-        let plain = of(RAFT, &usual).unwrap();
-        assert_eq!(plain, of(RAFT, &QuorumSpec::default()).unwrap(), "said or not");
-        let flexible = QuorumSpec { claim: Some(1), commit: Some(3), ..QuorumSpec::default() };
-        let paxos = ProtocolKind::Paxos;
-        let one = of(paxos, &flexible).unwrap();
-        let two = of(paxos, &usual).unwrap();
-        assert_ne!(one.cluster(), two.cluster());
-        assert_eq!(of(RAFT, &flexible), Err(BootstrapError::OnlyMajorities(RAFT)));
-        let apart = QuorumSpec { commit: None, ..flexible };
-        assert!(matches!(of(paxos, &apart), Err(BootstrapError::Quorums(_))));
-        let stranger = QuorumSpec { votes: vec![("d".into(), 2)], ..usual };
-        assert_eq!(of(paxos, &stranger), Err(BootstrapError::NoSuchVoter("d".into())));
     }
 
     #[test]

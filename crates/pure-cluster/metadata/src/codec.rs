@@ -109,22 +109,18 @@ impl Codec for Bootstrap {
         self.protocol.put(out);
         self.token.put(out);
         MemberAddresses::put(&self.members, out);
-        self.voters.is_majority().put(out);
-        self.put_quorums(out);
+        // Releases before 0.3 wrote `false` for flexible quorums.
+        true.put(out);
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
         let protocol = Codec::take(reader)?;
         let token = Name::take(reader)?;
         let members: Vec<Member> = List::<Address, VOTERS_MAX>::take(reader)?;
-        let mut voters = Voters::majority(members.iter().map(|member| member.id));
+        let voters = Voters::majority(members.iter().map(|member| member.id));
         let is_majority = Flag::take(reader)?;
         if !is_majority {
-            let claim = reader.u32()?;
-            let commit = reader.u32()?;
-            let votes: Read<_> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();
-            voters = Voters::weighted(votes?, Some(claim), Some(commit))
-                .or(invalid("quorums", claim))?;
+            return invalid("flexible quorums", 0_u8);
         }
         Ok(Self { token, protocol, members, voters, joined: None })
     }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use base::{Ballot, Index, NodeId};
 use metadata::keyspace::{Keyspace, Partition};
 use metadata::member::{Presence, Role};
-use node::event::{self, Quorum, ShardStatus, Voters};
+use node::event::{self, ShardStatus, Voters};
 use proto::trimaranpb as wire;
 
 /// The position of the last entry of a log.
@@ -45,11 +45,11 @@ pub fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     }
 }
 
+/// The commands of release 0.2 read the thresholds and the weights.
 fn quorums_to_wire(voters: &Voters) -> wire::Quorums {
-    let (members, weights) = voters.votes().iter().map(|(node, weight)| (node.0, *weight)).unzip();
-    let elect = voters.least(Quorum::Claim);
-    let commit = voters.least(Quorum::Commit);
-    wire::Quorums { elect, commit, members, weights }
+    let size = voters.quorum_size() as u32;
+    let members = voters.ids().map(|node| node.0).collect();
+    wire::Quorums { elect: size, commit: size, members, weights: alloc::vec![1; voters.len()] }
 }
 
 /// Describes one replica.
@@ -58,7 +58,6 @@ pub fn held_to_wire(held: ShardStatus) -> wire::Held {
         held;
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
     let event::Load { reads, writes, written_bytes } = held.load;
-    let quorums = held.voter_sets.first().filter(|it| !it.is_majority()).map(quorums_to_wire);
     let joint = match held.voter_sets.as_slice() {
         [_] => Vec::new(),
         sets => sets.iter().map(quorums_to_wire).collect(),
@@ -97,7 +96,7 @@ pub fn held_to_wire(held: ShardStatus) -> wire::Held {
         stalled: ids(held.stalled),
         behind: ids(held.behind),
         full: ids(held.full),
-        quorums,
+        quorums: None,
         joint,
         intended_voters: held.intended_voters.and_then(|it| it.try_into().ok()).unwrap_or(0),
         load: (reads + writes > 0).then_some(wire::Load { reads, writes, written_bytes }),

@@ -27,7 +27,6 @@ pub struct LaneView {
     pub(crate) identity: Option<ClusterIdentity>,
     pub(crate) protocol: ProtocolKind,
     pub(crate) version: Version,
-    pub(crate) has_majorities: bool,
     pub(crate) may_have_users: bool,
     /// Whether Consul's ACLs may have been bootstrapped. Version 1 does not record that.
     pub(crate) may_have_acls: bool,
@@ -60,7 +59,6 @@ impl LaneView {
             identity: metadata.and_then(|it| it.identity()),
             protocol: lane.protocol(GroupId::METADATA).unwrap_or_default(),
             version: metadata.map_or(Version::V1, |it| it.version()),
-            has_majorities: lane.members(GroupId::METADATA).is_none_or(|it| it.is_majority()),
             may_have_users: metadata.is_none_or(|it| it.users().enabled()),
             may_have_acls: metadata.is_none_or(|it| {
                 it.version() < Version::V2 || it.access().acls() != AclMemory::Never

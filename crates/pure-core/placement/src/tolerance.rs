@@ -25,25 +25,19 @@ pub const fn majority(voters: usize) -> usize {
 /// The voters of one configuration, or of one half of a joint configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoterSet {
-    /// Each voter with the weight of its vote.
-    pub votes: Vec<(NodeId, usize)>,
-    /// The total weight that elects a leader.
-    pub elect: usize,
-    /// The total weight that commits an entry.
-    pub commit: usize,
+    /// The voters. A majority of them is a quorum.
+    pub voters: Vec<NodeId>,
 }
 
 impl VoterSet {
     /// Voters with one vote each, of which a majority decides.
     pub fn majority(voters: impl IntoIterator<Item = NodeId>) -> Self {
-        let votes: Vec<_> = voters.into_iter().map(|voter| (voter, 1)).collect();
-        let needed = majority(votes.len());
-        Self { votes, elect: needed, commit: needed }
+        Self { voters: voters.into_iter().collect() }
     }
 
-    /// The weight that must come back before the voters that are up can elect a leader and commit; 0 if they can.
+    /// How many voters must come back before those that are up can elect a leader and commit; 0 if they can.
     pub fn shortfall(&self, is_up: impl Fn(NodeId) -> bool) -> usize {
-        self.elect.max(self.commit).saturating_sub(self.weight(is_up))
+        majority(self.voters.len()).saturating_sub(self.count(is_up))
     }
 
     /// Whether the voters that are up can elect a leader and commit.
@@ -51,16 +45,15 @@ impl VoterSet {
         self.shortfall(is_up) == 0
     }
 
-    fn weight(&self, is_up: impl Fn(NodeId) -> bool) -> usize {
-        let up = self.votes.iter().filter(|(voter, _)| is_up(*voter));
-        up.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
+    fn count(&self, is_up: impl Fn(NodeId) -> bool) -> usize {
+        self.voters.iter().filter(|voter| is_up(**voter)).count()
     }
 
     /// Whether a quorum remains after the set has shrunk to `size` voters. In the worst case, every voter that is
-    /// removed is one that is up. Only sets with equal votes can change.
+    /// removed is one that is up.
     fn keeps_quorum_at(&self, size: usize, is_up: impl Fn(NodeId) -> bool) -> bool {
-        let removed = self.votes.len().saturating_sub(size);
-        removed == 0 || self.weight(is_up).saturating_sub(removed) >= majority(size)
+        let removed = self.voters.len().saturating_sub(size);
+        removed == 0 || self.count(is_up).saturating_sub(removed) >= majority(size)
     }
 }
 
@@ -100,7 +93,7 @@ impl Group {
     /// The voters of all sets.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
-        self.voter_sets.iter().flat_map(|set| &set.votes).map(|(voter, _)| *voter).collect()
+        self.voter_sets.iter().flat_map(|set| &set.voters).copied().collect()
     }
 
     /// Whether the nodes that are up could elect a leader and commit in the current configuration.
@@ -108,13 +101,6 @@ impl Group {
         let skipped = mutant!(ToleranceIgnoresOutgoingVoters, 0, self.voter_sets.len() / 2);
         !self.voter_sets.is_empty()
             && self.voter_sets.iter().skip(skipped).all(|set| set.has_quorum(&is_up))
-    }
-
-    /// Whether an existing leader could commit with the nodes that are up. With flexible quorums, that can take fewer
-    /// nodes than an election.
-    pub fn can_commit(&self, is_up: impl Fn(NodeId) -> bool) -> bool {
-        !self.voter_sets.is_empty()
-            && self.voter_sets.iter().all(|set| set.weight(&is_up) >= set.commit)
     }
 
     /// Whether the group keeps accepting writes if the nodes for which `is_lost` is true fail together.

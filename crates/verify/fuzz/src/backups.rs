@@ -9,7 +9,7 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use journal::checkpoint::{Chunk, Contents};
 use journal::memory::MemoryDisk;
-use metadata::bootstrap::{MemberSpec, QuorumSpec};
+use metadata::bootstrap::MemberSpec;
 use recovery::backup::{self, Found, Reading};
 use recovery::import::{ImportOptions, Importer};
 
@@ -75,7 +75,6 @@ fn import(backups: &[Vec<Found>], bump: u64) -> Option<()> {
         token: "new".into(),
         members: vec![MemberSpec { name: "a".into(), peer_urls: vec!["http://a:1".into()] }],
         protocol: ProtocolKind::Raft,
-        quorums: QuorumSpec::default(),
         segment_bytes: 16 << 10,
         incarnation: 1,
         keyspace: None,

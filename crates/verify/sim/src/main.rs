@@ -138,8 +138,7 @@ fn soak(args: &SoakArgs) -> Soak {
     let protocol = args.protocol;
     let theme = args.theme;
     let network = args.network;
-    let flexible = protocol.takes_any_quorums();
-    let options = Options { protocol, flexible, theme, network, ..Options::default() };
+    let options = Options { protocol, theme, network, ..Options::default() };
     let swarm = swarm_while(args.seeds.clone(), &options, args.jobs, &|now| {
         let passed = begun.elapsed();
         // Report the seed now, so that it can be investigated while the run continues.

@@ -59,28 +59,6 @@ pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
     nodes.iter().map(DevNode::client).collect::<Vec<_>>().join(",")
 }
 
-/// The quorum sizes, in nodes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct QuorumSizes {
-    /// To elect a leader.
-    pub(crate) elect: usize,
-    /// To commit a write.
-    pub(crate) commit: usize,
-}
-
-impl QuorumSizes {
-    /// Majorities, unless `flags` has `quorums=ELECT/COMMIT`. Vote weights are not considered.
-    pub(crate) fn of(nodes: usize, flags: &[String]) -> Self {
-        let value = flags.iter().rev().find_map(|flag| flag.strip_prefix("quorums="));
-        let both = value.and_then(|value| value.split_once('/'));
-        let both = both.and_then(|(elect, commit)| {
-            Some(Self { elect: elect.parse().ok()?, commit: commit.parse().ok()? })
-        });
-        let majority = nodes / 2 + 1;
-        both.unwrap_or(Self { elect: majority, commit: majority })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,12 +88,5 @@ mod tests {
         assert!(make(0, None).is_err());
         assert!(make(8, None).is_err());
         assert!(make(2, Some("1,2,3")).is_err());
-    }
-
-    #[test]
-    fn quorum_sizes_are_majorities_unless_configured() {
-        assert_eq!([1, 2, 3, 4, 5].map(|nodes| QuorumSizes::of(nodes, &[]).elect), [1, 2, 2, 3, 3]);
-        let flexible = ["protocol=paxos".to_owned(), "quorums=4/2".to_owned()];
-        assert_eq!(QuorumSizes::of(5, &flexible), QuorumSizes { elect: 4, commit: 2 });
     }
 }

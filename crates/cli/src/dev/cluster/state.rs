@@ -5,7 +5,6 @@
 
 use super::faults::Faults;
 use super::node::DevNode;
-use super::plan::QuorumSizes;
 use crate::failure::Failure;
 use crate::offline::certs::CertStore;
 use crate::os::process::Process;
@@ -81,10 +80,6 @@ impl DevState {
         let has_gateway = !self.more.iter().any(|flag| flag == "enable-grpc-gateway=false");
         let given = self.more.iter().rev().find_map(|flag| flag.strip_prefix("ui="));
         given.unwrap_or(if has_gateway { "on" } else { "off" })
-    }
-
-    pub(crate) fn quorums(&self) -> QuorumSizes {
-        QuorumSizes::of(self.nodes.len(), &self.more)
     }
 
     pub(crate) fn foreground(&self) -> Option<Process> {

@@ -3,13 +3,13 @@
 mod outage;
 
 use super::cluster::node::DevNode;
-use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
 use super::cluster::state::DevState;
 use crate::failure::Failure;
 use crate::output::write;
 use ingress::task;
 use outage::{LIMIT, TIMEOUT, first_write};
+use placement::tolerance::majority;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
@@ -43,8 +43,7 @@ impl Loss<'_> {
 pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
     let side = loss.largest_side();
     let lives = |leader: &LeaderInfo| side.iter().any(|node| node.name == leader.name);
-    let QuorumSizes { elect, commit } = QuorumSizes::of(loss.size, &loss.state.more);
-    let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
+    let needed = majority(loss.size);
     if side.len() < needed {
         let left = side.len();
         let size = loss.size;

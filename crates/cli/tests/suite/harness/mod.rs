@@ -10,6 +10,7 @@ pub(crate) mod zookeeper;
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
@@ -17,7 +18,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, mpsc};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// How long a condition may take on a very slow machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
@@ -399,4 +400,13 @@ impl Drop for Running {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Every file and folder, with the time of its last change.
+pub(crate) fn listing(path: &Path) -> BTreeMap<PathBuf, SystemTime> {
+    let mut all = BTreeMap::from([(path.into(), path.metadata().unwrap().modified().unwrap())]);
+    for entry in path.read_dir().into_iter().flatten() {
+        all.extend(listing(&entry.unwrap().path()));
+    }
+    all
 }

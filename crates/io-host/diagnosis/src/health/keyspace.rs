@@ -1,7 +1,7 @@
 //! Derives the health of a keyspace from the replicas and leaders of its shards.
 
 use super::node::{NodeHealth, leader};
-use super::tolerance::{FLEXIBLE_PROTOCOL, Tolerance};
+use super::tolerance::Tolerance;
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::size::span;
 use base::{NodeId, mutant};
@@ -127,9 +127,9 @@ impl Voters {
                 let mut reached = it.voters.iter().filter(|id| it.reached.contains(id));
                 it.reaches_quorum && reached.all(|id| counts(NodeId(*id)))
             });
-            is_confirmed || if is_led { group.can_commit(counts) } else { group.has_quorum(counts) }
+            is_confirmed || group.has_quorum(counts)
         };
-        let may_be_led_elsewhere = !is_led && group.can_commit(|it| self.hidden.contains(&it.0));
+        let may_be_led_elsewhere = !is_led && group.has_quorum(|it| self.hidden.contains(&it.0));
         if may_be_led_elsewhere {
             QuorumState::Unknown
         } else if suffice(&[&self.there]) {
@@ -318,14 +318,7 @@ pub(super) fn default(
     cluster_status: Option<&ClusterStatus>,
 ) -> KeyspaceHealth {
     let mut health = KeyspaceHealth::new("default", protocol);
-    let mut replicas = Replicas::of(DEFAULT, &listed_voters(nodes), None, cluster_status, nodes);
-    if protocol == FLEXIBLE_PROTOCOL && cluster_status.and_then(|it| it.of(DEFAULT)).is_none() {
-        // Any quorums are possible: no loss is known to be safe, and a leader may commit without a majority.
-        replicas.tolerance = Tolerance::default();
-        if replicas.led && replicas.quorum != QuorumState::Present {
-            replicas.quorum = QuorumState::Unknown;
-        }
-    }
+    let replicas = Replicas::of(DEFAULT, &listed_voters(nodes), None, cluster_status, nodes);
     health.add(replicas);
     let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
     health.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();

@@ -21,7 +21,6 @@ use proto::cause::condition::MemberCondition;
 pub use proto::cause::condition::StatusError;
 use proto::trimaranpb::Held;
 use std::collections::BTreeMap;
-pub use tolerance::FLEXIBLE_PROTOCOL;
 
 /// What to do if the members of two clusters are mixed up.
 pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
@@ -854,26 +853,15 @@ mod tests {
     }
 
     #[test]
-    fn health_uses_the_configured_quorums_and_weights() {
-        let with = |up: u64, (elect, commit), weights: &[u32], leader| {
-            let members = vec![1, 2, 3, 4, 5];
-            let quorums = Some(Quorums { elect, commit, members, weights: weights.to_vec() });
-            let reached: Vec<u64> = (1..=up).collect();
-            let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
-            let held = Held { leader, quorums, ..led(DEFAULT, &[1, 2, 3, 4, 5], &reached) };
-            status.add(vec![Held { group: METADATA, ..held.clone() }, held], Some(1));
-            let status = status.with_remaining_reports(&[1, 2, 3, 4, 5], &reached);
-            let health = ClusterHealth::new(nodes(5, up), "paxos", Some(status));
-            (health.state, health.spare)
-        };
-        assert_eq!(with(5, (4, 2), &[1; 5], 1), (HealthState::Healthy, 1));
-        assert_eq!(with(2, (4, 2), &[1; 5], 1), (HealthState::Degraded, 0));
-        assert_eq!(with(3, (4, 2), &[1; 5], 0), (HealthState::Unknown, 0), "two can commit");
-        assert_eq!(with(3, (4, 3), &[1; 5], 0), (HealthState::NoQuorum, 0));
-        assert_eq!(with(5, (4, 4), &[3, 1, 1, 1, 1], 1), (HealthState::Healthy, 1));
-        assert_eq!(with(2, (4, 4), &[3, 1, 1, 1, 1], 1), (HealthState::Degraded, 0));
-        let unreported = ClusterHealth::new(nodes(5, 2), "paxos", None);
-        assert_eq!((unreported.state, unreported.spare), (HealthState::Unknown, 0));
+    fn flexible_quorums_of_an_old_cluster_permit_no_failure() {
+        let all = [1, 2, 3, 4, 5];
+        let quorums = Quorums { elect: 4, commit: 2, members: all.into(), weights: vec![1; 5] };
+        let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+        let held = Held { quorums: Some(quorums), ..led(DEFAULT, &all, &all) };
+        status.add(vec![Held { group: METADATA, ..held.clone() }, held], Some(1));
+        let status = status.with_remaining_reports(&all, &all);
+        let health = ClusterHealth::new(nodes(5, 5), "paxos", Some(status));
+        assert_eq!((health.state, health.spare), (HealthState::Healthy, 0));
     }
 
     #[test]

@@ -5,9 +5,6 @@ use base::{NodeId, mutant};
 use placement::tolerance::Group;
 use proto::trimaranpb::Held;
 
-/// The only protocol whose quorums may differ from majorities of equal votes.
-pub const FLEXIBLE_PROTOCOL: &str = "paxos";
-
 /// What the reports prove about a group, and what they leave possible.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Tolerance {

@@ -120,10 +120,6 @@ const GENERAL: &[ServerFlag] = &[
         "Token that distinguishes clusters with the same members [default: etcd-cluster]"),
     flag("protocol", Value("NAME"),
         "Consensus protocol: raft, paxos or zab; fixed when the data directory is created [default: raft]"),
-    flag("quorums", Value("ELECT/COMMIT"),
-        "Votes needed to elect a leader and to commit a write; their sum must exceed the total (paxos only) [default: \
-         majorities]"),
-    flag("votes", Value("NAME=NUMBER,…"), "Vote weights of members, 1 to 255 (paxos only) [default: 1 each]"),
     flag("heartbeat-interval", Value("MS"), "Time between heartbeats, in milliseconds [default: 100]"),
     flag("election-timeout", Value("MS"),
         "Longest silence of a leader before followers start an election, in milliseconds [default: 1000]"),

@@ -269,13 +269,12 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
 
 pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
     match obstacle {
-        ReplacementObstacle::DuplicateProcess => "another process runs as this member: stop one of them".into(),
+        ReplacementObstacle::DuplicateProcess => {
+            "another process runs as this member: stop one of them".into()
+        }
         ReplacementObstacle::Shard(group) => format!(
             "{group} has no majority without the lost disk: start its other holders, or put the disk back; if they are lost for good: trimaran shard recover KEYSPACE"
         ),
-        ReplacementObstacle::FixedMembership => {
-            "a cluster with --quorums or --votes cannot change its members: put the disk back, or restore a backup".into()
-        }
     }
 }
 

@@ -518,7 +518,6 @@ pub(super) fn boot_options(config: &ServerConfig, master_keys: Option<MasterKeys
         token: config.token.clone(),
         members: config.startup().founders,
         protocol: config.protocol,
-        quorums: config.quorums.clone(),
         joining: config.joining.clone(),
         access: config.effective_access(),
         servers: config.server_file.as_ref().map(ServerFile::all).unwrap_or_default(),

@@ -397,10 +397,7 @@ mod tests {
         };
         let incarnation = Change::Incarnation { node: own.me, incarnation: own.owner.incarnation };
         let spoken = Bootstrap { protocol: ProtocolKind::Paxos, ..own.bootstrap.clone() };
-        let votes = vec![(own.me, 2)];
-        let voters = Voters::weighted(votes, Some(1), Some(2)).unwrap();
-        let counted = Bootstrap { voters, ..spoken.clone() };
-        let records = [own.bootstrap, spoken, counted].map(Change::Bootstrap);
+        let records = [own.bootstrap, spoken].map(Change::Bootstrap);
         let members = [
             Change::Join(joiner(9, true)),
             Change::Promote(NodeId(9)),

@@ -14,7 +14,7 @@
 use alloc::collections::BTreeSet;
 use base::{Incarnation, NodeId};
 use consensus::members::Members;
-use consensus::quorum::{Quorum, Voters};
+use consensus::quorum::Voters;
 
 /// Whether a node may vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,7 +76,7 @@ impl Eligibility {
     /// while those are unknown.
     pub(crate) fn is_uncontested(&self, members: &Members) -> bool {
         let Self::Asking { heard, .. } = self else { return false };
-        !members.voters().is_empty() && members.are_needed(Quorum::Commit, |id| heard.contains(&id))
+        !members.voters().is_empty() && members.are_needed(|id| heard.contains(&id))
     }
 
     /// Whether none of the initial members, of which this node is one, knows an earlier incarnation.

@@ -62,22 +62,19 @@ impl Replacements {
         self.requests.retain(|_, request| now.since(request.repeated) < patience);
         let log = host.groups.get(GroupId::METADATA).map(|replica| &replica.log);
         let log = log.filter(|log| log.protocol().status().serves);
-        let Some((log, metadata)) = log.zip(host.metadata()) else { return };
+        let Some(metadata) = log.and(host.metadata()) else { return };
         if !metadata.members().has(from)
             || metadata.members().incarnation(from) == Some(incarnation)
         {
             return;
         }
         let unsettled = unsettled_groups(metadata, from);
-        let has_fixed_members = !log.members().is_majority();
         unsettled.iter().for_each(|group| host.tracked_leaders.track(now, *group));
         let first = Request { incarnation, repeated: now, quiet_since: now, has_duplicate: false };
         let known = self.requests.get(&from).filter(|it| it.incarnation == incarnation);
         let mut request = Request { repeated: now, ..known.copied().unwrap_or(first) };
         let obstacle = if now.since(request.quiet_since) < patience {
             request.has_duplicate.then_some(ReplacementObstacle::DuplicateProcess)
-        } else if has_fixed_members {
-            Some(ReplacementObstacle::FixedMembership)
         } else if let Some(group) = self.group_that_needs(host, now, from, &unsettled) {
             Some(ReplacementObstacle::Shard(group))
         } else {

@@ -12,7 +12,6 @@ use alloc::vec::Vec;
 use base::time::earliest;
 use base::{GroupId, NodeId, Time};
 use consensus::members::Members;
-use consensus::quorum::Quorum;
 use core::time::Duration;
 use model::Unavailable;
 use placement::sizing::{Headroom, LogRoom};
@@ -133,7 +132,7 @@ impl DiskSpace {
         has_room: impl Fn(NodeId) -> bool,
     ) -> bool {
         let can_store = |id| (id == me || self.reachable.contains(&id)) && has_room(id);
-        members.voters().into_iter().all(&has_room) || members.are_enough(Quorum::Commit, can_store)
+        members.voters().into_iter().all(&has_room) || members.are_enough(can_store)
     }
 
     /// Whether a group can accept writes: no member's disk is full, or a quorum has space. Otherwise a write would

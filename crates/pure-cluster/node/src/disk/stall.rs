@@ -10,7 +10,6 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{NodeId, Time};
 use consensus::members::Members;
-use consensus::quorum::Quorum;
 use core::time::Duration;
 
 /// The stall threshold in election timeouts. Disks that are merely slow respond within one or two, and elections
@@ -133,7 +132,7 @@ impl Stall {
 
     /// The stalled voters if they block writes; empty if the others form a quorum.
     pub(crate) fn blocking(&self, me: NodeId, members: &Members) -> Vec<NodeId> {
-        let enough = members.are_enough(Quorum::Commit, |id| !self.has(me, id));
+        let enough = members.are_enough(|id| !self.has(me, id));
         if enough { Vec::new() } else { self.of(me, members) }
     }
 

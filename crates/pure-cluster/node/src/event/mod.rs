@@ -20,7 +20,7 @@ use bytes::Bytes;
 pub use client::{ClientInput, ClientOutput, CloseReason};
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-pub use consensus::members::quorum::{Quorum, Voters};
+pub use consensus::members::quorum::Voters;
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use metadata::member::{Member, MemberError};
@@ -726,8 +726,6 @@ pub enum ReplacementObstacle {
     DuplicateProcess,
     /// This shard has no majority without the lost disk.
     Shard(GroupId),
-    /// The cluster has weighted votes or flexible quorums.
-    FixedMembership,
 }
 
 /// Why a lane stopped.

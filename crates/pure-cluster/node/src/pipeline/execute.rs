@@ -33,7 +33,6 @@ use base::consistency::Freshness;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::members::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
@@ -468,8 +467,7 @@ fn shard_status(
         reached.extend(host.net.peers.ids().filter(|id| !members.votes(*id)));
     }
     reached.retain(|id| host.net.reaches(now, *id));
-    let reaches = |quorum| replica.log.members().are_enough(quorum, |id| reached.contains(&id));
-    let reaches_quorum = reaches(Quorum::Claim) && reaches(Quorum::Commit);
+    let reaches_quorum = replica.log.members().are_enough(|id| reached.contains(&id));
     let RebuildState { phase, lock_delay_ms, .. } = replica.machine().rebuild_state();
     let scanned = replica.machine().service().filter(|_| scans_sessions);
     let mut stalled = host.disk.stall.of(host.own.me, members);

@@ -284,8 +284,7 @@ impl Checkpointer {
             values: Vec::new(),
             service: state.machine.kind().map_or(0, |it| it as u8),
             protocol: protocol.kind() as u8,
-            // With flexible quorums the members cannot change.
-            members: if members.is_majority() { members.encode() } else { Bytes::new() },
+            members: members.encode(),
         };
         let files = self.next_files(turn, log);
         let older = self.stored.next_in_place_of();

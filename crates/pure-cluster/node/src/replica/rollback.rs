@@ -17,7 +17,6 @@ use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index, NodeId, mutant};
 use consensus::contract::Input;
 use consensus::entry::Place;
-use consensus::quorum::Quorum;
 use consensus::repair::{LogRepair, LogReport};
 
 /// What a replica has learned that concerns its whole node, with a description for operators.
@@ -102,7 +101,7 @@ impl Replica {
     pub(super) fn on_rolled_back(&mut self, turn: &mut TurnContext<'_>, ballot: Ballot) {
         let log = &self.log;
         let leads = log.leader() == Some(log.me) && log.lead.ballot == ballot;
-        if leads && !log.members().are_enough(Quorum::Lead, |id| id != log.me) {
+        if leads && !log.members().are_enough(|id| id != log.me) {
             self.end_campaign(turn);
         }
     }
@@ -118,8 +117,7 @@ impl Replica {
     /// Whether the group can elect and commit without this node, which a repair of it needs.
     fn can_repair(&self, node: NodeId) -> bool {
         let members = self.log.members();
-        let is_enough = |quorum| members.are_enough(quorum, |id| id != node);
-        members.voters().is_empty() || is_enough(Quorum::Lead) && is_enough(Quorum::Commit)
+        members.voters().is_empty() || members.are_enough(|id| id != node)
     }
 
     /// Begins a repair from peers. The log is kept: it is a state that this replica was once in. In the group
@@ -195,7 +193,7 @@ impl Replica {
         }
         let members = self.log.members();
         let is_outvoted = !members.voters().is_empty()
-            && members.are_enough(Quorum::Lead, |id| self.contradicted.contains_key(&id));
+            && members.are_enough(|id| self.contradicted.contains_key(&id));
         (is_outvoted || self.is_sole_voter()).then(|| {
             let from = self.contradicted.values().copied().min().unwrap_or(Index::ZERO);
             let peers: Vec<String> = self.contradicted.keys().map(ToString::to_string).collect();

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use etcd::{Command, KeyRange, LeaseGrant, LeaseQuery, OpResult, Put, Query, WatchFilter};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
-use metadata::bootstrap::QuorumSpec;
 use model::Unavailable;
 use node::event::{
     Body, Caller, Consistency, Event, Events, Filter, Request, RequestError, Response,
@@ -29,7 +28,6 @@ fn found_options(name: &str, token: &str) -> ImportOptions {
         token: token.into(),
         members,
         protocol: crate::harness::protocol(),
-        quorums: QuorumSpec::default(),
         segment_bytes,
         incarnation,
         keyspace: None,

@@ -6,7 +6,6 @@ use base::{GroupId, Index, KeyspaceId, Revision};
 use bytes::Bytes;
 use etcd::{Command, KeyRange, LeaseGrant, LeaseQuery, OpResult, Put, Query, RangeQuery};
 use journal::memory::MemoryDisk;
-use metadata::bootstrap::QuorumSpec;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Caller, Consistency, Request, Response, ServiceResponse, StateQuery};
 use node::lane::boot::BootOptions;
@@ -103,7 +102,6 @@ fn restore(
         token: "restored".into(),
         members,
         protocol: protocol(),
-        quorums: QuorumSpec::default(),
         segment_bytes,
         incarnation: 70 + u64::from(name.as_bytes()[0]),
         keyspace: only.map(str::to_owned),

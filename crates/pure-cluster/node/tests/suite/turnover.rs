@@ -7,7 +7,6 @@ use crate::harness::{Cluster, about, get, plain};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
-use consensus::quorum::Quorum;
 use etcd::{Command, KeyRange, KvError, LeaseGrant, OpResult, Put, Query, RangeQuery};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use model::UnknownOutcome;
@@ -192,7 +191,7 @@ impl Run {
         let enough = |group| {
             let leader = nodes().find(|node| node.lane.leads(group));
             let members = leader.and_then(|node| node.lane.members(group));
-            members.is_some_and(|members| members.are_enough(Quorum::Lead, stays))
+            members.is_some_and(|members| members.are_enough(stays))
         };
         // The groups may be about to follow a change.
         let staying = members.iter().filter(|member| stays(member.id)).count();

@@ -33,7 +33,7 @@ use journal::keyring::Keyring;
 use journal::record::{Owner, Record, RecordKind};
 use journal::recover::recover;
 use journal::wal::Options;
-use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
+use metadata::bootstrap::{Bootstrap, MemberSpec};
 use metadata::keyspace::{Keyspace, Partition, ServiceKind, Shard};
 use metadata::state::Metadata;
 use metadata::state::change::Change;
@@ -63,8 +63,6 @@ pub struct ImportOptions {
     pub members: Vec<MemberSpec>,
     /// The protocol of its groups.
     pub protocol: ProtocolKind,
-    /// The election and commit quorums.
-    pub quorums: QuorumSpec,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
     /// The incarnation of the new data directory. Must differ each time.
@@ -154,8 +152,7 @@ pub struct Imported {
 impl Importer {
     /// Starts an import into `disk`, which must be empty.
     pub fn begin(disk: &mut dyn Disk, options: &ImportOptions) -> Result<Self, ImportError> {
-        let bootstrap = Bootstrap::new(&options.token, options.protocol, &options.members)?
-            .with_quorums(&options.quorums)?;
+        let bootstrap = Bootstrap::new(&options.token, options.protocol, &options.members)?;
         let node = bootstrap.named(&options.name)?.id;
         let cluster = bootstrap.cluster();
 

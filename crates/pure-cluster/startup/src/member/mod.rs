@@ -519,7 +519,7 @@ impl RunningMember {
     pub(crate) fn decide(&mut self, cx: &mut StartContext) {
         let Some(moving) = &mut self.moving else { return };
         let urls = moving.urls.clone();
-        match moving.decide(cx, self.view.has_majorities) {
+        match moving.decide(cx) {
             MoveDecision::Wait => {}
             MoveDecision::Refuse(why) => cx.enter(StartState::Refused(why)),
             MoveDecision::Stay => {

@@ -127,7 +127,7 @@ impl PendingMove {
         self.urls.iter().any(|url| self.probes.get(url) == Some(&ProbeResult::OtherNode))
     }
 
-    pub(super) fn decide(&mut self, cx: &StartContext, has_majorities: bool) -> MoveDecision {
+    pub(super) fn decide(&mut self, cx: &StartContext) -> MoveDecision {
         let is_late = cx.now.since(self.began) >= SILENCE;
         let are_tried =
             |urls: &[String]| is_late || urls.iter().all(|url| self.probes.contains_key(url));
@@ -158,9 +158,8 @@ impl PendingMove {
             return MoveDecision::Wait;
         }
         self.running_since = None;
-        let is_proven = !self.keeps_name(cx)
-            && self.unverified(cx).is_none()
-            && self.has_enough_responses(has_majorities);
+        let is_proven =
+            !self.keeps_name(cx) && self.unverified(cx).is_none() && self.has_enough_responses();
         // When a partition ends, the voter that knows better may answer just after those that suffice.
         self.proven_since = is_proven.then(|| self.proven_since.unwrap_or(cx.now));
         let is_proven = self
@@ -201,11 +200,11 @@ impl PendingMove {
         others.filter(|id| !self.responses.get(id).is_some_and(agrees)).collect()
     }
 
-    fn has_enough_responses(&self, has_majorities: bool) -> bool {
+    fn has_enough_responses(&self) -> bool {
         let missing = self.missing();
         let own = usize::from(self.voters.contains(&self.me));
         let is_majority = |others: usize| own + others >= majority(self.voters.len());
-        if missing.is_empty() || has_majorities && !is_majority(missing.len()) {
+        if missing.is_empty() || !is_majority(missing.len()) {
             return true;
         }
         let vouches = |it: &&PeerResponse| match it.check {

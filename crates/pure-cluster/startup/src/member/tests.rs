@@ -31,7 +31,6 @@ fn empty_member(cx: &mut StartContext) -> RunningMember {
         identity: None,
         protocol: Default::default(),
         version: metadata::version::Version::V1,
-        has_majorities: true,
         may_have_users: false,
         may_have_acls: false,
         is_current: false,

@@ -14,7 +14,6 @@
 use crate::contract::Timing;
 use crate::entry::Place;
 use crate::members::Members;
-use crate::members::quorum::Quorum;
 use alloc::vec::Vec;
 use base::{Ballot, NodeId, Time, sometimes};
 use core::cmp::Reverse;
@@ -270,7 +269,7 @@ impl ElectionCoordinator {
     }
 
     fn reaches(&self, now: Time) -> bool {
-        self.members.are_enough(Quorum::Lead, |id| id == self.me || self.is_there(now, id))
+        self.members.are_enough(|id| id == self.me || self.is_there(now, id))
     }
 
     /// Whether there was recent two-way contact with `node`.

@@ -12,7 +12,6 @@
 
 use crate::contract::Status;
 use crate::members::Members;
-use crate::members::quorum::Quorum;
 use alloc::collections::BTreeMap;
 use base::{Index, NodeId, mutant};
 
@@ -115,7 +114,7 @@ impl LogRepair {
     fn is_caught_up(&self, status: &Status) -> bool {
         // A commit quorum without this replica intersects every past election quorum.
         let is_voting = |id| self.heard.get(&id).is_some_and(|report| !report.non_voting);
-        let enough = self.members.are_enough(Quorum::Commit, is_voting);
+        let enough = self.members.are_enough(is_voting);
         let all = {
             let voters = self.members.voters();
             voters.iter().all(|id| *id == self.me || self.heard.contains_key(id))

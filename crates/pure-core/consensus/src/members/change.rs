@@ -1,7 +1,7 @@
 //! Validates a membership change, computes its result and determines its follow-up step.
 
 use super::set::Members;
-use crate::members::quorum::{Quorum, Voters};
+use crate::members::quorum::Voters;
 use alloc::vec::Vec;
 use base::limits::{MEMBERS_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
@@ -54,9 +54,6 @@ pub enum ChangeError {
     /// Too few voters are reachable for the group to stay available.
     #[error("too few of the remaining voters are heard")]
     Quorum,
-    /// Groups with weighted votes or flexible quorums cannot change their membership.
-    #[error("the quorums of this group are not majorities")]
-    Fixed,
 }
 
 impl Members {
@@ -64,9 +61,6 @@ impl Members {
     pub fn changed(&self, change: Change) -> Result<Self, ChangeError> {
         if self.is_joint() {
             return Err(ChangeError::UnderWay);
-        }
-        if !self.voters.is_majority() {
-            return Err(ChangeError::Fixed);
         }
         match change {
             Change::Add(id, _) if self.votes(id) || self.learns(id) => Err(ChangeError::Known(id)),
@@ -181,8 +175,7 @@ impl LatestMembers<'_> {
             }
         }
         let live = |id| fitness(id).live;
-        let moves =
-            !next.are_enough(Quorum::Lead, live) || !next.settled().are_enough(Quorum::Lead, live);
+        let moves = !next.are_enough(live) || !next.settled().are_enough(live);
         if next.is_joint() && moves { Err(ChangeError::Quorum) } else { Ok(next) }
     }
 
@@ -224,7 +217,7 @@ mod tests {
             |old, new| before.changed(Change::Replace { old: NodeId(old), new: NodeId(new) });
         let joint = replace(3, 4).unwrap();
         assert_eq!(joint, members(&[1, 2, 3], &[1, 2, 4], &[5]));
-        assert!(joint.are_enough(Quorum::Commit, |id| id.0 <= 2), "neither of the two is needed");
+        assert!(joint.are_enough(|id| id.0 <= 2), "neither of the two is needed");
         assert_eq!(joint.settled(), members(&[1, 2, 4], &[], &[5]));
         assert_eq!(replace(5, 4), Err(ChangeError::Unknown(NodeId(5))));
         assert_eq!(replace(3, 2), Err(ChangeError::Unknown(NodeId(2))));
@@ -247,7 +240,5 @@ mod tests {
         assert_eq!(one.changed(Change::Remove(NodeId(1))), Err(ChangeError::Last));
         let joint = members(&[1], &[1, 2], &[]);
         assert_eq!(joint.changed(Change::Add(NodeId(3), 0)), Err(ChangeError::UnderWay));
-        let heavy = Voters::weighted(vec![(NodeId(1), 2), (NodeId(2), 1)], None, Some(3)).unwrap();
-        assert_eq!(Members::new(heavy).changed(Change::Add(NodeId(3), 0)), Err(ChangeError::Fixed));
     }
 }

@@ -164,7 +164,6 @@ impl Roster {
 mod tests {
     use super::*;
     use crate::members::Change;
-    use crate::members::quorum::Quorum;
     use crate::members::set::tests::members;
 
     /// A node leaves, comes back with nothing, and reads in the log that it had a vote once.
@@ -185,7 +184,7 @@ mod tests {
         assert_eq!(roster.at(Index::ZERO), &first, "others are told what the log says");
         roster.name(Index(3), both);
         assert!(!roster.votes_since(Index(3), one) && roster.newest().votes(two));
-        assert!(!roster.newest().are_enough(Quorum::Commit, |id| id == one || id == two));
+        assert!(!roster.newest().are_enough(|id| id == one || id == two));
         roster.name(Index(5), second);
         roster.name(Index(7), back);
         assert!(roster.newest().learns(one) && roster.newest().is_alone(two));

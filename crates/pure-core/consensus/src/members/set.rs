@@ -1,6 +1,6 @@
 //! Defines a membership and its quorum checks.
 
-use crate::members::quorum::{Quorum, Tally, VoteResult, Voters};
+use crate::members::quorum::{Tally, VoteResult, Voters};
 use alloc::vec::Vec;
 use base::NodeId;
 use base::limits::VOTERS_MAX;
@@ -72,9 +72,9 @@ impl Members {
         self.by
     }
 
-    /// The weights and thresholds of the voters; during a change, those of the outgoing ones.
+    /// The voters; during a change, only the outgoing ones.
     #[must_use]
-    pub const fn quorums(&self) -> &Voters {
+    pub const fn outgoing_voters(&self) -> &Voters {
         &self.voters
     }
 
@@ -136,12 +136,6 @@ impl Members {
         ordered(&self.voters) && self.next.as_ref().is_none_or(ordered)
     }
 
-    /// Whether each voter has one vote, and majorities decide.
-    #[must_use]
-    pub fn is_majority(&self) -> bool {
-        self.voters.is_majority() && self.next.as_ref().is_none_or(Voters::is_majority)
-    }
-
     /// Whether this node is the only voter.
     #[must_use]
     pub fn is_alone(&self, id: NodeId) -> bool {
@@ -149,17 +143,17 @@ impl Members {
     }
 
     /// Whether the voters that satisfy `has` form a quorum.
-    pub fn are_enough(&self, what: Quorum, mut has: impl FnMut(NodeId) -> bool) -> bool {
-        self.voters.are_enough(what, &mut has)
-            && self.next.as_ref().is_none_or(|next| next.are_enough(what, &mut has))
+    pub fn are_enough(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
+        self.voters.are_enough(&mut has)
+            && self.next.as_ref().is_none_or(|next| next.are_enough(&mut has))
     }
 
     /// The current result of a vote.
     #[must_use]
-    pub fn vote_result(&self, tally: &Tally, what: Quorum) -> VoteResult {
-        if self.are_enough(what, |id| tally.vote_of(id) == Some(true)) {
+    pub fn vote_result(&self, tally: &Tally) -> VoteResult {
+        if self.are_enough(|id| tally.vote_of(id) == Some(true)) {
             VoteResult::Won
-        } else if self.are_needed(what, |id| tally.vote_of(id) == Some(false)) {
+        } else if self.are_needed(|id| tally.vote_of(id) == Some(false)) {
             VoteResult::Lost
         } else {
             VoteResult::Open
@@ -167,15 +161,15 @@ impl Members {
     }
 
     /// Whether every quorum contains a voter that satisfies `has`.
-    pub fn are_needed(&self, what: Quorum, mut has: impl FnMut(NodeId) -> bool) -> bool {
-        self.voters.are_needed(what, &mut has)
-            || self.next.as_ref().is_some_and(|next| next.are_needed(what, &mut has))
+    pub fn are_needed(&self, mut has: impl FnMut(NodeId) -> bool) -> bool {
+        self.voters.are_needed(&mut has)
+            || self.next.as_ref().is_some_and(|next| next.are_needed(&mut has))
     }
 
     /// The greatest value that enough voters have reached.
-    pub fn reached<T: Ord + Copy + Default>(&self, what: Quorum, value: impl Fn(NodeId) -> T) -> T {
-        let old = self.voters.reached(what, &value);
-        self.next.as_ref().map_or(old, |next| next.reached(what, &value).min(old))
+    pub fn reached<T: Ord + Copy + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
+        let old = self.voters.reached(&value);
+        self.next.as_ref().map_or(old, |next| next.reached(&value).min(old))
     }
 }
 
@@ -200,12 +194,12 @@ pub(crate) mod tests {
     #[test]
     fn joint_configuration_needs_a_quorum_of_both_voter_sets() {
         let joint = members(&[1, 2, 3], &[3, 4, 5], &[]);
-        let enough = |ids: &[u64]| joint.are_enough(Quorum::Commit, |id| ids.contains(&id.0));
+        let enough = |ids: &[u64]| joint.are_enough(|id| ids.contains(&id.0));
         assert!(enough(&[1, 3, 4]) && enough(&[2, 3, 5]));
         assert!(!enough(&[1, 2]) && !enough(&[4, 5]) && !enough(&[1, 2, 4]));
-        assert!(joint.are_needed(Quorum::Claim, |id| id.0 > 3), "both others of one set");
+        assert!(joint.are_needed(|id| id.0 > 3), "both others of one set");
         let value = |id: NodeId| [0, 9, 9, 7, 5, 0][id.0 as usize];
-        assert_eq!(joint.reached(Quorum::Commit, value), 5);
+        assert_eq!(joint.reached(value), 5);
         assert_eq!(joint.voters().len(), 5);
     }
 }

@@ -41,17 +41,6 @@ impl ProtocolKind {
         }
     }
 
-    /// Whether election and commit quorums may differ, provided that they intersect. In Paxos a ballot belongs to one
-    /// node, so two concurrent winners have different ballots. A Raft term or Zab epoch goes to the first node that
-    /// wins it.
-    #[must_use]
-    pub const fn takes_any_quorums(self) -> bool {
-        match self {
-            Self::Raft | Self::Zab => false,
-            Self::Paxos => true,
-        }
-    }
-
     /// Whether slots are accepted independently, so that a hole in the recovered log is not corruption.
     #[must_use]
     pub const fn has_gaps(self) -> bool {

@@ -4,7 +4,7 @@
 use super::Paxos;
 use super::state::{Canvasser, Proposer, Role};
 use crate::contract::Outbox;
-use crate::members::quorum::{Quorum, Tally, VoteResult};
+use crate::members::quorum::{Tally, VoteResult};
 use crate::message::paxos::Content;
 use crate::replica::elect::Elect;
 use crate::replica::role::Roles;
@@ -174,7 +174,7 @@ impl Paxos {
     fn conclude_canvass(&mut self, now: Time, out: &mut Outbox) {
         if let Role::Canvasser(canvasser) = &self.role
             && !self.core.backoff.defers
-            && self.core.members().vote_result(&canvasser.tally, Quorum::Lead) == VoteResult::Won
+            && self.core.members().vote_result(&canvasser.tally) == VoteResult::Won
         {
             self.prepare(now, false, out);
         }

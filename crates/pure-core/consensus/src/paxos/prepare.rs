@@ -8,7 +8,6 @@ use super::window::AcceptedSlot;
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::members::Members;
-use crate::members::quorum::Quorum;
 use crate::message::paxos::{Accepted, Content};
 use crate::replica::progress::Progress;
 use crate::replica::replicate::Replicate;
@@ -130,7 +129,7 @@ impl Paxos {
                 .map_or(mutant!(UnaskedMemberCounts, false, own), |promise| promise.done)
         };
         let promised = |id| if id == me { own } else { asked(id) };
-        let enough = members.are_enough(Quorum::Claim, promised);
+        let enough = members.are_enough(promised);
         // The accepted entries may add voters that were not asked yet.
         let from = self.core.log.commit().next();
         let new_voters = members

@@ -4,7 +4,6 @@ use super::Paxos;
 use super::state::{Core, Follower, PaxosState, Role};
 use super::window::{AcceptedSlot, SlotWindow};
 use crate::contract::{Outbox, Setup, Stable};
-use crate::message::kind::ProtocolKind;
 use crate::replica::open::{OpenError, check_voters, vote_body, vote_fields};
 use base::codec::CodecError;
 use base::{Ballot, Index, Lsn, NodeId};
@@ -14,7 +13,7 @@ impl Paxos {
     /// Opens the replica as a follower without a leader. The first step reports the recovered commit index; later
     /// entries are only accepted.
     pub(crate) fn open(setup: Setup, mut stable: Stable) -> Result<Self, OpenError> {
-        check_voters(ProtocolKind::Paxos, &setup)?;
+        check_voters(&setup)?;
         let promise = stable.vote.clone().map(read_promise).transpose();
         let (promised, known) = promise.map_err(OpenError::Vote)?.unzip();
         // A replica that lost its promises adopts the ballot of its checkpoint.

@@ -7,7 +7,6 @@ use crate::contract::Outbox;
 use crate::election::backoff::confirm;
 use crate::entry::{Entry, EntryKind};
 use crate::log::fitting;
-use crate::members::quorum::Quorum;
 use crate::message::ResponseOrigin;
 use crate::message::paxos::Content;
 use crate::replica::progress::Progress;
@@ -36,7 +35,7 @@ impl Replicate for Paxos {
         let durable_held = core.durable_held();
         let own = mutant!(LeaderCountsUnsyncedCopy, durable_held, core.state.held);
         let matched = |id| leader.peers.get(&id).map_or(own, |it| it.progress.acks().matched);
-        let mut upto = core.members().reached(Quorum::Commit, matched);
+        let mut upto = core.members().reached(matched);
         if leader.peers.values().any(|peer| !peer.after_gap.is_empty()) {
             while upto < core.state.held && leader.is_accepted(upto.next(), own, core) {
                 sometimes!(ChosenAcrossGap);
@@ -240,7 +239,7 @@ impl Leader {
             peer.progress.acks().matched >= index || peer.after_gap.iter().any(within)
         };
         let has = |id| self.peers.get(&id).map_or(own >= index, has);
-        core.members().are_enough(Quorum::Commit, has)
+        core.members().are_enough(has)
     }
 }
 

@@ -5,7 +5,7 @@ use super::Raft;
 use super::state::{Candidate, Core, Leader, PreCandidate, Role};
 use crate::contract::Outbox;
 use crate::entry::{EntryKind, Place};
-use crate::members::quorum::{Quorum, Tally, VoteResult};
+use crate::members::quorum::{Tally, VoteResult};
 use crate::message::raft::Content;
 use crate::replica::elect::Elect;
 use crate::replica::progress::Progress;
@@ -219,7 +219,7 @@ impl Raft {
     /// Acts on the election result, if there is one. A loser waits for its deadline or for the winner, unless it can
     /// fetch the entries it lacks.
     pub(super) fn conclude(&mut self, now: Time, out: &mut Outbox) {
-        let vote_result = |tally: &Tally| self.core.members().vote_result(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| self.core.members().vote_result(tally);
         match &self.role {
             Role::Candidate(Candidate { tally: votes, .. })
             | Role::PreCandidate(PreCandidate { votes: Some(votes), .. })

@@ -3,7 +3,6 @@
 use super::Raft;
 use super::state::{Core, Follower, Following, RaftState, Role};
 use crate::contract::{Setup, Stable};
-use crate::message::kind::ProtocolKind;
 use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_body, vote_fields};
 use base::codec::CodecError;
 use base::{Ballot, NodeId};
@@ -13,7 +12,7 @@ impl Raft {
     /// Opens the replica as a follower without a leader. The commit index need not be persistent (Raft, figure 2),
     /// but the one recorded in the log is used immediately.
     pub(crate) fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
-        check_voters(ProtocolKind::Raft, &setup)?;
+        check_voters(&setup)?;
         let (term, vote) = match stable.vote.clone() {
             Some(body) => read_vote(body).map_err(OpenError::Vote)?,
             None => (0, None),

@@ -7,7 +7,6 @@ use crate::election::backoff::confirm;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::log::Log;
 use crate::log::chain::{after_base, check_entries};
-use crate::members::quorum::Quorum;
 use crate::message::raft::Content;
 use crate::replica::progress::Progress;
 use crate::replica::replicate::Replicate;
@@ -34,7 +33,7 @@ impl Replicate for Raft {
     fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
         let own = mutant!(LeaderCountsUnsyncedCopy, core.log.durable(), core.log.last().index);
         let matched = |id| leader.peers.get(&id).map_or(own, |it| it.acks().matched);
-        let reached = core.members().reached(Quorum::Commit, matched);
+        let reached = core.members().reached(matched);
         let Some(place) = core.log.place(reached) else { return };
         let allowed = mutant!(CommitEarlierTerm, place.ballot.round == core.state.term, true);
         if allowed && core.log.commit_to(reached, out) && own < reached {

@@ -4,7 +4,6 @@ use crate::contract::{InputResponse, Outbox, Timing};
 use crate::election::handover::Transfer;
 use crate::entry::Place;
 use crate::log::Log;
-use crate::members::quorum::Quorum;
 use crate::members::{Change, ChangeError, Fitness, Members};
 use crate::replica::peer_map::PeerMap;
 use crate::replica::progress::Progress;
@@ -99,7 +98,7 @@ impl<P: PeerState> Leader<P> {
     pub(crate) fn quorum_deadline(&self, core: &Core<impl ProtocolState>) -> Option<Time> {
         let forever = Time(u64::MAX);
         let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().acks().heard);
-        let heard = core.members().reached(Quorum::Commit, heard);
+        let heard = core.members().reached(heard);
         (heard < forever).then(|| heard + core.timing.election)
     }
 

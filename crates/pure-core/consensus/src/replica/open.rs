@@ -2,7 +2,6 @@
 
 use crate::contract::{Setup, Stable};
 use crate::entry::Place;
-use crate::message::kind::ProtocolKind;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Fixed, Format, Read, Reader, invalid};
 use base::{Index, NodeId};
@@ -14,9 +13,6 @@ pub enum OpenError {
     /// The voters are not ascending, or too many.
     #[error("the voters must be ascending and few")]
     Voters,
-    /// Quorums other than majorities, which this protocol does not allow.
-    #[error("only majorities can decide in this protocol")]
-    Quorums,
     /// The vote record cannot be read.
     #[error("the vote record is damaged: {0}")]
     Vote(CodecError),
@@ -29,16 +25,15 @@ pub enum OpenError {
     Amnesia,
 }
 
-/// Checks the number and order of voters. Requires majority quorums in protocols that rely on their intersection for
-/// one leader per term.
-pub(crate) fn check_voters(kind: ProtocolKind, setup: &Setup) -> Result<(), OpenError> {
+/// Checks the number and order of voters.
+pub(crate) fn check_voters(setup: &Setup) -> Result<(), OpenError> {
     let members = &setup.members;
     let voters = members.voters();
     let named = voters.iter().all(|voter| *voter > NodeId::ZERO) && setup.me > NodeId::ZERO;
     if !named || !members.is_ordered() {
         return Err(OpenError::Voters);
     }
-    if members.is_majority() || kind.takes_any_quorums() { Ok(()) } else { Err(OpenError::Quorums) }
+    Ok(())
 }
 
 /// Checks that entries are contiguous from the base, ballots and clocks never decrease, no round exceeds the promised

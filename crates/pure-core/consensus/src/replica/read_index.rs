@@ -7,7 +7,6 @@
 
 use crate::contract::{InputResponse, Outbox, Refusal};
 use crate::members::Members;
-use crate::members::quorum::Quorum;
 use crate::replica::peer_map::PeerMap;
 use crate::replica::progress::Progress;
 use alloc::collections::VecDeque;
@@ -161,7 +160,7 @@ impl Rounds {
         }
         let own = self.number;
         let answered = |id| followers.get(&id).map_or(own, |it| it.as_ref().acks().round);
-        let reached = members.reached(Quorum::Commit, answered);
+        let reached = members.reached(answered);
         while let Some((index, readers)) = self.end(reached) {
             readers.into_iter().for_each(|reader| answer(reader, index));
         }
@@ -250,7 +249,7 @@ impl ReadRequests {
 /// Whether a read at the leader `me` needs no round. A requesting `follower` had supported no other leader when it
 /// sent the request, which counts as confirming a round that started then.
 pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<NodeId>) -> bool {
-    members.are_enough(Quorum::Commit, |id| id == me || Some(id) == follower)
+    members.are_enough(|id| id == me || Some(id) == follower)
 }
 
 /// A follower gets no error: it retries, or learns of the next leader.

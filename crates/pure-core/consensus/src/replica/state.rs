@@ -4,7 +4,7 @@ use crate::contract::{Lead, Outbox, Setup, Stable, Timing};
 use crate::election::backoff::ElectionBackoff;
 use crate::entry::Place;
 use crate::log::Log;
-use crate::members::quorum::{Quorum, Tally};
+use crate::members::quorum::Tally;
 use crate::members::{LatestMembers, Members};
 use crate::replica::trim::Trim;
 use alloc::vec::Vec;
@@ -154,7 +154,7 @@ impl<S: ProtocolState> Core<S> {
     /// Whether the votes so far, and those that may still come from the nodes that it `reaches`, would elect it.
     pub(crate) fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
         let may = |id| votes.vote_of(id).unwrap_or_else(|| id == self.me || reaches(id));
-        self.members().are_enough(Quorum::Claim, may)
+        self.members().are_enough(may)
     }
 
     /// How long this replica waits before it campaigns when its connection to the leader `lost` has closed: between a

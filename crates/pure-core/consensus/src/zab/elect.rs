@@ -11,7 +11,7 @@
 use super::Zab;
 use super::state::{Candidate, Core, EpochPromises, Leader, Phase, Role};
 use crate::contract::Outbox;
-use crate::members::quorum::{Quorum, Tally, VoteResult};
+use crate::members::quorum::{Tally, VoteResult};
 use crate::message::ResponseOrigin;
 use crate::message::zab::{Content, History};
 use crate::replica::elect::Elect;
@@ -207,7 +207,7 @@ impl Zab {
     /// Moves to the next phase if a quorum has responded.
     fn conclude(&mut self, now: Time, out: &mut Outbox) {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return };
-        let vote_result = |tally: &Tally| self.core.members().vote_result(tally, Quorum::Claim);
+        let vote_result = |tally: &Tally| self.core.members().vote_result(tally);
         match phase {
             Phase::Asking { claimed: Some(claimed), .. } | Phase::Claiming { claimed, .. }
                 if vote_result(&claimed.tally) == VoteResult::Won =>
@@ -325,7 +325,7 @@ impl Zab {
     /// those members in a new epoch.
     pub(super) fn lead(&mut self, now: Time, joined: BTreeMap<NodeId, History>, out: &mut Outbox) {
         let promised = |id| id == self.core.me || joined.contains_key(&id);
-        if !self.core.members().are_enough(Quorum::Claim, promised) {
+        if !self.core.members().are_enough(promised) {
             self.follow(now, None, out);
             return self.campaign(now, out);
         }

@@ -3,7 +3,6 @@
 use super::Zab;
 use super::state::{Core, Follower, Role, ZabState};
 use crate::contract::{Setup, Stable};
-use crate::message::kind::ProtocolKind;
 use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_body, vote_fields};
 use base::codec::CodecError;
 use base::{Ballot, Index, Lsn, NodeId};
@@ -13,7 +12,7 @@ impl Zab {
     /// Opens the replica as a follower without a leader, with the commit index recorded in the log. Of an election in
     /// progress, only the promise survives.
     pub(crate) fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
-        check_voters(ProtocolKind::Zab, &setup)?;
+        check_voters(&setup)?;
         let (promised, accepted) = match stable.vote.clone() {
             Some(body) => read_vote(body).map_err(OpenError::Vote)?,
             None => (Ballot::ZERO, Ballot::ZERO),

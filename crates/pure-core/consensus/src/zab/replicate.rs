@@ -10,7 +10,6 @@ use super::synchronize::send_history;
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::log::chain::{after_base, check_entries};
-use crate::members::quorum::Quorum;
 use crate::message::ResponseOrigin;
 use crate::message::zab::Content;
 use crate::replica::progress::Progress;
@@ -37,7 +36,7 @@ impl Replicate for Zab {
     fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
         let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
         let matched = |id| leader.peers.get(&id).map_or(own, PeerProgress::matched);
-        let reached = core.members().reached(Quorum::Commit, matched);
+        let reached = core.members().reached(matched);
         let news = !leader.established && leader.is_accepted(core);
         if news {
             leader.establish(reached);

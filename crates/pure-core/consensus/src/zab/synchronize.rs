@@ -13,7 +13,6 @@ use super::state::{Core, Leader, PeerProgress, Role, SyncStage};
 use crate::contract::{Outbox, Timing};
 use crate::entry::{Entry, Place};
 use crate::log::chain::{after_base, check_entries};
-use crate::members::quorum::Quorum;
 use crate::message::ResponseOrigin;
 use crate::message::zab::{Content, History};
 use crate::replica::progress::probe_timer::ProbeTimer;
@@ -183,7 +182,7 @@ impl Leader {
     /// all of it is committed, and the leader serves.
     pub(super) fn is_accepted(&self, core: &Core) -> bool {
         let has = |id| self.peers.get(&id).map_or_else(|| core.accepted_here(), |it| it.counts);
-        mutant!(ZabServesUnaccepted, core.members().are_enough(Quorum::Commit, has), true)
+        mutant!(ZabServesUnaccepted, core.members().are_enough(has), true)
     }
 
     /// Starts serving. The first commit must cover the whole inherited history.

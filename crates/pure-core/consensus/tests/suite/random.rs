@@ -15,7 +15,6 @@ use consensus::contract::{Input, InputResponse, Retention, Write};
 use consensus::entry::{Entry, EntryKind};
 use consensus::members::{Change, Members};
 use consensus::protocol::ProtocolKind;
-use consensus::quorum::Quorum;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -445,8 +444,7 @@ impl Run {
         let named = named.filter(|entry| entry.kind == EntryKind::Members);
         let named = named.map(|entry| Members::decode(&entry.body).unwrap());
         let mut counted = [replica.roster().at(entry.index).clone()].into_iter().chain(named);
-        let enough =
-            |members: Members| members.are_enough(Quorum::Commit, |id| copies.contains(&id));
+        let enough = |members: Members| members.are_enough(|id| copies.contains(&id));
         assert!(counted.any(enough), "{entry:?} is on {copies:?}");
     }
 

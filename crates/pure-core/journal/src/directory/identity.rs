@@ -27,7 +27,7 @@ pub const NEXT_FILE: &str = "node.next";
 
 const MAGIC: &[u8; 8] = b"TRIMARAN";
 
-/// Feature bit: the cluster uses non-majority quorums, which are encoded after the members.
+/// Feature bit: the cluster has flexible or weighted quorums, which only releases before 0.3 support.
 const QUORUMS: u64 = 1;
 
 /// Feature bit: the node joined an existing cluster. The members are those at that time, not the initial ones.
@@ -53,21 +53,8 @@ pub struct Bootstrap {
     pub protocol: u8,
     /// The first members, in ascending order of their ids.
     pub members: Vec<Member>,
-    /// The quorums, unless they are majorities of equal votes.
-    pub quorums: Option<Quorums>,
     /// Whether the node joined later. If so, `members` are the members at that time.
     pub joined: bool,
-}
-
-/// Weighted quorums for elections and commits.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Quorums {
-    /// The minimum total weight that elects a leader.
-    pub claim: u32,
-    /// The minimum total weight that commits an entry.
-    pub commit: u32,
-    /// The weight of each member's vote, in member order.
-    pub votes: Vec<u32>,
 }
 
 /// One of the first members.
@@ -102,6 +89,12 @@ pub enum IdentityError {
         /// Its value.
         got: u64,
     },
+    /// The cluster was created with `--quorums` or `--votes`.
+    #[error(
+        "this cluster was created with --quorums or --votes, which are no longer supported. The data directory is \
+         unchanged: start it with Trimaran 0.2, run `trimaran snapshot save`, and restore that backup with this version"
+    )]
+    FlexibleQuorums,
     /// The checksum does not match, or a field is invalid.
     #[error("{FILE} is damaged ({0}): restore it, or {REJOIN}")]
     Damaged(CodecError),
@@ -156,18 +149,12 @@ pub fn store(disk: &mut dyn Disk, identity: &Identity) -> Result<(), IdentityErr
 pub fn encode(identity: &Identity) -> Bytes {
     let Identity { owner, name, bootstrap } = identity;
     let mut out = Vec::new();
-    let counted = if bootstrap.quorums.is_some() { QUORUMS } else { 0 };
-    let features = counted | if bootstrap.joined { JOINED } else { 0 };
+    let features = if bootstrap.joined { JOINED } else { 0 };
     put_owner_with(MAGIC, Needs { features, ..Needs::default() }, owner, &mut out);
     out.put_bytes(name.as_bytes());
     out.put_bytes(&bootstrap.token);
     out.put_u8(bootstrap.protocol);
     bootstrap.members.put(&mut out);
-    if let Some(Quorums { claim, commit, votes }) = &bootstrap.quorums {
-        out.put_u32(*claim);
-        out.put_u32(*commit);
-        votes.iter().for_each(|weight| out.put_u32(*weight));
-    }
     out.put_u32(crc32c(&out));
     out.into()
 }
@@ -177,6 +164,10 @@ pub fn decode(content: &Bytes) -> Result<Identity, IdentityError> {
     if content.first_chunk().is_some_and(|magic| magic != MAGIC) {
         return Err(IdentityError::NotOurs);
     }
+    let head = open_with(MAGIC, QUORUMS | JOINED, content);
+    if head.is_ok_and(|(_, needs, _)| needs.features & QUORUMS != 0) {
+        return Err(IdentityError::FlexibleQuorums);
+    }
     parse(content).map_err(|why| match why {
         FileError::Newer { what, got } => IdentityError::OtherVersion { what, got },
         FileError::Bad(why) => IdentityError::Damaged(why),
@@ -184,7 +175,7 @@ pub fn decode(content: &Bytes) -> Result<Identity, IdentityError> {
 }
 
 fn parse(content: &Bytes) -> Result<Identity, FileError> {
-    let (owner, needs, mut reader) = open_with(MAGIC, QUORUMS | JOINED, content)?;
+    let (owner, needs, mut reader) = open_with(MAGIC, JOINED, content)?;
     needs.require_plain()?;
     let name = String::take(&mut reader)?;
     let token = reader.bytes()?;
@@ -195,16 +186,9 @@ fn parse(content: &Bytes) -> Result<Identity, FileError> {
             return Err(CodecError::Invalid { what: "member order", got: next.node.0 }.into());
         }
     }
-    let mut quorums = None;
-    if needs.features & QUORUMS != 0 {
-        let claim = reader.u32()?;
-        let commit = reader.u32()?;
-        let votes = members.iter().map(|_| reader.u32()).collect::<Result<_, _>>()?;
-        quorums = Some(Quorums { claim, commit, votes });
-    }
     reader.finish()?;
     let joined = needs.features & JOINED != 0;
-    let bootstrap = Bootstrap { token, protocol, members, quorums, joined };
+    let bootstrap = Bootstrap { token, protocol, members, joined };
     Ok(Identity { owner, name, bootstrap })
 }
 
@@ -227,7 +211,6 @@ mod tests {
                 token: Bytes::from("etcd-cluster"),
                 protocol: 1,
                 members: vec![member(1, "n1"), member(2, "n2"), member(3, "n3")],
-                quorums: None,
                 joined: false,
             },
         }
@@ -239,16 +222,6 @@ mod tests {
         assert_eq!(load(&mut disk), Ok(None));
         store(&mut disk, &identity()).unwrap();
         assert_eq!(load(&mut disk), Ok(Some(identity())));
-    }
-
-    #[test]
-    fn custom_quorums_round_trip_and_default_quorums_are_not_encoded() {
-        let mut flexible = identity();
-        let quorums = Quorums { claim: 1, commit: 3, votes: vec![1, 1, 1] };
-        flexible.bootstrap.quorums = Some(quorums);
-        let bytes = encode(&flexible);
-        assert_eq!(decode(&bytes), Ok(flexible));
-        assert_eq!(bytes.len(), encode(&identity()).len() + 20);
     }
 
     #[test]

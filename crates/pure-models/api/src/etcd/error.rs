@@ -426,7 +426,6 @@ impl From<RequestError> for Status {
                 BadRequest::BadTransferee => Self::BAD_TRANSFEREE,
                 BadRequest::NeedsUpgrade => Self::NEEDS_UPGRADE,
                 BadRequest::InvalidItem => Self::INVALID_ITEM,
-                BadRequest::FixedMembership => Self::NOT_CAPABLE,
             },
             RequestError::SeveralShards(shards) => shards.into(),
             RequestError::Forbidden(why) => match why {
@@ -571,7 +570,6 @@ mod tests {
                 9,
                 "etcdserver: can only promote a learner member which is in sync with leader",
             ),
-            (RequestError::Bad(BadRequest::FixedMembership), 9, "etcdserver: not capable"),
         ];
         for (error, code, text) in table {
             assert_eq!(seen(error), (code, text.into()));

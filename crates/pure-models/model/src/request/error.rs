@@ -77,8 +77,6 @@ errors! {
         NoSuchKeyspace = 2,
         /// Leadership cannot be transferred to that node.
         BadTransferee = 3,
-        /// This cluster does not use majority quorums, so its membership cannot change.
-        FixedMembership = 4,
         /// It names a shard that its keyspace does not have.
         NoSuchShard = 20,
         /// It names a shard, but its keys or its session decide where it belongs.

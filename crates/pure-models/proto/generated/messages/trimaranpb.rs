@@ -636,7 +636,7 @@ pub struct Held {
     /// Members with a vote whose disks have no space: they take no writes that need some.
     #[prost(uint64, repeated, tag = "13")]
     pub full: ::prost::alloc::vec::Vec<u64>,
-    /// Absent if majorities of equal votes decide.
+    /// Only releases before 0.3 set this, for flexible or weighted quorums.
     #[prost(message, optional, tag = "14")]
     pub quorums: ::core::option::Option<Quorums>,
     /// What this replica has served per second in the last 5 to 10 s. Each request counts at one replica.
@@ -745,7 +745,7 @@ pub struct Load {
     #[prost(uint64, tag = "3")]
     pub written_bytes: u64,
 }
-/// A set of voters and its quorums. They are majorities of equal votes, unless `--quorums` or `--votes` was given.
+/// A set of voters and its quorums. Since release 0.3, they are always majorities of equal votes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quorums {
     /// The total weight that elects a leader.

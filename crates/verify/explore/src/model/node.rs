@@ -161,7 +161,7 @@ impl ModelNode {
                 self.disk.checkpoint = place;
                 self.applied = place.index;
                 turn.restored = Some(place);
-                let members = Members::new(scope.quorums.voters());
+                let members = Members::new(super::quorums::voters());
                 (NOW, Input::Restore { place, log_time: 0, members })
             }
             NodeAction::Crash { keep } => return self.crash(keep, scope, turn),
@@ -376,7 +376,7 @@ fn open(
     stable: Stable,
 ) -> Result<Protocol, consensus::protocol::OpenError> {
     let retention = Retention { entries: 0, bytes: 0, pinned_bytes: 0, held_bytes: usize::MAX };
-    let members = Members::new(scope.quorums.voters());
+    let members = Members::new(super::quorums::voters());
     let setup = Setup { me, members, timing: TIMING, retention, seed, non_voting };
     Protocol::open(scope.protocol, setup, stable)
 }

@@ -1,6 +1,5 @@
 //! Defines the bounds of a world: which actions may happen, how often and to which nodes.
 
-use crate::model::quorums::{MAJORITIES, QuorumWeights};
 use consensus::protocol::ProtocolKind;
 
 /// The maximum count of each action.
@@ -75,8 +74,6 @@ pub struct WorldSpec {
     pub runs: &'static [(ProtocolKind, Size)],
     /// The one of this exploration.
     pub protocol: ProtocolKind,
-    /// How they vote.
-    pub quorums: QuorumWeights,
     /// Where it begins.
     pub start: Start,
     /// What may happen.
@@ -112,7 +109,6 @@ pub const QUIET: WorldSpec = WorldSpec {
     about: "",
     runs: &[],
     protocol: ProtocolKind::Raft,
-    quorums: MAJORITIES,
     start: Start::Led,
     budget: NOTHING,
     candidates: &[2, 3],

@@ -12,6 +12,7 @@ use crate::model::ghost::Ghost;
 use crate::model::messages;
 use crate::model::net::SentMessage;
 use crate::model::node::{ModelNode, TurnEffects};
+use crate::model::quorums::QUORUMS;
 use base::{Ballot, Index, NodeId};
 use consensus::contract::{InputResponse, Write};
 use consensus::entry::Entry;
@@ -102,16 +103,15 @@ fn propose_two(one: Option<(Ballot, &Vec<Entry>)>, other: Option<(Ballot, &Vec<E
     under == other && left.iter().any(differ)
 }
 
-/// Records a node's turn in the ghost state and reports any contradiction. `enough` are the commit quorums.
+/// Records a node's turn in the ghost state and reports any contradiction.
 pub fn note(
     kind: ProtocolKind,
-    enough: &[Vec<usize>],
     ghost: &mut Ghost,
     nodes: [&ModelNode; 3],
     node: &ModelNode,
     turn: &TurnEffects,
 ) -> Option<String> {
-    commits(enough, ghost, nodes, node, turn)
+    commits(ghost, nodes, node, turn)
         .or_else(|| restores(ghost, node, turn))
         .or_else(|| leads(ghost, node))
         .or_else(|| answers(ghost, node, turn))
@@ -124,7 +124,6 @@ pub fn note(
 }
 
 fn commits(
-    enough: &[Vec<usize>],
     ghost: &mut Ghost,
     nodes: [&ModelNode; 3],
     node: &ModelNode,
@@ -145,10 +144,10 @@ fn commits(
             }
             None => {
                 let held = nodes.map(|node| has(node, entry));
-                let all = |set: &Vec<usize>| set.iter().all(|at| held.get(*at) == Some(&true));
+                let all = |set: &[usize; 2]| set.iter().all(|at| held.get(*at) == Some(&true));
                 let id = node.id;
                 let index = entry.index;
-                if !enough.iter().any(all) {
+                if !QUORUMS.iter().any(all) {
                     let copies = held.iter().filter(|held| **held).count();
                     return Some(format!("{id} commits {index}, which is on {copies} disks"));
                 }
@@ -268,7 +267,6 @@ fn complete(node: &ModelNode, ghost: &Ghost) -> Option<String> {
 #[must_use]
 pub fn inherits(
     kind: ProtocolKind,
-    commits: &[Vec<usize>],
     nodes: &[Rc<ModelNode>; 3],
     leader: &ModelNode,
 ) -> Option<String> {
@@ -279,7 +277,7 @@ pub fn inherits(
     };
     let status = leader.replica.status();
     let disks = nodes.each_ref().map(|node| node.lost.as_ref().unwrap_or(&node.disk));
-    let quorums = commits.iter().map(|set| select(set, &disks));
+    let quorums = QUORUMS.iter().map(|set| select(set, &disks));
     let mut all = quorums.flat_map(|disks| settled(&disks, status.ballot));
     let lacks = all.find(|entry| {
         entry.index >= status.first && leader.replica.entry(entry.index) != Some(*entry)
@@ -296,18 +294,13 @@ fn select<T: Copy>(set: &[usize], all: &[T; 3]) -> Vec<T> {
 
 /// Checks that a leader elected from the disks of any quorum has every committed entry.
 #[must_use]
-pub fn survives(
-    kind: ProtocolKind,
-    claims: &[Vec<usize>],
-    nodes: [&ModelNode; 3],
-    ghost: &Ghost,
-) -> Option<String> {
+pub fn survives(kind: ProtocolKind, nodes: [&ModelNode; 3], ghost: &Ghost) -> Option<String> {
     let survives = match kind {
         ProtocolKind::Raft => raft::survives,
         ProtocolKind::Paxos => paxos::survives,
         ProtocolKind::Zab => zab::survives,
     };
-    for nodes in claims.iter().map(|set| select(set, &nodes)) {
+    for nodes in QUORUMS.iter().map(|set| select(set, &nodes)) {
         if nodes.iter().any(|node| node.non_voting()) {
             continue;
         }

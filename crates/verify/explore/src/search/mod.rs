@@ -15,7 +15,6 @@ use crate::model::scope::WorldSpec;
 use crate::rules;
 use crate::search::kernel::{Kernel, Transition};
 use consensus::protocol::ProtocolKind;
-use consensus::quorum::Quorum;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -84,9 +83,6 @@ impl SearchReport {
 #[derive(Debug)]
 pub struct Search<'a> {
     scope: &'a WorldSpec,
-    /// The election and commit quorums, as node indices.
-    claims: Vec<Vec<usize>>,
-    commits: Vec<Vec<usize>>,
     kernel: Kernel,
     nets: Interner<MessageSet>,
     ghosts: Interner<Ghost>,
@@ -109,8 +105,6 @@ impl<'a> Search<'a> {
     pub fn new(scope: &'a WorldSpec) -> Self {
         let mut search = Self {
             scope,
-            claims: scope.quorums.sets(Quorum::Claim),
-            commits: scope.quorums.sets(Quorum::Commit),
             kernel: Kernel::default(),
             nets: Interner::default(),
             ghosts: Interner::default(),
@@ -295,7 +289,7 @@ impl<'a> Search<'a> {
             let nodes = state.nodes.map(|node| Rc::clone(self.kernel.nodes.get(node)));
             let leader = self.kernel.nodes.get(outcome.node);
             let kind = self.scope.protocol;
-            rules::inherits(kind, &self.commits, &nodes, leader).map_or(Ok(()), Err)?;
+            rules::inherits(kind, &nodes, leader).map_or(Ok(()), Err)?;
         }
         if next.nodes != state.nodes {
             self.match_logs(&next, at)?;
@@ -354,13 +348,12 @@ impl<'a> Search<'a> {
         if outcome.news {
             let Some(node) = nodes.get(at) else { return Ok(next.ghost) };
             let kind = self.scope.protocol;
-            let enough = &self.commits;
-            let fault = rules::note(kind, enough, &mut ghost, nodes, node, &outcome.turn);
+            let fault = rules::note(kind, &mut ghost, nodes, node, &outcome.turn);
             fault.map_or(Ok(()), Err)?;
         }
         if outcome.disk || ghost.committed.len() > old.committed.len() {
             let kind = self.scope.protocol;
-            rules::survives(kind, &self.claims, nodes, &ghost).map_or(Ok(()), Err)?;
+            rules::survives(kind, nodes, &ghost).map_or(Ok(()), Err)?;
         }
         Ok(if ghost == *old { next.ghost } else { self.ghosts.number(ghost) })
     }

@@ -6,7 +6,7 @@ use crate::model::class::MessageClass;
 use crate::model::messages;
 use crate::model::net::{MessageSet, SentMessage};
 use crate::model::node::ModelNode;
-use crate::model::quorums::NODES;
+use crate::model::quorums::{NODES, voters};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
@@ -104,7 +104,7 @@ impl Search<'_> {
 
     /// Whether the node would count as repaired if all others responded now.
     fn is_whole(&self, state: &GlobalState, node: &ModelNode) -> bool {
-        let mut repair = LogRepair::new(0, node.id, Members::new(self.scope.quorums.voters()));
+        let mut repair = LogRepair::new(0, node.id, Members::new(voters()));
         for other in state.nodes.iter().map(|number| self.kernel.nodes.get(*number)) {
             if other.id != node.id {
                 repair.on_report(other.id, LogReport::new(0, &other.replica.status()));

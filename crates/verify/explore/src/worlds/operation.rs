@@ -1,6 +1,5 @@
 //! Worlds with commands, reads and leadership transfers beside elections.
 
-use crate::model::quorums::QuorumWeights;
 use crate::model::scope::Size::{Long, Short, Vast};
 use crate::model::scope::{ActionCounts, NOTHING, QUIET, Sync, WorldSpec};
 use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
@@ -46,27 +45,6 @@ pub(super) const WORLDS: &[WorldSpec] = &[
         runs: &[(Paxos, Long), (Zab, Long)],
         budget: ActionCounts { proposals: 1, elections: 1, ticks: 1, ..NOTHING },
         candidates: &[2],
-        slow: &[],
-        ..QUIET
-    },
-    WorldSpec {
-        name: "heavy",
-        about: "n1 has two votes of four and is enough to elect, as n2 and n3 are; three commit",
-        runs: &[(Paxos, Short)],
-        quorums: QuorumWeights { votes: [2, 1, 1], claim: 2, commit: 3 },
-        budget: ActionCounts { crashes: 1, proposals: 1, elections: 1, ..NOTHING },
-        candidates: &[2],
-        may_fail: &[2],
-        slow: &[2],
-        ..QUIET
-    },
-    WorldSpec {
-        name: "heavy-and-ballots",
-        about: "the same votes, and two more ballots beside a command",
-        runs: &[(Paxos, Long)],
-        quorums: QuorumWeights { votes: [2, 1, 1], claim: 2, commit: 3 },
-        budget: ActionCounts { proposals: 1, elections: 2, ..NOTHING },
-        candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },

@@ -6,7 +6,7 @@ use crate::params::ProgressDeadlines;
 use crate::params::quorums::voter;
 use crate::record::{Violation, name};
 use base::{Index, Time};
-use consensus::quorum::{Quorum, Voters};
+use consensus::quorum::Voters;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -123,7 +123,7 @@ impl ProgressChecker {
             // A leader whose disk hangs can go on with the disks of the others.
             let there = |node: &usize| sample.runs.get(*node) == Some(&true);
             let near = all.filter(there).filter(|it| *it == leader || joined(leader, *it));
-            there(&leader) && are_enough(&self.voters, Quorum::Commit, &near.collect::<Vec<_>>())
+            there(&leader) && are_enough(&self.voters, &near.collect::<Vec<_>>())
         };
         if sample.leads.iter().any(|leader| reaches(*leader)) {
             self.led = now;
@@ -136,12 +136,12 @@ impl ProgressChecker {
         }
     }
 
-    /// The quorum for both election and commit that has been healthy the longest, and since when.
+    /// The quorum that has been healthy the longest, and since when.
     fn quorum(&self) -> Option<(Time, Vec<usize>)> {
         let nodes = self.healthy.len();
         let sets = (0_u32..1 << nodes)
             .map(|set| (0..nodes).filter(|it| set & (1 << it) != 0).collect::<Vec<_>>());
-        let sets = sets.filter(|set| are_enough(&self.voters, Quorum::Lead, set));
+        let sets = sets.filter(|set| are_enough(&self.voters, set));
         sets.filter_map(|set| Some((self.since(&set)?, set))).min_by_key(|(since, _)| *since)
     }
 
@@ -157,8 +157,8 @@ impl ProgressChecker {
     }
 }
 
-fn are_enough(voters: &Voters, what: Quorum, nodes: &[usize]) -> bool {
-    voters.are_enough(what, |id| nodes.iter().any(|node| voter(*node) == id))
+fn are_enough(voters: &Voters, nodes: &[usize]) -> bool {
+    voters.are_enough(|id| nodes.iter().any(|node| voter(*node) == id))
 }
 
 #[cfg(test)]
@@ -247,13 +247,10 @@ mod tests {
     }
 
     #[test]
-    fn no_leader_is_required_without_a_commit_quorum() {
-        let votes = || (0..3).map(|node| (voter(node), 1)).collect();
-        let watch = |claim, commit, healthy| {
-            let voters = Voters::weighted(votes(), Some(claim), Some(commit)).expect("quorums");
-            watch_voters(voters, 60, 2, 60, healthy, Duration::ZERO)
-        };
-        assert_eq!(watch(1, 3, [false, true, true]), None, "three commit, two are well");
-        assert!(watch(2, 2, [false, true, true]).is_some(), "two are enough");
+    fn no_leader_is_required_without_a_quorum() {
+        let voters = || Voters::majority((0..3).map(voter));
+        let watch = |healthy| watch_voters(voters(), 60, 2, 60, healthy, Duration::ZERO);
+        assert_eq!(watch([false, false, true]), None);
+        assert!(watch([false, true, true]).is_some());
     }
 }

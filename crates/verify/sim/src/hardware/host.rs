@@ -8,9 +8,8 @@ use base::cipher::MasterKeys;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
-use consensus::quorum::Quorum;
 use core::time::Duration;
-use metadata::bootstrap::{MemberSpec, QuorumSpec};
+use metadata::bootstrap::MemberSpec;
 use metadata::member::Role;
 use metadata::users::Users;
 use node::event::{Action, EncryptionStatus, Event, Member, Rotation};
@@ -258,14 +257,13 @@ impl Host {
         state: etcd::Machine,
         incarnation: u64,
     ) -> Result<(), ImportError> {
-        let BootOptions { name, token, members, protocol, quorums, segment_bytes, .. } =
+        let BootOptions { name, token, members, protocol, segment_bytes, .. } =
             self.options.clone();
         let options = ImportOptions {
             name,
             token,
             members,
             protocol: protocol.unwrap_or_default(),
-            quorums: quorums.unwrap_or_default(),
             segment_bytes,
             incarnation,
             keyspace: None,
@@ -393,7 +391,6 @@ fn options(params: &Params, node: usize) -> BootOptions {
         token: "sim".into(),
         members: (0..params.founders()).map(member).collect(),
         protocol: Some(params.protocol),
-        quorums: Some(quorums(params)),
         joining: None,
         servers: Vec::new(),
         access: Default::default(),
@@ -437,14 +434,6 @@ fn disk(params: &Params, node: usize) -> DiskParams {
     let sync = params.slower.filter(|(slower, _)| *slower == node).map(|(_, sync)| sync);
     let (min, max) = sync.map_or((params.disk.min, params.disk.max), |it| (it * 3 / 4, it * 5 / 4));
     DiskParams { min, max, ..params.disk.clone() }
-}
-
-fn quorums(params: &Params) -> QuorumSpec {
-    let claim = params.voters.least(Quorum::Claim);
-    let commit = params.voters.least(Quorum::Commit);
-    let votes = params.voters.votes().iter().enumerate();
-    let votes = votes.map(|(node, (_, weight))| (format!("n{node}"), *weight)).collect();
-    QuorumSpec { claim: Some(claim), commit: Some(commit), votes }
 }
 
 /// Where disks hang, what waits for one must reach the limit in a second. Elsewhere a

@@ -48,15 +48,10 @@ impl Params {
         if self.is_scripted() {
             return writeln!(f, "  {theme:?}: {nodes} machines running {protocol}");
         }
-        let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
         writeln!(
             f,
             "  {theme:?}: {nodes} nodes running {protocol}, faults for {fault_time:.1?}, then recovery"
-        )?;
-        if !self.voters.is_majority() {
-            writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
-        }
-        Ok(())
+        )
     }
 
     fn describe_values(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -36,8 +36,6 @@ pub struct Options {
     pub theme: Option<Theme>,
     /// The consensus protocol.
     pub protocol: ProtocolKind,
-    /// Whether the seed also draws election and commit quorums, if the protocol supports flexible quorums.
-    pub flexible: bool,
     /// A deliberate bug of the world: its disks say "synced" too early.
     pub lying_disk: bool,
     /// Corruption that exceeds the guarantees: a node loses both checkpoints.
@@ -63,7 +61,6 @@ impl Options {
         for (flag, value) in [
             (" --theme ", self.theme.map(|theme| theme.word().to_owned())),
             (" --protocol ", self.non_default_protocol().map(|kind| kind.name().to_owned())),
-            (" --flexible", self.flexible.then(String::new)),
             (" --network ", self.network.map(|network| network.word().to_owned())),
             (" --nodes ", self.nodes.map(|nodes| nodes.to_string())),
             (" --time ", self.time.map(|time| format!("{}ms", time.as_millis()))),
@@ -108,13 +105,6 @@ impl Options {
         }
         params.choose_space_script(self.seed);
         params.count_equally();
-        // A repair needs a quorum without the damaged node, which flexible quorums do not always leave.
-        let needs_majorities = params.is_scripted() || params.theme == Theme::ShardDamage;
-        if self.flexible && params.protocol.takes_any_quorums() && !needs_majorities {
-            params.count_flexibly(prng);
-            // Members with such quorums are fixed.
-            params.repair.voters = None;
-        }
         params.fault_time = self.time.unwrap_or(params.fault_time);
         params
     }

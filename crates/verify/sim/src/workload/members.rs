@@ -22,8 +22,8 @@ use base::limits::VOTERS_MAX;
 use base::prng::Prng;
 use base::{NodeId, RequestId};
 use core::time::Duration;
+use model::Consistency;
 use model::servers::{Leaving, Reconfiguration, Server};
-use model::{BadRequest, Consistency, RequestError};
 use node::event::{Body, Member, MemberChange, MemberError, Request, Response, StateQuery};
 
 /// Within so many election timeouts the last change must be over when all is healed.
@@ -216,14 +216,6 @@ impl MembershipWorkload {
                 } else {
                     ReplacementStage::Removing { node, id }
                 };
-            }
-            // A cluster with weighted votes has fixed membership.
-            (
-                ReplacementStage::Removing { .. },
-                Response::Error(RequestError::Bad(BadRequest::FixedMembership)),
-            ) => {
-                self.stage = ReplacementStage::Idle;
-                self.stopped = true;
             }
             (ReplacementStage::Empty { node }, Response::Joined { node: id, members }) => {
                 self.join(node, *id, members, world);

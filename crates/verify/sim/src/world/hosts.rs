@@ -127,12 +127,7 @@ impl Hosts {
                 !lane.holds(group) || lane.members(group).is_some_and(|it| it.voters() == voters)
             };
             let wanted = params.repair.voters.map_or(VOTERS_MAX, usize::from);
-            let wanted = if params.voters.is_majority() {
-                wanted.min(metadata.members().voters_max()).min(self.len())
-            } else {
-                // With other quorums the voters are fixed, also where the zones or a drain would call for fewer.
-                params.founders()
-            };
+            let wanted = wanted.min(metadata.members().voters_max()).min(self.len());
             self.iter().all(|it| {
                 metadata.members().get(it.id).is_some_and(|it| it.presence == Presence::Up)
             }) && voters.len() == wanted

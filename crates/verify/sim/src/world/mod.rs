@@ -231,10 +231,9 @@ impl World {
         self.hosts.applied_indexes().all(|applied| applied == last)
     }
 
-    /// A node that has lost a disk and is not ready yet, unless the quorums allow no replacement.
+    /// A node that has lost a disk and is not ready yet.
     pub(crate) fn unreplaced(&self) -> Option<usize> {
-        let found = self.hosts.iter().position(|host| host.lost_as.is_some());
-        found.filter(|_| self.params.voters.is_majority())
+        self.hosts.iter().position(|host| host.lost_as.is_some())
     }
 
     /// Checks that the shards of one keyspace have kept to the quota, if that is small.

@@ -22,7 +22,7 @@ const REACHED: &[Mark] = &[
 #[test]
 #[ignore = "long"]
 fn no_seed_violates_a_guarantee() {
-    let options = Options { protocol: ProtocolKind::Paxos, flexible: true, ..Options::default() };
+    let options = Options { protocol: ProtocolKind::Paxos, ..Options::default() };
     let report = swarm_with(1_000..1_040, &options, 2, &|_| ());
     assert!(report.passed(), "{report}");
     let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();

@@ -34,7 +34,6 @@ fn regression_seeds_pass() {
         for word in world.split('/') {
             match word {
                 "lossy" => options.network = Some(Network::Lossy),
-                "flexible" => (options.protocol, options.flexible) = (ProtocolKind::Paxos, true),
                 _ => match (word.parse(), ProtocolKind::named(word)) {
                     (Ok(seed), _) => options.seed = seed,
                     (_, Some(protocol)) => options.protocol = protocol,

@@ -105,8 +105,8 @@ const RULES: &[Rule] = &[
         remedy: "replace it with sslQuorum=true and certificates" }),
     rule("client.portUnification", Refused { why: "a port serves either TLS or plain text", remedy: "use secureClientPort" }),
     rule("group.* weight.* oraclePath", Refused {
-        why: "an ensemble has no groups and no oracle, and takes its weights from flags",
-        remedy: "replace it with --protocol paxos, --quorums and --votes" }),
+        why: "a quorum is always a majority of the voters",
+        remedy: "remove it, and list servers that should not vote as observers" }),
     rule("DigestAuthenticationProvider.enabled DigestAuthenticationProvider.digestAlg", Refused {
         why: "digest identities are always accepted, and use SHA-1",
         remedy: "remove it, and write the digests in ACLs with SHA-1" }),

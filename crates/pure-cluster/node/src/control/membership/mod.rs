@@ -33,7 +33,6 @@ use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
 use consensus::members::ChangeError;
 use consensus::members::{self, Members};
-use consensus::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::change::Change;
 use metadata::state::{DesiredMembers, MemberRole, Metadata};
@@ -519,7 +518,7 @@ fn can_spare(log: &ReplicatedLog, turn: &TurnContext<'_>, node: NodeId, since: T
     }
     let is_confirmed = |id| id == log.me || is_live(id) && links.heard(id) > Some(since);
     let next = log.members().changed(members::Change::Remove(node));
-    next.is_ok_and(|next| next.settled().are_enough(Quorum::Commit, is_confirmed))
+    next.is_ok_and(|next| next.settled().are_enough(is_confirmed))
 }
 
 /// A shard gets each new replica before it loses an old one, and loses those that do not answer first. Once it has as

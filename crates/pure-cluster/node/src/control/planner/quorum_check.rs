@@ -71,7 +71,7 @@ impl QuorumCheck {
             let others = members.with_role(Role::Voter).map(|it| it.id).filter(|id| *id != node);
             let others = VoterSet::majority(others);
             // The metadata has a better reason to keep the last voter.
-            let is_needed = !others.votes.is_empty() && !others.has_quorum(is_heard);
+            let is_needed = !others.voters.is_empty() && !others.has_quorum(is_heard);
             return (is_live_voter(node) && is_needed)
                 .then(|| Response::Error(Unavailable::AtRisk.into()));
         }

@@ -36,7 +36,7 @@ use base::{GroupId, Index, Lsn, NodeId, Time};
 use consensus::contract::Stable;
 use consensus::members::Members;
 use consensus::protocol::Protocol;
-use consensus::quorum::{Quorum, Voters};
+use consensus::quorum::Voters;
 use metadata::state::MemberRole;
 use model::{UnknownOutcome, Version};
 
@@ -316,5 +316,5 @@ fn is_safe(host: &ReplicaHost, Target { group, copy_index }: Target) -> bool {
         replica.healing.is_some() || voters.iter().all(|id| *id == me || is_voting(*id));
     let is_intact =
         |id| id != me && is_voting(id) && has_entries(id) && !host.disk.stall.has(me, id);
-    is_only_one && Members::new(Voters::majority(voters)).are_enough(Quorum::Commit, is_intact)
+    is_only_one && Members::new(Voters::majority(voters)).are_enough(is_intact)
 }

@@ -234,7 +234,7 @@ pub(crate) fn shard_status(
 
 /// The voters without those that a change is adding. Clients derive the fault tolerance from their number.
 fn established_voters(log: &ReplicatedLog) -> Vec<NodeId> {
-    log.members_after_failover().quorums().ids().collect()
+    log.members_after_failover().outgoing_voters().ids().collect()
 }
 
 fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> FollowerCounts {

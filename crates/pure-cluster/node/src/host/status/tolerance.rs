@@ -6,7 +6,6 @@ use crate::replica::log::pending_changes::pending_changes;
 use crate::request::response::KeyspaceStatus;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
-use consensus::quorum::{Quorum, Voters};
 use metadata::member::{Member, Role};
 use metadata::state::change::Change;
 use placement::tolerance::{Group, VoterSet};
@@ -91,7 +90,8 @@ pub(super) fn of_replica(
     impaired.extend(host.disk.space.full_of(log.me, group, members));
     impaired.extend(log.protocol().non_voting_peers());
     impaired.extend(unready);
-    let mut described = Group::intact(members.voter_sets().map(voter_set).collect());
+    let mut described =
+        Group::intact(members.voter_sets().map(|it| VoterSet::majority(it.ids())).collect());
     described.intended_voters = intended_voters(host, group);
     described.available.retain(|node| {
         // Only voters exchange heartbeats with all other voters.
@@ -130,12 +130,4 @@ fn of_remote_shard(
 fn is_believed_up(host: &ReplicaHost, now: Time, node: NodeId) -> bool {
     let member = host.metadata().and_then(|it| it.members().get(node));
     member.is_some_and(Member::is_up) && !host.net.links.is_silent(now, node)
-}
-
-fn voter_set(voters: &Voters) -> VoterSet {
-    VoterSet {
-        votes: voters.votes().iter().map(|(voter, weight)| (*voter, *weight as usize)).collect(),
-        elect: voters.least(Quorum::Claim) as usize,
-        commit: voters.least(Quorum::Commit) as usize,
-    }
 }

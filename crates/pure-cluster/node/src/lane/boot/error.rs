@@ -41,13 +41,6 @@ pub enum BootError {
         /// The configured protocol, if any.
         given: Option<ProtocolKind>,
     },
-    /// The data directory was made for other quorums.
-    Quorums {
-        /// The quorums stored in the data directory.
-        is: String,
-        /// The configured quorums.
-        given: String,
-    },
     /// A group's protocol cannot resume from its log.
     Open {
         /// The group.
@@ -136,12 +129,6 @@ impl BootError {
                 f,
                 "the data directory was made for a protocol that this version does not know \
                  ({is}); start a newer version"
-            ),
-            Self::Quorums { is, given } => write!(
-                f,
-                "the data directory was made for a cluster where {is}, this node was started for \
-                 one where {given}; leave --quorums and --votes out: a cluster cannot change them \
-                 yet"
             ),
             Self::Open { group, error } => write!(f, "the log of {group}: {error}"),
             Self::Log { group, index, why, damaged } => {

@@ -46,7 +46,7 @@ use consensus::contract::Retention;
 pub use consensus::contract::Timing;
 pub use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use consensus::quorum::{Quorum, Voters};
+use consensus::quorum::Voters;
 use core::time::Duration;
 pub use error::BootError;
 use journal::checkpoint;
@@ -58,7 +58,7 @@ use journal::keyring::Keyring;
 use journal::record::Owner;
 use log::{LogOpener, OnDamage, OpenedLog};
 use members::MemberSources;
-use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
+use metadata::bootstrap::{Bootstrap, MemberSpec};
 use metadata::state::LocalNode;
 use model::servers::Server;
 
@@ -101,8 +101,6 @@ pub struct BootOptions {
     pub known_peers: Option<Vec<Peer>>,
     /// The protocol of its groups. `None` selects the stored one, or Raft for a new data directory.
     pub protocol: Option<ProtocolKind>,
-    /// The election and commit quorums. `None` selects the stored ones, or majorities for a new data directory.
-    pub quorums: Option<QuorumSpec>,
     /// The cluster to join, if the data directory is new, or has another id and has never voted. Its data is then
     /// discarded.
     pub joining: Option<Joining>,
@@ -341,17 +339,8 @@ pub fn new_identity(owner: Owner, name: &str, bootstrap: &Bootstrap) -> Identity
             token: Bytes::copy_from_slice(bootstrap.token.as_bytes()),
             protocol: bootstrap.protocol as u8,
             members: bootstrap.members.iter().map(member).collect(),
-            quorums: (!bootstrap.voters.is_majority()).then(|| quorums(&bootstrap.voters)),
             joined: bootstrap.joined.is_some(),
         },
-    }
-}
-
-fn quorums(voters: &Voters) -> identity::Quorums {
-    identity::Quorums {
-        claim: voters.least(Quorum::Claim),
-        commit: voters.least(Quorum::Commit),
-        votes: voters.votes().iter().map(|(_, weight)| *weight).collect(),
     }
 }
 

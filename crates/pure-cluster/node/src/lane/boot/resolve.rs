@@ -1,17 +1,17 @@
 //! Reconciles the startup options with the identity in the data directory, which takes precedence.
 //!
 //! The options often outlive the members that they list, and ids that were computed from changed options would make the
-//! node a stranger to its own data. So the initial members and the token count only for a new directory. A protocol or
-//! quorums that differ from the stored ones are an error, because ignoring them would mislead the operator.
+//! node a stranger to its own data. So the initial members and the token count only for a new directory. A protocol
+//! that differs from the stored one is an error, because ignoring it would mislead the operator.
 
 use super::{BootError, BootOptions, Joining};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use base::NodeId;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
-use journal::identity::{self, Identity, Quorums};
-use metadata::bootstrap::{Bootstrap, QuorumSpec};
+use journal::identity::{self, Identity};
+use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 
 /// Determines the bootstrap record. A stored identity overrides the options: members may have joined, left or moved
@@ -22,28 +22,12 @@ pub(super) fn bootstrap(
 ) -> Result<Bootstrap, BootError> {
     let protocol = protocol(known, options.protocol)?;
     if let Some(known) = known {
-        let is = from_identity(known, protocol)?;
-        return same_quorums(&is, options.quorums.as_ref()).map(|()| is);
+        return Ok(from_identity(known, protocol));
     }
     if let Some(joining) = &options.joining {
         return Ok(from_joining(joining, options));
     }
-    Bootstrap::new(&options.token, protocol, &options.members)
-        .and_then(|plain| plain.with_quorums(&options.quorums.clone().unwrap_or_default()))
-        .map_err(BootError::Bootstrap)
-}
-
-/// Rejects quorums that differ from the stored ones: they cannot be changed yet, and ignoring them would mislead the
-/// operator. A node that joined has none stored.
-fn same_quorums(is: &Bootstrap, given: Option<&QuorumSpec>) -> Result<(), BootError> {
-    let Some(given) = given.filter(|_| is.joined.is_none()) else { return Ok(()) };
-    let given = is.clone().with_quorums(given).map_err(BootError::Bootstrap)?;
-    if is.voters == given.voters {
-        return Ok(());
-    }
-    let is = is.voters.to_string();
-    let given = given.voters.to_string();
-    Err(BootError::Quorums { is, given })
+    Bootstrap::new(&options.token, protocol, &options.members).map_err(BootError::Bootstrap)
 }
 
 /// Which member this node is.
@@ -74,23 +58,17 @@ pub(super) fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstra
 }
 
 /// The bootstrap record stored in the identity file.
-fn from_identity(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
-    let identity::Bootstrap { token, members, quorums, joined, .. } = &known.bootstrap;
+fn from_identity(known: &Identity, protocol: ProtocolKind) -> Bootstrap {
+    let identity::Bootstrap { token, members, joined, .. } = &known.bootstrap;
     let member =
         |it: &identity::Member| Member::new(it.node, it.name.clone(), it.peer_urls.clone());
     let ids = members.iter().map(|it| it.node).filter(|_| !joined);
-    let bootstrap = Bootstrap {
+    Bootstrap {
         token: String::from_utf8_lossy(token).into_owned(),
         protocol,
         members: members.iter().map(member).collect(),
         voters: Voters::majority(ids),
         joined: joined.then_some(known.owner.cluster),
-    };
-    let quorums = quorums.as_ref().map(|it| spec(known, it)).unwrap_or_default();
-    if *joined {
-        Ok(bootstrap)
-    } else {
-        bootstrap.with_quorums(&quorums).map_err(BootError::Bootstrap)
     }
 }
 
@@ -106,11 +84,4 @@ fn protocol(
         Some(kind) => Err(BootError::Protocol { is: kind.name().into(), given }),
         None => Err(BootError::Protocol { is: format!("number {number}"), given: None }),
     }
-}
-
-fn spec(known: &Identity, quorums: &Quorums) -> QuorumSpec {
-    let Quorums { claim, commit, votes } = quorums;
-    let names = known.bootstrap.members.iter().map(|member| member.name.clone());
-    let votes = names.zip(votes.iter().copied()).collect();
-    QuorumSpec { claim: Some(*claim), commit: Some(*commit), votes }
 }

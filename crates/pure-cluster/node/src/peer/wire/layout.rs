@@ -73,9 +73,8 @@ variants!(NotProposed {
     4 => NotUnderstood,
     5 => AtRisk,
     6 => LearnerBehind,
-    7 => Fixed,
 });
-variants!(ReplacementObstacle { 1 => DuplicateProcess, 2 => FixedMembership, 3 => Shard(group) });
+variants!(ReplacementObstacle { 1 => DuplicateProcess, 3 => Shard(group) });
 record!(CallId { process: Fixed, number: Fixed });
 record!(PartId { response: Fixed, number });
 record!(Offer { id, index: Fixed, bytes: Fixed, memory: UnlessZero });

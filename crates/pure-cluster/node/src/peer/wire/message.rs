@@ -15,7 +15,7 @@ use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use model::session::SessionStatus;
-use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
+use model::{RequestError, Unavailable, UnknownOutcome};
 use placement::sizing::Headroom;
 
 /// One message in a frame, with the identity of the sending replica.
@@ -328,8 +328,6 @@ pub(crate) enum NotProposed {
     AtRisk,
     /// The learner to promote has not caught up.
     LearnerBehind,
-    /// Members of this cluster cannot change.
-    Fixed,
 }
 
 impl From<NotProposed> for RequestError {
@@ -342,7 +340,6 @@ impl From<NotProposed> for RequestError {
             NotProposed::NoSpace => Unavailable::NoSpace.into(),
             NotProposed::AtRisk => Unavailable::AtRisk.into(),
             NotProposed::LearnerBehind => Unavailable::LearnerBehind.into(),
-            NotProposed::Fixed => BadRequest::FixedMembership.into(),
         }
     }
 }

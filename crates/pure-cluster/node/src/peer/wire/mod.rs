@@ -112,7 +112,7 @@ mod tests {
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotUnderstood }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
-            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Fixed }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
             envelope(PeerMessage::MemberAddress {
                 node: NodeId(4),
                 urls: vec!["http://d:2380".into()],
@@ -166,7 +166,7 @@ mod tests {
             envelope(PeerMessage::ValueResponse { name: "name".into(), value: "value".into() }),
             envelope(PeerMessage::ReplacementRequest),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
-            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::FixedMembership)),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Shard(GroupId(300)))),
             envelope(PeerMessage::Successor {
                 node: NodeId(4),

@@ -18,7 +18,6 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index, NodeId, RequestId, Time};
-use consensus::quorum::Quorum;
 
 /// The reads that wait for a confirmation. Each belongs to an admitted request.
 #[derive(Debug, Default)]
@@ -81,7 +80,7 @@ impl QuiescentRead {
                 || confirmed.get(&node).is_some_and(|it| it.binary_search(&self.group).is_ok())
         };
         let members = replica.log.members();
-        if members.are_enough(Quorum::Lead, confirms) {
+        if members.are_enough(confirms) {
             return Some(true);
         }
         (members.votes(from) && !confirms(from)).then_some(false)
@@ -108,7 +107,7 @@ impl QuiescentReads {
         // A replica quiesces at the end of a turn only, so all reads of a group have the same position.
         for read in reads.chunk_by(|one, next| one.group == next.group).filter_map(<[_]>::first) {
             let Some(replica) = host.groups.get(read.group) else { continue };
-            let voters = replica.log.members().quorums().votes().iter().map(|(node, _)| *node);
+            let voters = replica.log.members().outgoing_voters().ids();
             for node in voters.filter(|node| *node != host.own.me) {
                 queries.entry(node).or_default().push((read.group, read.position));
             }

@@ -13,7 +13,6 @@ use crate::replica::turn::TurnContext;
 use crate::state::machine::GroupMachine;
 use base::GroupId;
 use consensus::entry::{Entry, EntryKind};
-use consensus::quorum::Quorum;
 use placement::sizing::LogRoom;
 
 impl ReplicatedLog {
@@ -71,7 +70,7 @@ impl ReplicatedLog {
 
     /// Whether a quorum without this replica is reachable and stores entries.
     fn can_others_commit(&self, turn: &TurnContext<'_>) -> bool {
-        self.members().are_enough(Quorum::Commit, |id| {
+        self.members().are_enough(|id| {
             id != self.me
                 && turn.space.follows_log(id, self.sender.group)
                 && !turn.stall.has(self.me, id)

@@ -13,7 +13,6 @@ use base::{Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::EntryKind;
 use consensus::members::{self, ChangeError};
-use consensus::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
@@ -53,12 +52,6 @@ pub(crate) fn reason_to_reject(
     body: &Bytes,
 ) -> Option<NotProposed> {
     let (node, change) = match Change::decode(body).ok()? {
-        Change::Join(_)
-        | Change::Arrive(_)
-        | Change::Reconfigure { .. }
-        | Change::Retire { .. } => {
-            return (!log.members().is_majority()).then_some(NotProposed::Fixed);
-        }
         // A repeated request changes nothing, and waits for the first one.
         Change::Promote(node) if metadata.members().is_arriving(node) => return None,
         Change::Remove { node, .. } if metadata.members().is_departing(node) => return None,
@@ -94,7 +87,7 @@ pub(crate) fn reason_to_reject(
     if !is_promotion
         && log.members().votes(node)
         && let Ok(next) = log.members().changed(change)
-        && !next.are_enough(Quorum::Commit, |id| !turn.connectivity.is_silent(turn.now, id))
+        && !next.are_enough(|id| !turn.connectivity.is_silent(turn.now, id))
     {
         return Some(NotProposed::AtRisk);
     }
@@ -108,7 +101,6 @@ pub(crate) fn reason_to_reject(
         ChangeError::UnderWay => Some(NotProposed::NotLeader),
         ChangeError::Quorum => Some(NotProposed::AtRisk),
         ChangeError::Behind(_) => Some(NotProposed::LearnerBehind),
-        ChangeError::Fixed => Some(NotProposed::Fixed),
         // Applying the change reports these, or the group does not know the node yet.
         ChangeError::Old
         | ChangeError::Known(_)

@@ -50,7 +50,6 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         token: "test".into(),
         members: specs(3),
         protocol: Some(protocol()),
-        quorums: None,
         joining: None,
         servers: Vec::new(),
         access: Default::default(),

@@ -9,9 +9,7 @@ use base::{GroupId, NodeId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Role;
 use model::servers::{Leaving, Reconfiguration};
-use node::event::{
-    Body, ChangeObstacle, Member, MemberChange, MemberError, Quorum, Response, StateQuery,
-};
+use node::event::{Body, ChangeObstacle, Member, MemberChange, MemberError, Response, StateQuery};
 use std::time::Duration;
 
 rows!(
@@ -137,7 +135,7 @@ fn a_growing_group_survives_a_loss_as_soon_as_its_leader_reports_that_it_would()
                 let Response::Shards(shards) = response else { panic!("{response:?}") };
                 let shard = shards.iter().find(|it| it.group == group).expect("it leads");
                 let remains = |node| !lost.contains(&node);
-                shard.voter_sets.iter().all(|it| it.are_enough(Quorum::Lead, remains))
+                shard.voter_sets.iter().all(|it| it.are_enough(remains))
             });
         }
     }

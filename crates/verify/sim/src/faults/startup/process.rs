@@ -50,7 +50,6 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     host.options.servers.clone_from(&settings.servers);
     host.options.listed_as = None;
     host.options.joining = None;
-    host.options.quorums = None;
     let record = StartRecord::decode(&fleet.at(node).record);
     let directory = FoundDirectory { origin: fleet.origin(node), record, is_former: false };
     let wall_ms =

@@ -15,7 +15,6 @@ use crate::record::name;
 use crate::record::timeline::{EventKind, TimelineEvent};
 use crate::record::trace::Traced;
 use base::{NodeId, Time};
-use consensus::quorum::Quorum;
 use core::time::Duration;
 use node::event::{Class, Event};
 
@@ -211,7 +210,7 @@ impl Faults<'_> {
             return healthy.len() + 1 == self.world.size();
         }
         self.world.params.faults.excess_corruption
-            || self.world.params.voters.are_enough(Quorum::Lead, |id| healthy.contains(&id))
+            || self.world.params.voters.are_enough(|id| healthy.contains(&id))
     }
 
     /// A node's disk is full, up to so many bytes, until it is freed.

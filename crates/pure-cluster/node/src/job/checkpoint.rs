@@ -315,7 +315,6 @@ mod tests {
             in_use: Default::default(),
             of_others: Vec::new(),
             is_disk_short: false,
-            is_blocking_log: false,
             spare_bytes: u64::MAX,
             move_bytes_max: u64::MAX,
             defragments: false,

@@ -299,8 +299,6 @@ impl Checkpointer {
             in_use: self.stored.value_chunks.clone(),
             of_others: others.flat_map(|it| it.values.iter().copied()).collect(),
             is_disk_short: turn.space.is_full(),
-            is_blocking_log: turn.space.has_failed(contents.group)
-                && turn.wal.is_held_back_by(contents.group),
             spare_bytes: turn.space.spare_bytes(),
             move_bytes_max: turn.space.move_bytes() / self.copies.count() as u64,
             defragments: self.defragmentation == Some(DefragStage::Choosing),

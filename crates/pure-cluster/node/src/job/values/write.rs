@@ -32,8 +32,6 @@ pub(crate) struct ValueContext {
     /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
-    /// The last attempt ran out of space, and the log cannot be trimmed without this checkpoint.
-    pub(crate) is_blocking_log: bool,
     /// The room that the disk has for second copies.
     pub(crate) spare_bytes: u64,
     /// The most bytes of old values that the disk has room to move.
@@ -101,10 +99,8 @@ impl ValueWriter {
             request_defragmentation(&values);
         }
         let mut moved = chunks_to_move(&values, self.context.move_bytes_max);
-        // Moving needs space. Trimming the log and dropping a chunk without live values need none, so a full disk does those first.
-        if self.context.is_blocking_log
-            || self.context.is_disk_short && self.lists_dead_chunks(&values, of_own_slot)
-        {
+        // Moving needs space, and dropping a chunk without live values needs none. So a full disk drops those first.
+        if self.context.is_disk_short && self.lists_dead_chunks(&values, of_own_slot) {
             self.result.has_more_to_move = !moved.is_empty();
             moved.clear();
         }

@@ -67,13 +67,19 @@ pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
 
 /// Puts a value. Only disks below the guide's size may be too small for it.
 fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcome {
+    let mut silent_rounds = 0;
     while !operator.put(store, key)? {
         require(!operator.has_guide_size, "guide", "a write was refused as full")?;
+        silent_rounds += 1;
         for node in operator.world.up() {
-            if operator.status(node)?.disk_full {
+            let status = operator.status(node)?;
+            if status.disk_full || status.disk_missing > 0 {
                 enlarge_somewhat(operator, node)?;
+                silent_rounds = 0;
             }
         }
+        let what = "writes are rejected as full, and no node reports missing space";
+        require(silent_rounds < PATIENCE / 3, "says so", what)?;
         operator.wait(3)?;
     }
     Ok(())

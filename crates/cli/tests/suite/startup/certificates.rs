@@ -2,8 +2,10 @@
 
 use super::remedies::find_command;
 use super::{assert_serves, members, wait_for_doctor, wait_until_logged, wait_until_recorded};
-use crate::harness::run;
-use crate::lifecycle::fleet::{self, Dialect, Fleet, Step};
+use crate::as_etcd::called;
+use crate::consul_link::{Host, write};
+use crate::harness::{directory, run, wait_until};
+use crate::lifecycle::fleet::{self, Dialect, Fleet, SERVER_NAME, Step};
 use crate::lifecycle::{consul, etcd, moves, trimaran, zookeeper};
 use crate::tls::certs;
 use rustix::process::Signal;
@@ -157,4 +159,64 @@ fn a_moved_member_whose_certificate_the_others_reject_reports_their_reason() {
     fleet.start_with(2, etcd::with_identity(etcd::own_server(&fleet, 2), &fleet, 2));
     let doctor = wait_for_doctor(&fleet, 2, "this member has moved");
     assert!(doctor.contains("n1 rejects it because its certificate was issued to"), "{doctor}");
+}
+
+/// The guide said to revoke the certificate of a removed server, but the symlink could not load a revocation list.
+#[test]
+#[ignore = "long"]
+fn a_removed_consul_server_with_a_revoked_certificate_stays_out() {
+    let dir = directory("tls-consul-revoked");
+    certs(&dir, &["init"]).ok();
+    let [one, two] = ["127.77.21.1", "127.77.21.2"];
+    let start = |ip: &str, name: &str| {
+        let tls = format!(
+            r#"ca_file = "ca.crt" cert_file = "{name}.crt" key_file = "{name}.key"
+            verify_incoming = true verify_server_hostname = true"#
+        );
+        write(&dir, &format!("{name}.hcl"), &tls);
+        let mut command = called("consul", &dir);
+        command.env("TRIMARAN_PEER_CRL_FILE", "crl.pem");
+        let flags = format!("-server -config-file {name}.hcl -bootstrap-expect 2");
+        Host::start_with(command, &dir, ip, &format!("{flags} -retry-join {one} -retry-join {two}"))
+    };
+    for name in ["one", "two"] {
+        certs(&dir, &["node", name, SERVER_NAME]).ok();
+    }
+    let first = start(one, "one");
+    let mut second = start(two, "two");
+    second.wait_for_status("PUT /v1/kv/k", 200);
+    first.wait_for_status(&format!("DELETE /v1/operator/raft/peer?address={two}:8300"), 200);
+    assert_eq!(second.process.wait(), Some(0));
+
+    certs(&dir, &["revoke", "two"]).ok();
+    first.stop(Signal::INT);
+    let first = start(one, "one");
+    first.wait_for_status("GET /v1/kv/k", 200);
+    let second = start(two, "two");
+    let log = || std::fs::read_to_string(&second.log).unwrap();
+    wait_until("the second server is answered", || {
+        log().to_lowercase().contains("revoked") || log().contains("ready to serve")
+    });
+    assert!(!log().contains("ready to serve"), "{}", log());
+    first.wait_for_count("/v1/status/peers", 1);
+}
+
+#[test]
+fn a_protective_variable_that_the_consul_symlink_cannot_honor_stops_the_start() {
+    let dir = directory("tls-consul-variables");
+    for (variable, why) in [
+        ("TRIMARAN_PEER_CRL_FILE", "needs TLS"),
+        ("TRIMARAN_ROOT_PASSWORD_FILE", "has no effect"),
+        ("TRIMARAN_AUDIT_LOG", "has no effect"),
+    ] {
+        let mut command = called("consul", &dir);
+        command.env(variable, "file");
+        let mut host = Host::start_with(command, &dir, "127.77.22.1", "-server -bootstrap");
+        let log = || std::fs::read_to_string(&host.log).unwrap();
+        wait_until("it starts or fails", || {
+            log().contains(why) || log().contains("ready to serve")
+        });
+        assert!(log().contains(variable), "{}", log());
+        assert_ne!(host.process.wait(), Some(0));
+    }
 }

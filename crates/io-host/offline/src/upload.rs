@@ -84,6 +84,8 @@ pub struct UploadSurvey {
     pub sizes: BTreeMap<usize, wire::DataSize>,
     /// For how many milliseconds a client may count on a lock of those sessions.
     pub lock_lifetime_ms: u64,
+    /// The lowest cluster version at which every member can read it.
+    pub needed_version: u32,
     /// What its ACLs protect. A data model with ACLs has one shard.
     protection: Option<AclCoverage>,
 }
@@ -225,6 +227,7 @@ impl SavedKeyspace {
         let mut survey = UploadSurvey::default();
         self.each_shard(|number, upload| {
             let upload = self.select(scope, number, upload)?;
+            survey.needed_version = survey.needed_version.max(upload.needed_version().0.into());
             survey.protection = Some(upload.protection());
             survey.lock_lifetime_ms = survey.lock_lifetime_ms.max(upload.lock_lifetime_ms());
             for item in upload.flat_map(|page| page.items) {

@@ -19,9 +19,19 @@ pub const ANONYMOUS: Uuid = Uuid(2);
 /// looks at each.
 pub const TOKEN_LINKS_MAX: usize = 256;
 
-/// The SHA-256 hash of a token's secret. The secret itself is never stored.
+/// The SHA-256 hash of a token's secret. Requests carry only this.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Secret(pub [u8; 32]);
+
+/// The secret of a token as clients send it. `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretText(pub String);
+
+impl core::fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("SecretText(..)")
+    }
+}
 
 /// What a rule is about.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -100,6 +110,8 @@ pub struct AclRole {
 pub struct Token {
     pub accessor: Uuid,
     pub secret: Secret,
+    /// Tools such as Terraform read the secret back, so it is stored from cluster version 3 on. Older tokens have none.
+    pub secret_text: Option<SecretText>,
     pub description: String,
     /// The ids of its policies. A request may give names instead, which the state replaces.
     pub policies: Vec<String>,

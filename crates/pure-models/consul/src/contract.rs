@@ -290,7 +290,14 @@ impl contract::Command for Command {
     }
 
     fn since(&self) -> Version {
-        match self.action {
+        match &self.action {
+            Action::Bootstrap { token, .. }
+            | Action::CloneToken { token, .. }
+            | Action::SetToken { token, .. }
+                if token.secret_text.is_some() =>
+            {
+                Version::V3
+            }
             Action::Txn { .. }
             | Action::CreateSession(_)
             | Action::DestroySession(_)

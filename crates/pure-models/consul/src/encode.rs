@@ -1,14 +1,17 @@
 //! The bytes of rows, commands, queries and responses: a tag for each variant, and then its fields in order.
 
-use crate::acl::{AclPolicy, AclRole, DefaultPolicy, Grant, Resource, Rule, Secret, Token};
+use crate::acl::{
+    AclPolicy, AclRole, DefaultPolicy, Grant, Resource, Rule, Secret, SecretText, Token,
+};
 use crate::catalog::{Check, Endpoint, Health, Monitor, Node, Service};
 use crate::presence::{AgentRun, Enrollment, HeartbeatContext, Liveness, Presence, Report, Update};
 use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
 use crate::response::{Failure, Refusal, Response};
 use crate::row::{Event, Pair, Row, Session, Value};
 use crate::uuid::Uuid;
+use alloc::string::String;
 use alloc::vec::Vec;
-use base::codec::{self, Codec, Reader};
+use base::codec::{self, Codec, Reader, Writer};
 use base::{record, variants};
 
 impl Codec for Uuid {
@@ -55,10 +58,69 @@ record! { Service {
 record! { Check {
     node, id, name, notes, status, output, service_id, service_name, service_tags, monitor
 } }
-record! { Token {
-    accessor, secret, description, policies, roles, service_identities, node_identities, is_local, created_ms, ttl_ms,
-    timer
-} }
+
+/// Bits of the byte that was the boolean `is_local` before cluster version 3. A token without its secret is encoded as it was then.
+const IS_LOCAL: u8 = 1;
+const HAS_SECRET_TEXT: u8 = 2;
+
+impl Codec for Token {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.accessor.put(out);
+        self.secret.put(out);
+        self.description.put(out);
+        for list in self.lists() {
+            list.put(out);
+        }
+        let has_text = if self.secret_text.is_some() { HAS_SECRET_TEXT } else { 0 };
+        out.put_u8(has_text | if self.is_local { IS_LOCAL } else { 0 });
+        self.created_ms.put(out);
+        self.ttl_ms.put(out);
+        self.timer.put(out);
+        if let Some(SecretText(text)) = &self.secret_text {
+            text.put(out);
+        }
+    }
+
+    fn take(reader: &mut Reader) -> codec::Read<Self> {
+        let mut token = Self {
+            accessor: Codec::take(reader)?,
+            secret: Codec::take(reader)?,
+            description: Codec::take(reader)?,
+            policies: Codec::take(reader)?,
+            roles: Codec::take(reader)?,
+            service_identities: Codec::take(reader)?,
+            node_identities: Codec::take(reader)?,
+            ..Self::default()
+        };
+        let flags = reader.u8()?;
+        if flags > IS_LOCAL | HAS_SECRET_TEXT {
+            return codec::invalid("token flags", flags);
+        }
+        token.is_local = flags & IS_LOCAL != 0;
+        token.created_ms = Codec::take(reader)?;
+        token.ttl_ms = Codec::take(reader)?;
+        token.timer = Codec::take(reader)?;
+        if flags & HAS_SECRET_TEXT != 0 {
+            token.secret_text = Some(SecretText(Codec::take(reader)?));
+        }
+        Ok(token)
+    }
+
+    fn footprint(&self) -> usize {
+        let ids = self.accessor.footprint() + self.secret.footprint();
+        let lists: usize = self.lists().into_iter().map(Codec::footprint).sum();
+        let times = self.created_ms.footprint() + self.ttl_ms.footprint() + self.timer.footprint();
+        let text = self.secret_text.as_ref().map_or(0, |it| it.0.footprint());
+        ids + self.description.footprint() + lists + self.is_local.footprint() + times + text
+    }
+}
+
+impl Token {
+    /// Its lists, in the order of their encoding.
+    const fn lists(&self) -> [&Vec<String>; 4] {
+        [&self.policies, &self.roles, &self.service_identities, &self.node_identities]
+    }
+}
 
 variants! { Health { 1 => Passing, 2 => Warning, 3 => Critical } }
 variants! { Grant { 1 => Read, 2 => Write, 3 => Deny } }

@@ -20,7 +20,7 @@ mod uuid;
 
 pub use acl::{
     ANONYMOUS, AclPolicy, AclRole, DefaultPolicy, Grant, MANAGEMENT, Resource, Rule, Secret,
-    TOKEN_LINKS_MAX, Token,
+    SecretText, TOKEN_LINKS_MAX, Token,
 };
 pub use catalog::{
     CHECKS_MAX, Check, Endpoint, Health, MEMBERS, Meta, Monitor, NODE_CHECK, NODE_MAINTENANCE,

@@ -265,3 +265,23 @@ impl Verb {
         matches!(self, Self::Set | Self::Cas | Self::Lock | Self::Unlock | Self::Register)
     }
 }
+
+impl Command {
+    /// The same command without the secret of the token that it stores, for a cluster before version 3; `None` if it has none.
+    #[must_use]
+    pub fn without_secret_text(&self) -> Option<Self> {
+        let (Action::Bootstrap { .. } | Action::CloneToken { .. } | Action::SetToken { .. }) =
+            self.action
+        else {
+            return None;
+        };
+        let mut command = self.clone();
+        if let Action::Bootstrap { token, .. }
+        | Action::CloneToken { token, .. }
+        | Action::SetToken { token, .. } = &mut command.action
+        {
+            token.secret_text.take()?;
+        }
+        Some(command)
+    }
+}

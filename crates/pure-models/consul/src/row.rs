@@ -130,6 +130,15 @@ impl Row {
         Self { key: row.key.clone(), created: row.created, modified: row.modified, value }.into()
     }
 
+    /// A token without its secret. Any other row stays as it is.
+    pub(crate) fn without_secret(row: &Arc<Self>) -> Arc<Self> {
+        let Some(token) = row.token().filter(|it| it.secret_text.is_some()) else {
+            return Arc::clone(row);
+        };
+        let value = Value::Token(Token { secret_text: None, ..token.clone() }.into());
+        Self { key: row.key.clone(), created: row.created, modified: row.modified, value }.into()
+    }
+
     /// A pair without its value. Any other row stays as it is.
     pub(crate) fn without_value(row: &Arc<Self>) -> Arc<Self> {
         let Some(pair) = row.pair().filter(|it| !it.value.is_empty()) else {

@@ -75,6 +75,7 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
+    check_version(&survey, context).await?;
     lines.extend(check_acls(args, &survey, old, &status, context).await?);
     let size = RebuildSize::of_upload(&survey);
     let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
@@ -93,6 +94,17 @@ pub(super) async fn run(
         return check_room(&order, &status, context).await;
     }
     carry_out(order, &status, context).await
+}
+
+/// Rejects a backup with data that members of the previous release could not read, as long as a rollback is possible.
+async fn check_version(survey: &UploadSurvey, context: &ClientContext) -> Result<(), Failure> {
+    let needed = survey.needed_version;
+    if needed > 1 && context.client.send(UpgradeStatusRequest {}).await?.cluster_version < needed {
+        return Err(Failure::error(format!(
+            "nothing was changed: the backup has data that needs cluster version {needed}\n  try: trimaran upgrade finish"
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses a backup whose ACLs are weaker or would protect nothing, or returns a warning. `--yes` is not enough, because every

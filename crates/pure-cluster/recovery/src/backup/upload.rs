@@ -62,6 +62,15 @@ impl ShardUpload {
         self.state.protection()
     }
 
+    /// The lowest cluster version at which every member can read it.
+    #[must_use]
+    pub fn needed_version(&self) -> model::Version {
+        match &self.state {
+            State::Consul(machine) => machine.needed_version(),
+            _ => model::Version::V1,
+        }
+    }
+
     /// That of all its pages.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {

@@ -69,6 +69,18 @@ impl contract::Change for Change {
 }
 
 impl Data {
+    /// The lowest cluster version at which every member can read all rows.
+    #[must_use]
+    pub fn needed_version(&self) -> model::Version {
+        let mut tokens = self.table.scan(crate::key::TOKENS).filter_map(|row| row.token());
+        let has_boot_ids = self.table.count(crate::key::BOOT_IDS) > 0;
+        if has_boot_ids || tokens.any(|it| it.secret_text.is_some()) {
+            model::Version::V3
+        } else {
+            model::Version::V1
+        }
+    }
+
     pub(crate) fn execute(
         &mut self,
         command: &Command,

@@ -142,6 +142,11 @@ fn fill(
             if matches!(read, Read::Keys(_)) {
                 response.rows.iter_mut().for_each(|row| *row = Row::without_value(row));
             }
+            // A caller without a token is a user, whose roles may allow only reading.
+            let may_see_secrets = permit.token().is_some() && rights.writes(Resource::Acl, "");
+            if matches!(read, Read::Tokens(_)) && !may_see_secrets {
+                response.rows.iter_mut().for_each(|row| *row = Row::without_secret(row));
+            }
             if matches!(read, Read::Agent(_)) {
                 response.rows.iter_mut().for_each(|row| *row = Row::without_tags(row));
             }

@@ -6,11 +6,11 @@ use crate::consul::reply::{Checked, bad, left_out};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use consul::{AclPolicy, AclRole, Secret, Token, Uuid};
+use consul::{AclPolicy, AclRole, Secret, SecretText, Token, Uuid};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Only a hash of a secret is stored, so it is shown only to a caller that has just made it or sent it.
+/// Shown in place of a secret that the caller may not see, or that was not stored.
 pub(super) const HIDDEN: &str = "<hidden>";
 
 /// The limit on each list of a token or a role. The state limits their sum: see [`consul::TOKEN_LINKS_MAX`].
@@ -52,6 +52,7 @@ pub(super) fn new_token(request: &Request, given: String) -> Checked<SentToken> 
     let token = Token {
         accessor: random(),
         secret: Secret::of(&secret),
+        secret_text: Some(SecretText(secret.clone())),
         created_ms: request.context.wall_ms,
         ..Token::default()
     };
@@ -72,6 +73,7 @@ pub(super) fn token(request: &Request) -> Checked<SentToken> {
     let token = Token {
         accessor: given_id(request, &fields, "AccessorID")?.unwrap_or(token.accessor),
         secret: token.secret,
+        secret_text: token.secret_text,
         description: fields.name(&["Description"])?,
         policies: links(&fields, "Policies")?,
         roles: links(&fields, "Roles")?,

@@ -31,8 +31,10 @@ impl<'a> Entries<'a> {
         }
     }
 
+    /// Shows `secret` unless the row has the stored one.
     pub(super) fn token(&self, row: &Row, secret: &str) -> Option<Json> {
         let token = row.token()?;
+        let secret = token.secret_text.as_ref().map_or(secret, |it| &it.0);
         let entry = json!({
             "AccessorID": token.accessor.to_string(), "SecretID": secret, "Description": token.description,
             "Policies": links(&self.policies, &token.policies), "Roles": links(&self.roles, &token.roles),

@@ -44,13 +44,13 @@ pub fn default_policy_warning(settings: &Settings, response: &Response) -> Optio
 
 /// Shows a token that the request has created.
 ///
-/// A repeated write gets the response of the first one, whose random secret no node has kept. A success would make a script
-/// store a placeholder as the secret.
+/// A repeated write gets the response of the first one. Before cluster version 3, no node has kept the random secret of that one,
+/// and a success would make a script store a placeholder as the secret.
 fn created_token(request: &Request, secret: String) -> impl Fn(&Response) -> Reply + use<> {
     let hash = Secret::of(&secret);
     let show = one_token(request, secret);
     move |response| match response.rows.iter().find_map(|row| row.token()) {
-        Some(token) if token.secret != hash => {
+        Some(token) if token.secret != hash && token.secret_text.is_none() => {
             let accessor = token.accessor;
             let why = format!(
                 "The token {accessor} was created, but the response with its secret was lost; try: create another one, \

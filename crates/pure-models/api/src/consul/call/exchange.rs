@@ -117,8 +117,8 @@ enum Stage {
     Lookup { token: Option<Secret>, otherwise: Option<Box<Command>>, render: Render },
     /// It says whether the timer of `found` was renewed.
     Renewal { found: Response, otherwise: Option<Box<Command>>, render: Render },
-    /// It becomes the reply, unless the cluster's version is too low for [`Action::Replace`].
-    Replacing { enroll: Box<Command>, render: Render },
+    /// It becomes the reply, unless the cluster's version is too low for the command. `fallback` is then written instead.
+    Trying { fallback: Box<Command>, render: Render },
     /// It belongs to a blocking query.
     Held(Box<Held>),
     /// It describes the cluster.
@@ -247,10 +247,10 @@ impl Exchange {
         let (stage, Served { response, freshness }) = match (take(&mut self.stage), result) {
             (Stage::Held(held), result) => return self.on_held_result(held, result),
             (
-                Stage::Replacing { enroll, render },
+                Stage::Trying { fallback, render },
                 Err(RequestError::Bad(BadRequest::NeedsUpgrade)),
             ) => {
-                return self.write(enroll, render);
+                return self.write(fallback, render);
             }
             (
                 Stage::Lookup { otherwise: Some(heartbeat), render, .. },
@@ -278,7 +278,7 @@ impl Exchange {
             Stage::Renewal { found, render, .. } if !is_refused => Step::Reply(render(&found)),
             Stage::Renewal { otherwise: Some(command), render, .. } => self.write(command, render),
             Stage::Final(render)
-            | Stage::Replacing { render, .. }
+            | Stage::Trying { render, .. }
             | Stage::Lookup { render, .. }
             | Stage::Renewal { render, .. } => Step::Reply(render(&response)),
             Stage::Removal { server, command } => {
@@ -424,7 +424,10 @@ impl Exchange {
     }
 
     fn write(&mut self, command: Box<Command>, render: Render) -> Step {
-        self.stage = Stage::Final(render);
+        self.stage = match command.without_secret_text() {
+            Some(fallback) => Stage::Trying { fallback: fallback.into(), render },
+            None => Stage::Final(render),
+        };
         Step::Write(command)
     }
 
@@ -445,7 +448,7 @@ impl Exchange {
             Action::Enroll(heartbeat) if old.is_some_and(|it| it.is_replaced_by(heartbeat)) => {
                 let action = Action::Replace(heartbeat.clone());
                 let replace = Command { token: otherwise.token, action };
-                self.stage = Stage::Replacing { enroll: otherwise, render };
+                self.stage = Stage::Trying { fallback: otherwise, render };
                 Step::Write(replace.into())
             }
             _ => self.write(otherwise, render),

@@ -78,7 +78,7 @@ fn expired_or_missing_token_is_denied() {
     let secret = site.context.secret.clone().unwrap();
     assert_eq!(site.get("acl/token/self")["Policies"][0]["Name"], "p0");
     site.context.secret = Some(root);
-    assert!(!site.get("acl/tokens").to_string().contains(&secret));
+    assert!(site.get("acl/tokens").to_string().contains(&secret));
     site.wait(3_600_000);
     for (secret, text) in [(secret, "ACL not found"), (String::new(), "Permission denied")] {
         site.context.secret = Some(secret);
@@ -243,9 +243,7 @@ fn roles_and_tokens_are_found_by_name_policy_and_role() {
     assert_eq!(site.get(&format!("acl/role/{id}")), role);
     assert_eq!(site.get(&format!("acl/roles?policy={policy}")), json!([role]));
     assert_eq!(site.get("acl/roles").as_array().unwrap().len(), 2);
-    let mut listed = token.clone();
-    listed["SecretID"] = "<hidden>".into();
-    assert_eq!(site.get(&format!("acl/tokens?role={id}")), json!([listed]));
+    assert_eq!(site.get(&format!("acl/tokens?role={id}")), json!([token]));
     assert_eq!(site.get(&format!("acl/tokens?role={id}&policy={policy}")), json!([]));
     assert_eq!(site.call("GET", &format!("acl/role/{policy}"), "").status, 404);
 }
@@ -406,6 +404,46 @@ fn a_field_that_would_have_no_effect_is_refused() {
     assert_eq!(site.send(&update, &token), token);
 }
 
+/// A management token got status 200 with the secret `<hidden>`, which Terraform and Ansible then used.
+#[test]
+fn secrets_are_shown_only_to_tokens_that_may_write_acls() {
+    let (mut site, root) = with_policies(&["acl = \"read\""]);
+    let reader = site.context.secret.replace(root.clone());
+    let token = site.put("acl/token", "{}");
+    let path = format!("acl/token/{}", text(&token["AccessorID"]));
+    let clone = site.put(&format!("{path}/clone"), "{}");
+    assert_eq!(site.put(&path, r#"{"Description":"new"}"#)["SecretID"], token["SecretID"]);
+    site.restart();
+    for created in [&token, &clone] {
+        let read = site.get(&format!("acl/token/{}", text(&created["AccessorID"])));
+        assert_eq!(read["SecretID"], created["SecretID"]);
+    }
+    assert_ne!(clone["SecretID"], token["SecretID"]);
+    assert!(site.get("acl/tokens").to_string().contains(&root));
+
+    // `None` stands for a user, whose roles may allow only reading.
+    for caller in [reader, None] {
+        site.context.secret = caller;
+        assert_eq!(site.get(&path)["SecretID"], "<hidden>");
+        let all = site.get("acl/tokens");
+        assert!(all.as_array().unwrap().iter().all(|it| it["SecretID"] == "<hidden>"), "{all}");
+    }
+}
+
+#[test]
+fn a_secret_from_before_version_3_is_stored_when_an_update_gives_it() {
+    let (mut site, root) = with_policies(&[]);
+    site.context.secret = Some(root);
+    site.version = model::Version::V2;
+    let token = site.put("acl/token", "{}");
+    assert_ne!(token["SecretID"], "<hidden>");
+    let path = format!("acl/token/{}", text(&token["AccessorID"]));
+    site.version = model::Version::V3;
+    assert_eq!(site.get(&path)["SecretID"], "<hidden>");
+    site.send(&path, &token);
+    assert_eq!(site.get(&path)["SecretID"], token["SecretID"]);
+}
+
 /// An agent repeats a write whose response was lost. The client then got status 200, and `<hidden>` as its secret.
 #[test]
 fn a_repeated_creation_of_a_token_fails_if_its_secret_is_lost() {
@@ -416,7 +454,7 @@ fn a_repeated_creation_of_a_token_fails_if_its_secret_is_lost() {
         };
         let (first, _) = write(site);
         let (_, render_again) = write(site);
-        let reply = render_again(&site.apply(&first));
+        let reply = render_again(&site.apply(&first.without_secret_text().unwrap()));
         assert_eq!(reply.status, 500, "{path}");
         assert!(text_of(&reply).contains("secret was lost"), "{path}");
     }

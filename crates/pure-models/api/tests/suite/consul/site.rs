@@ -326,6 +326,11 @@ impl Site {
                     exchange.on_result(Err(BadRequest::NeedsUpgrade.into()))
                 }
                 Step::Read { query, .. } => exchange.on_result(served(self.machine.query(&query))),
+                Step::Write(command)
+                    if model::contract::Command::since(&*command) > self.version =>
+                {
+                    exchange.on_result(Err(BadRequest::NeedsUpgrade.into()))
+                }
                 Step::Write(command) => exchange.on_result(served(self.propose(&command))),
                 Step::RemoveServer(_) => exchange.on_removed(Ok(false)),
                 Step::DescribeCluster => exchange.on_cluster(Ok(Default::default())),

@@ -149,6 +149,7 @@ pub(super) fn clone_token(
     let new = Token {
         accessor: token.accessor,
         secret: token.secret,
+        secret_text: token.secret_text.clone(),
         description: described.description.clone(),
         created_ms: token.created_ms,
         ttl_ms,
@@ -180,7 +181,8 @@ fn update_token(table: &mut Table, token: Token) -> Result<Vec<Arc<Row>>, Refusa
         return conflict("The expiration time of a token cannot be changed");
     }
     let Token { secret, created_ms, ttl_ms, timer, .. } = *old;
-    Ok(store_token(table, Token { secret, created_ms, ttl_ms, timer, ..token }))
+    let secret_text = token.secret_text.or_else(|| old.secret_text.clone());
+    Ok(store_token(table, Token { secret, secret_text, created_ms, ttl_ms, timer, ..token }))
 }
 
 fn store_token(table: &mut Table, token: Token) -> Vec<Arc<Row>> {

@@ -208,6 +208,7 @@ impl ConsulModel {
         let same_second = (new.created_ms + new.ttl_ms) / 1000 == (created_ms + ttl_ms) / 1000;
         require(new.ttl_ms == 0 || ttl_ms > 0 && same_second, CONFLICT)?;
         require([Secret::default(), secret].contains(&new.secret), CONFLICT)?;
+        new.secret_text = new.secret_text.or_else(|| old.secret_text.clone());
         Ok(self.store_token(&Token { secret, created_ms, ttl_ms, timer, ..new }))
     }
 
@@ -227,6 +228,7 @@ impl ConsulModel {
             new.description.clone_from(&token.description);
         }
         let &Token { accessor, secret, created_ms, .. } = token;
+        new.secret_text.clone_from(&token.secret_text);
         self.create_token(Token { accessor, secret, created_ms, ..new })
     }
 

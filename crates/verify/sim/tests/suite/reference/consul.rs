@@ -160,6 +160,7 @@ fn token(prng: &mut Prng) -> Token {
     Token {
         accessor: id(prng),
         secret: Secret::of(pick(prng, &SECRETS)),
+        secret_text: None,
         description: text(prng, &["", "a", "b"]),
         policies: links(prng),
         roles: links(prng),

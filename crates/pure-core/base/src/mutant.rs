@@ -367,6 +367,8 @@ mutants! {
     LastReplicaHolderRemoved,
     /// A live member is removed before other nodes have its shards.
     MemberRemovedBeforeDrain,
+    /// Removed members and merely announced peers are believed like members.
+    EveryPeerTrusted,
     /// A shard loses a replica before the node that replaces it has started.
     ReplicaDroppedBeforeSuccessor,
     /// A change of the members is acknowledged when the metadata has it, before the groups have followed.

@@ -197,6 +197,13 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("copied", format!("{files} missing copies of values were written"))
         }
         Note::Rebuild { keyspace, stage } => ("rebuild", format!("{keyspace} {stage}")),
+        Note::RemovedMemberActive { node, urls } => (
+            "removed-member-active",
+            format!(
+                "the removed member {node} at {} keeps sending and is ignored; stop it, and revoke its certificate",
+                urls.join(",")
+            ),
+        ),
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),

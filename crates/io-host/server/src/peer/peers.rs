@@ -12,7 +12,7 @@ use crate::transport::certificates::PeerTls;
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use fnv::FnvHashMap;
-use node::event::{Class, Connections};
+use node::event::{Class, Connections, Trust};
 use node::lane::boot::Peer;
 use node::peer::hello::Hello;
 use parking_lot::{Mutex, RwLock};
@@ -98,6 +98,8 @@ pub(crate) struct RemoteNode {
     pub(super) incarnation: watch::Sender<Option<Incarnation>>,
     /// Its disk according to the metadata.
     pub(super) registered: watch::Sender<Option<Incarnation>>,
+    /// How far the lane believes it.
+    trust: watch::Sender<Trust>,
     /// Set to close its connections when it is removed or its URLs change.
     retired: watch::Sender<bool>,
 }
@@ -123,7 +125,7 @@ impl RemoteNode {
         });
         let received = if member { counted.received_from(peer.id) } else { Counter::default() };
         let unresolved = if member { counted.unresolved(peer.id) } else { Gauge::default() };
-        let Peer { id, name, urls, registered } = peer;
+        let Peer { id, name, urls, registered, trust } = peer;
         // A member that has not started has no name yet, and keeps its connections when it gets one.
         let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
@@ -138,6 +140,7 @@ impl RemoteNode {
             orders: watch::Sender::new(Connections::Keep),
             incarnation: watch::Sender::new(None),
             registered: watch::Sender::new(registered),
+            trust: watch::Sender::new(trust),
             retired: watch::Sender::new(false),
         }
     }
@@ -159,6 +162,16 @@ impl RemoteNode {
         let is_other = |it: &Option<Incarnation>| it.is_some_and(|it| it != incarnation);
         // Cannot fail: `self` holds the sender.
         let _ = self.incarnation.subscribe().wait_for(is_other).await;
+    }
+
+    fn has_trust(&self, trust: Trust) -> bool {
+        *self.trust.borrow() == trust
+    }
+
+    /// Waits until it is not a member. A removed member keeps its links, over which it learns of its removal.
+    pub(super) async fn distrusted(&self) {
+        // Cannot fail: `self` holds the sender.
+        let _ = self.trust.subscribe().wait_for(|it| *it != Trust::Member).await;
     }
 
     /// Subscribes to the lane's orders for the connections.
@@ -236,7 +249,10 @@ impl PeerConnections {
                 remote.urls.iter().map(Target::url).eq(&peer.urls)
                     && !*remote.retired.borrow()
                     && remote.register(peer.registered)
+                    // It was admitted with the certificate of some member, which may have been removed since.
+                    && peer.trust != Trust::Outsider
             });
+            let trust = peer.trust;
             // Any other stays behind, and is retired.
             let same = if is_same { before.remove(&peer.id) } else { None };
             let remote = same.unwrap_or_else(|| {
@@ -245,6 +261,7 @@ impl PeerConnections {
                 let _ = self.new_peers.send(Arc::clone(&remote));
                 remote
             });
+            remote.trust.send_replace(trust);
             remotes.insert(remote.id, remote);
         }
         for remote in before.into_values() {
@@ -266,17 +283,19 @@ impl PeerConnections {
         self.remotes.read().get(&id).cloned()
     }
 
-    /// The same, unless this node knows no URL of it.
+    /// The same, if it is a member.
     pub(super) fn member(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
-        self.get(id).filter(|remote| !remote.urls.is_empty())
+        self.get(id).filter(|remote| !remote.urls.is_empty() && remote.has_trust(Trust::Member))
     }
 
-    /// Checks that the certificate is valid for node `id`. An unknown node is checked against the hosts of all known
-    /// peers.
+    /// Checks that the certificate is valid for node `id`. Any other node is checked against the hosts of the members, so
+    /// that a removed member cannot come back under a new id.
     pub(super) fn admit(&self, id: NodeId, peer: Option<&tls::Peer>) -> Result<(), String> {
         let remotes = self.remotes.read();
-        let known = remotes.get(&id).filter(|remote| !remote.urls.is_empty());
-        let candidates = known.map_or_else(|| remotes.values().collect(), |remote| vec![remote]);
+        let known =
+            remotes.get(&id).filter(|it| !it.urls.is_empty() && !it.has_trust(Trust::Outsider));
+        let members = || remotes.values().filter(|it| it.has_trust(Trust::Member)).collect();
+        let candidates = known.map_or_else(members, |remote| vec![remote]);
         let urls = candidates.into_iter().flat_map(|remote| &remote.urls);
         admission::check(peer, &self.options.tls, urls)
     }
@@ -290,7 +309,7 @@ impl PeerConnections {
         let mut remotes = self.remotes.write();
         let unknown = remotes.values().filter(|remote| remote.urls.is_empty()).count();
         (unknown < UNKNOWN_NODES_MAX).then(|| {
-            let peer = Peer::new(id, String::new(), Vec::new());
+            let peer = Peer { trust: Trust::Unknown, ..Peer::new(id, String::new(), Vec::new()) };
             let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
             Arc::clone(remotes.entry(id).or_insert(remote))
         })

@@ -108,7 +108,8 @@ impl Tunnels {
         from: SocketAddr,
     ) -> Result<(), HandshakeError> {
         let _tunnel = self.incoming.try_acquire().map_err(|_| HandshakeError::Busy)?;
-        let remote = self.peers.get(hello.node).ok_or(HandshakeError::UnknownNode(hello.node))?;
+        let remote =
+            self.peers.member(hello.node).ok_or(HandshakeError::UnknownNode(hello.node))?;
         // The node may have been unknown during the handshake, and then any member's certificate has passed.
         admission::check(connection.peer(), &self.peers.options.tls, remote.urls.iter())
             .map_err(HandshakeError::Certificate)?;
@@ -124,6 +125,7 @@ impl Tunnels {
             () = revoked(connection.peer()) => {}
             () = remote.replaced(hello.incarnation) => {}
             () = remote.retired() => {}
+            () = remote.distrusted() => {}
             _ = copy_bidirectional(&mut connection, &mut near) => {}
         }
         Ok(())

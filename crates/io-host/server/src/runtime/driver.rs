@@ -339,6 +339,11 @@ impl Driver {
             }
             Note::VersionRaised(version) => info!(%version, "the cluster version has risen"),
             Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
+            Note::RemovedMemberActive { node, urls } => warn!(
+                %node,
+                urls = urls.join(","),
+                "a removed member keeps sending and is ignored; stop it, and revoke its certificate"
+            ),
             Note::Repair(step) => {
                 let (code, step) = describe_repair(*step);
                 info!(code, step, "the cluster repairs itself");

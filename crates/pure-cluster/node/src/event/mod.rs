@@ -4,6 +4,7 @@ mod client;
 mod start_status;
 
 use crate::job::{Job, JobDone, JobKind};
+pub use crate::peer::trust::Trust;
 pub use crate::request::response::{
     BlockedChange, ChangeObstacle, Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load,
     MoveObstacle, NO_TERM, Queues, Response, Served, ShardName, ShardStatus, StalledMove, Status,
@@ -233,13 +234,15 @@ pub struct Peer {
     pub urls: Vec<String>,
     /// Its disk, if this node's metadata has registered one.
     pub registered: Option<Incarnation>,
+    /// How far this node believes it.
+    pub trust: Trust,
 }
 
 impl Peer {
-    /// A peer without a registered disk.
+    /// A member without a registered disk.
     #[must_use]
     pub const fn new(id: NodeId, name: String, urls: Vec<String>) -> Self {
-        Self { id, name, urls, registered: None }
+        Self { id, name, urls, registered: None, trust: Trust::Member }
     }
 }
 
@@ -423,6 +426,13 @@ pub enum Note {
         node: NodeId,
         /// Its name.
         name: String,
+    },
+    /// A removed member has ignored the notices of its removal, and keeps sending. Its messages are dropped.
+    RemovedMemberActive {
+        /// Its id.
+        node: NodeId,
+        /// Its last peer URLs.
+        urls: Vec<String>,
     },
     /// The members of a group changed.
     Members {

@@ -3,8 +3,9 @@
 use super::Lane;
 use crate::control::failure_detector::on_liveness_query;
 use crate::control::membership::is_excluded_from_default;
+use crate::control::membership::trust::{of_announced, trust_in};
 use crate::control::shards::is_stale_sender;
-use crate::event::{Action, Class, Note};
+use crate::event::{Action, Class, Note, Trust};
 use crate::host::groups::Selection;
 use crate::host::space;
 use crate::host::status::on_leaders_query;
@@ -33,14 +34,16 @@ impl Lane {
         };
         self.detector.on_frame(now, from, out);
         self.control.membership.on_frame(&self.host, from);
-        if !self.host.net.peers.has(from) {
+        let trust = trust_in(&self.host, from);
+        let count = envelopes.len();
+        envelopes.retain(|it| trust.may_send(it.group, &it.message));
+        if envelopes.len() < count {
             out.push(dropped("not a member"));
-            // The sender may have joined while this node was away, or may have been removed.
-            envelopes.retain(|it| {
-                matches!(
-                    it.message,
-                    PeerMessage::MemberAddress { .. } | PeerMessage::VerifyRemoval { .. }
-                )
+        }
+        if trust == Trust::Outsider {
+            // Its own timeline may have been dropped. It sends that again if the two contradict each other.
+            self.host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
+                replica.send_timeline(turn, from, Class::Urgent);
             });
         }
         for envelope in envelopes {
@@ -89,7 +92,9 @@ impl Lane {
             PeerMessage::Headroom(headroom) => space::on_headroom(host, now, from, headroom, out),
             PeerMessage::Stamp(stamp) => detector.on_stamp(&mut host.net, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
-                if node != host.own.me && !host.net.peers.has(node) {
+                let is_gone = host.metadata().is_some_and(|it| it.members().gone(node).is_some());
+                let is_news = node != host.own.me && !is_gone && !host.net.peers.has(node);
+                if is_news && of_announced(host) != Trust::Unknown {
                     host.net.peers.on_member_address(node, urls);
                 }
             }

@@ -4,7 +4,7 @@
 //! log, may not know the present leader and would never catch up. So announced and remembered addresses count too,
 //! until the metadata has caught up.
 
-use crate::event::Peer;
+use crate::event::{Peer, Trust};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,17 +20,19 @@ pub(crate) struct PeerRef<'a> {
     pub(crate) name: &'a str,
     pub(crate) urls: &'a [String],
     pub(crate) registered: Option<Incarnation>,
+    pub(crate) trust: Trust,
 }
 
 impl<'a> From<&'a Member> for PeerRef<'a> {
     fn from(member: &'a Member) -> Self {
-        Self { id: member.id, name: &member.name, urls: &member.peer_urls, registered: None }
+        let Member { id, name, peer_urls, .. } = member;
+        Self { id: *id, name, urls: peer_urls, registered: None, trust: Trust::Member }
     }
 }
 
 impl<'a> From<&'a Peer> for PeerRef<'a> {
-    fn from(Peer { id, name, urls, registered }: &'a Peer) -> Self {
-        Self { id: *id, name, urls, registered: *registered }
+    fn from(Peer { id, name, urls, registered, trust }: &'a Peer) -> Self {
+        Self { id: *id, name, urls, registered: *registered, trust: *trust }
     }
 }
 
@@ -47,6 +49,7 @@ impl From<PeerRef<'_>> for Peer {
             name: peer.name.into(),
             urls: peer.urls.to_vec(),
             registered: peer.registered,
+            trust: peer.trust,
         }
     }
 }
@@ -97,9 +100,15 @@ impl Peers {
         self.announced.is_empty() && known.values().eq(self.known.values())
     }
 
-    /// Sets the peers to `known` plus the announced ones. Returns the new list if it changed.
-    pub(crate) fn replace(&mut self, known: BTreeMap<NodeId, Peer>) -> Option<Vec<Peer>> {
-        self.announced.retain(|id, _| !known.contains_key(id));
+    /// Sets the peers to `known` plus the announced ones, which get the trust `of_announced`. They are forgotten if that is
+    /// [`Trust::Unknown`]. Returns the new list if it changed.
+    pub(crate) fn replace(
+        &mut self,
+        known: BTreeMap<NodeId, Peer>,
+        of_announced: Trust,
+    ) -> Option<Vec<Peer>> {
+        self.announced.retain(|id, _| !known.contains_key(id) && of_announced != Trust::Unknown);
+        self.announced.values_mut().for_each(|it| it.trust = of_announced);
         let mut all = known;
         all.extend(self.announced.clone());
         let changed = all != self.known;
@@ -120,11 +129,22 @@ mod tests {
     #[test]
     fn a_peer_missing_from_the_metadata_is_kept_until_the_metadata_lists_it() {
         let mut peers = Peers::new(vec![peer(1).1]);
-        assert_eq!(peers.replace([peer(1)].into()), None, "no news");
+        assert_eq!(peers.replace([peer(1)].into(), Trust::Announced), None, "no news");
         peers.on_member_address(NodeId(2), peer(2).1.urls);
         assert!(!peers.has(NodeId(2)));
-        assert_eq!(peers.replace([peer(1)].into()).map(|all| all.len()), Some(2));
-        assert_eq!(peers.replace([peer(1), peer(2)].into()), None);
-        assert_eq!(peers.replace([peer(1)].into()).map(|all| all.len()), Some(1));
+        assert_eq!(peers.replace([peer(1)].into(), Trust::Announced).map(|all| all.len()), Some(2));
+        assert_eq!(peers.replace([peer(1), peer(2)].into(), Trust::Announced), None);
+        assert_eq!(peers.replace([peer(1)].into(), Trust::Announced).map(|all| all.len()), Some(1));
+    }
+
+    #[test]
+    fn announcements_are_forgotten_once_the_node_follows_a_known_leader() {
+        let mut peers = Peers::new(vec![peer(1).1]);
+        peers.on_member_address(NodeId(2), peer(2).1.urls);
+        peers.replace([peer(1)].into(), Trust::Announced);
+        assert_eq!(peers.get(NodeId(2)).map(|it| it.trust), Some(Trust::Announced));
+        peers.replace([peer(1)].into(), Trust::Unknown);
+        assert_eq!(peers.replace([peer(1)].into(), Trust::Announced), None);
+        assert!(!peers.has(NodeId(2)));
     }
 }

@@ -45,6 +45,8 @@ pub(crate) struct Outgoing {
     /// The open frames, sorted by peer and connection class.
     frames: Vec<Frame>,
     full: Vec<Frame>,
+    /// The peers that may only learn that they were removed. Other messages to them are dropped.
+    pub(crate) removed: Vec<NodeId>,
 }
 
 /// The receiver, the connection class and the bytes.
@@ -122,6 +124,9 @@ impl Outgoing {
         to: NodeId,
         message: PeerMessage,
     ) {
+        if self.removed.contains(&to) && !super::trust::is_for_removed(&message) {
+            return;
+        }
         let place = self.frame(to, class);
         let Some((.., frame)) = self.frames.get_mut(place) else { return };
         let Sender { group, era, incarnation } = sender;

@@ -28,10 +28,7 @@ impl Replica {
             }
             PeerMessage::Acknowledged(it) => return self.on_acknowledged(turn, from, it),
             PeerMessage::RolledBack { ballot } => self.on_rolled_back(turn, ballot),
-            message => {
-                self.send_timeline_to_non_member(turn, from);
-                self.dispatch(turn, from, incarnation, message);
-            }
+            message => self.dispatch(turn, from, incarnation, message),
         }
         None
     }

@@ -140,22 +140,13 @@ impl Replica {
     }
 
     /// A connection delivers in order, so the peer compares timelines before it handles what follows on this one.
-    pub(super) fn send_timeline(&self, turn: &mut TurnContext<'_>, peer: NodeId, class: Class) {
+    pub(crate) fn send_timeline(&self, turn: &mut TurnContext<'_>, peer: NodeId, class: Class) {
         let message = PeerMessage::Timeline(self.timeline());
         turn.outgoing.send_over(class, self.log.sender, peer, message);
     }
 
-    /// Shows the timeline to a node that takes itself for a member, if this one knows no other voter. That node's own
-    /// timeline was dropped, because it came from a non-member; it sends it again if the two contradict each other.
-    pub(super) fn send_timeline_to_non_member(&self, turn: &mut TurnContext<'_>, peer: NodeId) {
-        let is_alone = self.log.sender.group == GroupId::METADATA && self.is_sole_voter();
-        if is_alone && !self.log.participants().contains(&peer) {
-            self.send_timeline(turn, peer, Class::Urgent);
-        }
-    }
-
     /// A replica under repair knows that its configuration may be an old one.
-    fn is_sole_voter(&self) -> bool {
+    pub(crate) fn is_sole_voter(&self) -> bool {
         self.healing.is_none() && self.log.members().voters() == [self.log.me]
     }
 

@@ -49,6 +49,7 @@ mod sick;
 mod space;
 mod stall;
 mod suspicion;
+mod trust;
 mod turnover;
 mod upgrade;
 mod upkeep;

@@ -52,10 +52,19 @@ impl World {
             actions.drain(..).for_each(|action| self.perform(node, process, action));
             self.actions = actions;
             self.check_state(node);
+            self.attack(node);
         }
         match pending_crash {
             Some((crash, _)) => self.crash_now(node, crash),
             None => self.hosts.arm(&mut self.scheduler, node),
+        }
+    }
+
+    fn attack(&mut self, node: usize) {
+        let now = self.now();
+        let Some(lane) = &self.hosts.at(node).lane else { return };
+        for frame in self.ex_members.frames(node, lane, now, now + self.params.election / 4) {
+            self.deliver(node, frame);
         }
     }
 
@@ -84,6 +93,7 @@ impl World {
             }
             Action::Job(work) => self.disks().schedule_job(node, process, work),
             Action::Send { to, class, frame } => {
+                self.violations.extend(self.ex_members.check(node, to, &frame));
                 let Some(&to) = self.hosts.nodes.get(&to) else { return };
                 let link = Link { from: node, to };
                 match self.connections() {

@@ -15,8 +15,9 @@ mod obstacles;
 pub(super) mod promotion;
 pub(crate) mod readiness;
 pub(super) mod replies;
+pub(crate) mod trust;
 
-use crate::event::{Action, Halt, Member, Note, Peer};
+use crate::event::{Action, Halt, Member, Note, Peer, Trust};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::peer::addresses::PeerRef;
@@ -40,6 +41,9 @@ use metadata::state::{DesiredMembers, MemberRole, Metadata};
 /// How many election timeouts a removed node that does not vote in `default` waits for that group's notice.
 const NOTICE_ELECTIONS: u32 = 20;
 
+/// A removed member that is heard in so many ticks is reported. One that cooperates stops after a few.
+const IGNORED_NOTICES_MAX: u32 = 100;
+
 /// After so many election timeouts without a step, a move is reported as stalled.
 const STALLED_MOVE_ELECTIONS: u32 = 20;
 /// After a move has waited so many election timeouts, a retired voter leaves the shard before its successor votes.
@@ -54,6 +58,9 @@ pub(crate) struct MembershipReconciler {
     reconciled: Index,
     /// Removed members that were heard since the last tick, with the nonce of their question.
     former_members: BTreeMap<NodeId, u64>,
+    /// For each of those that no group needs, in how many ticks it was heard. Only members that the metadata remembers as
+    /// removed are kept.
+    ticks_after_removal: BTreeMap<NodeId, u32>,
     /// The nodes that repair their replica of `default`, and when each last asked for its position.
     repairing: BTreeMap<NodeId, Time>,
     /// An unverified message has claimed since the last tick that this node was removed.
@@ -72,6 +79,7 @@ impl MembershipReconciler {
     /// Updates the peers, and takes one step in each group whose members differ from the metadata.
     pub(super) fn reconcile(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         self.update_peers(host, out);
+        self.report_active_removed(host, out);
         self.check_repairing_standbys(host, now);
         let reports = core::mem::replace(&mut self.reports_changes, true);
         let Some(metadata) = host.metadata() else { return };
@@ -193,8 +201,18 @@ impl MembershipReconciler {
             let participants = host.groups.awake().flat_map(|it| it.log.participants());
             for id in participants.chain(self.former_members.keys().copied()) {
                 if let Some(urls) = metadata.members().gone(id) {
-                    known.entry(id).or_insert(PeerRef { id, name: "", urls, registered: None });
+                    let trust = Trust::Removed;
+                    known.entry(id).or_insert(PeerRef {
+                        id,
+                        name: "",
+                        urls,
+                        registered: None,
+                        trust,
+                    });
                 }
+            }
+            for peer in known.values_mut().filter(|it| metadata.members().gone(it.id).is_some()) {
+                peer.trust = trust::of_former_member(host, peer.id);
             }
         }
         known.remove(&host.own.me);
@@ -206,7 +224,27 @@ impl MembershipReconciler {
                 Action::Note(Note::MemberRemoved { node: it.id, name: it.name.clone() })
             }));
             let known = known.into_iter().map(|(id, peer)| (id, peer.into())).collect();
-            out.extend(host.net.peers.replace(known).map(Action::Peers));
+            let of_announced = trust::of_announced(host);
+            out.extend(host.net.peers.replace(known, of_announced).map(Action::Peers));
+            let is_removed = |id: &NodeId| trust::trust_in(host, *id) == Trust::Removed;
+            host.net.outgoing.removed = host.net.peers.ids().filter(is_removed).collect();
+        }
+    }
+
+    /// Reports once that a removed member keeps sending, because its certificate should then be revoked.
+    fn report_active_removed(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
+        let Some(members) = host.metadata().map(Metadata::members) else { return };
+        self.ticks_after_removal.retain(|node, _| members.gone(*node).is_some());
+        for node in self.former_members.keys().copied() {
+            if trust::trust_in(host, node) == Trust::Removed
+                && let Some(urls) = members.gone(node)
+            {
+                let ticks = self.ticks_after_removal.entry(node).or_default();
+                *ticks = ticks.saturating_add(1);
+                if *ticks == IGNORED_NOTICES_MAX {
+                    out.push(Action::Note(Note::RemovedMemberActive { node, urls: urls.clone() }));
+                }
+            }
         }
     }
 

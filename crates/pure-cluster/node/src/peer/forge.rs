@@ -1,0 +1,31 @@
+//! Builds the frames that a hostile peer would send, for the simulator and for tests.
+
+use super::wire::{self, CallId, GroupMessage, PeerMessage};
+use crate::request::Request;
+use crate::request::forwarding::encode_request;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{Era, GroupId, Incarnation, Index, NodeId, Time};
+use bytes::Bytes;
+
+/// A frame that announces a member at this peer URL.
+#[must_use]
+pub fn announcement(node: NodeId, url: String) -> Bytes {
+    frame(GroupId::METADATA, PeerMessage::MemberAddress { node, urls: Vec::from([url]) })
+}
+
+/// A frame that forwards a request for `default`; `None` if such a request cannot be forwarded. A response contains the eight
+/// bytes of `marker` in little-endian order.
+#[must_use]
+pub fn request(request: &Request, marker: u64, number: u64) -> Option<Bytes> {
+    let body = encode_request(request, Time::ZERO, Index::ZERO)?;
+    let call_id = CallId { process: marker, number };
+    Some(frame(GroupId::DEFAULT, PeerMessage::RemoteRequest { call_id, process: 0, body }))
+}
+
+fn frame(group: GroupId, message: PeerMessage) -> Bytes {
+    let mut frame = wire::begin_frame();
+    let envelope = GroupMessage { group, era: Era(1), incarnation: Incarnation(1), message };
+    wire::put_envelope(&mut frame, &envelope);
+    frame.into()
+}

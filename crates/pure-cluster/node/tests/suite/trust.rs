@@ -1,0 +1,75 @@
+//! A peer is believed only while it is a member. In 0.2.0, a removed member that kept sending could still read and write as
+//! root, and so could any id that it had announced.
+
+use crate::harness::{Cluster, get, plain};
+use crate::scaling::wait;
+use base::NodeId;
+use model::Consistency;
+use node::event::{Body, Event, MemberChange, Note};
+use node::peer::forge;
+use std::time::Duration;
+
+const ALIAS: NodeId = NodeId(0xa11a5);
+const MARKER: u64 = 0x5eed_bad0_5eed_bad0;
+
+/// Keeps announcing [`ALIAS`] and requesting a key from the first node. Returns whether that node has responded.
+fn is_served(cluster: &mut Cluster, from: NodeId, ticks: u64) -> bool {
+    cluster.traffic = Some(Vec::new());
+    for _ in 0..ticks {
+        let read = get("secret", Consistency::EVENTUAL);
+        let request = forge::request(&read, MARKER, cluster.now.0).unwrap();
+        for frame in [forge::announcement(ALIAS, "http://alias:2380".into()), request] {
+            cluster.step(0, Event::Frame { from, frame });
+        }
+        wait(cluster, Duration::from_millis(50));
+    }
+    let traffic = cluster.traffic.take().unwrap();
+    traffic.iter().any(|frame| frame.windows(8).any(|it| it == MARKER.to_le_bytes()))
+}
+
+/// Kills a member before its removal, so that only the forged frames come from it.
+fn remove_last(cluster: &mut Cluster) -> NodeId {
+    let last = cluster.nodes.len() - 1;
+    let id = cluster.nodes[last].as_ref().unwrap().me;
+    assert!(is_served(cluster, id, 4), "a member may forward requests");
+    cluster.kill(last);
+    cluster.put(0, "secret", "value");
+    cluster.answer(0, plain(Body::ChangeMembers(MemberChange::Remove(id))));
+    wait(cluster, Duration::from_secs(2));
+    id
+}
+
+#[test]
+fn a_removed_member_that_keeps_sending_is_ignored_and_reported_once() {
+    let mut cluster = Cluster::new();
+    cluster.put(0, "secret", "value");
+    let removed = remove_last(&mut cluster);
+    assert!(!is_served(&mut cluster, removed, 600));
+    let is_report = |it: &&(usize, Note)| matches!(it.1, Note::RemovedMemberActive { node, .. } if node == removed);
+    assert_eq!(cluster.notes.iter().filter(is_report).count(), 1);
+}
+
+#[test]
+fn an_id_that_a_member_has_announced_is_not_served_before_or_after_its_removal() {
+    let mut cluster = Cluster::new();
+    cluster.put(0, "secret", "value");
+    assert!(!is_served(&mut cluster, ALIAS, 20));
+    remove_last(&mut cluster);
+    assert!(!is_served(&mut cluster, ALIAS, 20));
+    assert!(!cluster.peers[0].contains(&ALIAS));
+}
+
+#[test]
+fn a_node_without_a_leader_links_to_an_announced_peer_but_does_not_serve_it() {
+    let mut cluster = Cluster::new();
+    cluster.put(0, "secret", "value");
+    cluster.kill(1);
+    cluster.kill(2);
+    assert!(!is_served(&mut cluster, ALIAS, 100));
+    assert!(cluster.peers[0].contains(&ALIAS));
+
+    cluster.start(1);
+    cluster.put(0, "secret", "value");
+    wait(&mut cluster, Duration::from_secs(1));
+    assert!(!cluster.peers[0].contains(&ALIAS));
+}

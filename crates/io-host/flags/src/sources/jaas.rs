@@ -1,15 +1,23 @@
-//! Reads the SASL users from a JAAS file.
+//! Reads the SASL users from a JAAS file. The grammar is that of `javax.security.auth.login.Configuration`:
+//!
+//! ```text
+//! file    = section*
+//! section = NAME "{" module* "}" ";"
+//! module  = CLASS FLAG (KEY "=" VALUE)* ";"
+//! ```
+//!
+//! Anything else rejects the whole file, as in Java. Skipping unknown syntax would be unsafe: `#` does not start a comment
+//! here, so a user that the operator meant to disable could still log in.
 
 use std::collections::BTreeMap;
 
-enum Token {
-    /// A word, or a string without its quotes.
-    Text(String),
-    /// One of [`SIGNS`].
-    Sign(char),
-}
+const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
-const SIGNS: [char; 4] = ['{', '}', '=', ';'];
+/// A login module in a section.
+struct Module {
+    class: String,
+    options: BTreeMap<String, String>,
+}
 
 /// The system properties that change what a file means.
 #[derive(Default)]
@@ -29,26 +37,18 @@ impl std::fmt::Debug for Selection {
 
 /// Returns the passwords by user. An error never quotes the file.
 pub(crate) fn parse(text: &str, selection: &Selection) -> Result<BTreeMap<String, String>, String> {
-    let tokens = tokens(text).ok_or("a string or a comment has no end")?;
+    let mut sections = Parser { text, rest: text }.sections()?;
+    // The users of other sections, such as QuorumServer, are not clients.
     let wanted = selection.section.as_deref().unwrap_or("Server");
     let mut users = BTreeMap::<String, String>::new();
-    // The users of other sections, such as QuorumServer, are not clients.
-    let mut is_for_clients = true;
-    for window in tokens.windows(3) {
-        match window {
-            [Token::Text(section), Token::Sign('{'), _] => is_for_clients = section == wanted,
-            [Token::Sign('{' | ';'), Token::Text(module), _]
-                if is_for_clients && module.ends_with(".Krb5LoginModule") =>
-            {
-                return Err(format!(
-                    "the section {wanted} asks for Kerberos, which is not supported; use DigestLoginModule or client certificates"
-                ));
-            }
-            [Token::Text(key), Token::Sign('='), Token::Text(password)] if is_for_clients => {
-                let name = key.strip_prefix("user_");
-                users.extend(name.map(|name| (name.to_owned(), password.clone())));
-            }
-            _ => {}
+    for module in sections.remove(wanted).unwrap_or_default() {
+        if module.class.ends_with(".Krb5LoginModule") {
+            return Err(format!(
+                "the section {wanted} asks for Kerberos, which is not supported; use DigestLoginModule or client certificates"
+            ));
+        }
+        for (key, password) in module.options {
+            users.extend(key.strip_prefix("user_").map(|name| (name.to_owned(), password)));
         }
     }
     // Java would expand it. Taken literally, it is a password that anybody can guess.
@@ -64,44 +64,140 @@ pub(crate) fn parse(text: &str, selection: &Selection) -> Result<BTreeMap<String
     Ok(users)
 }
 
-fn tokens(text: &str) -> Option<Vec<Token>> {
-    let mut tokens = Vec::new();
-    let mut rest = text.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let after_first = rest.strip_prefix(first)?;
-        let tail = if let Some(comment) = rest.strip_prefix("/*") {
-            comment.split_once("*/")?.1
-        } else if rest.starts_with("//") {
-            rest.split_once('\n').map_or("", |(_, tail)| tail)
-        } else if SIGNS.contains(&first) {
-            tokens.push(Token::Sign(first));
-            after_first
-        } else if matches!(first, '"' | '\'') {
-            let (string, tail) = quoted(after_first, first)?;
-            tokens.push(Token::Text(string));
-            tail
-        } else {
-            let end = rest.find(|it: char| it.is_whitespace() || SIGNS.contains(&it));
-            let (word, tail) = rest.split_at(end.unwrap_or(rest.len()));
-            tokens.push(Token::Text(word.to_owned()));
-            tail
-        };
-        rest = tail.trim_start();
-    }
-    Some(tokens)
+struct Parser<'a> {
+    text: &'a str,
+    /// The part of `text` that has not been read yet.
+    rest: &'a str,
 }
 
-/// The string up to the closing `quote`, and the text after that.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let mut string = String::new();
-    let mut chars = text.chars();
-    loop {
-        match chars.next()? {
-            '\\' => string.push(chars.next()?),
-            end if end == quote => return Some((string, chars.as_str())),
-            other => string.push(other),
+impl Parser<'_> {
+    fn sections(&mut self) -> Result<BTreeMap<String, Vec<Module>>, String> {
+        let mut sections = BTreeMap::new();
+        while self.peek()?.is_some() {
+            let name = self.value("a section name")?;
+            if sections.contains_key(&name) {
+                return Err(self.error("a section name that has not been used yet"));
+            }
+            self.expect('{')?;
+            let mut modules = Vec::new();
+            while !self.accept('}')? {
+                modules.push(self.module()?);
+            }
+            self.expect(';')?;
+            sections.insert(name, modules);
+        }
+        Ok(sections)
+    }
+
+    fn module(&mut self) -> Result<Module, String> {
+        let class = self.value("a login module or `}`")?;
+        let expected = "required, requisite, sufficient or optional";
+        if !CONTROL_FLAGS.contains(&self.value(expected)?.to_ascii_lowercase().as_str()) {
+            return Err(self.error(expected));
+        }
+        let mut options = BTreeMap::new();
+        while !self.accept(';')? {
+            let key = self.value("an option or `;`")?;
+            self.expect('=')?;
+            options.insert(key, self.value("a value in double quotes")?);
+        }
+        Ok(Module { class, options })
+    }
+
+    /// Skips whitespace and comments, and returns the next character.
+    fn peek(&mut self) -> Result<Option<char>, String> {
+        loop {
+            self.rest = self.rest.trim_start_matches(|it| it <= ' ');
+            if let Some(comment) = self.rest.strip_prefix("/*") {
+                self.rest = comment
+                    .split_once("*/")
+                    .ok_or_else(|| self.error("a comment that ends with `*/`"))?
+                    .1;
+            } else if self.rest.starts_with("//") {
+                self.rest = self.rest.trim_start_matches(|it| !matches!(it, '\n' | '\r'));
+            } else {
+                return Ok(self.rest.chars().next());
+            }
         }
     }
+
+    fn accept(&mut self, sign: char) -> Result<bool, String> {
+        self.peek()?;
+        let Some(rest) = self.rest.strip_prefix(sign) else { return Ok(false) };
+        self.rest = rest;
+        Ok(true)
+    }
+
+    fn expect(&mut self, sign: char) -> Result<(), String> {
+        if self.accept(sign)? { Ok(()) } else { Err(self.error(&format!("`{sign}`"))) }
+    }
+
+    /// Reads a word or a quoted string. Java takes a leading digit, dot or dash for the start of a number, which is neither.
+    fn value(&mut self, expected: &str) -> Result<String, String> {
+        let starts_word =
+            |it: char| it.is_ascii_alphabetic() || matches!(it, '$' | '_' | '*' | '\u{a0}'..);
+        if self.accept('"')? {
+            return self.quoted().ok_or_else(|| self.error("a closing `\"` on the same line"));
+        }
+        if !self.rest.starts_with(starts_word) {
+            return Err(self.error(expected));
+        }
+        let end = self.rest.find(|it| !starts_word(it) && !matches!(it, '0'..='9' | '.' | '-'));
+        let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
+        self.rest = rest;
+        Ok(word.into())
+    }
+
+    /// Reads the rest of a string whose opening quote has been read.
+    fn quoted(&mut self) -> Option<String> {
+        let mut string = String::new();
+        let mut chars = self.rest.chars();
+        loop {
+            match chars.next()? {
+                '"' => break,
+                '\n' | '\r' => return None,
+                '\\' => string.push(unescape(&mut chars)?),
+                other => string.push(other),
+            }
+        }
+        self.rest = chars.as_str();
+        Some(string)
+    }
+
+    /// Names only the line, because the text may be a password.
+    fn error(&self, expected: &str) -> String {
+        let line = 1 + self.text.matches('\n').count() - self.rest.matches('\n').count();
+        let hint = if self.rest.starts_with('#') {
+            "; `#` does not start a comment in a JAAS file, so use `//`"
+        } else {
+            ""
+        };
+        format!("line {line}: expected {expected}{hint}")
+    }
+}
+
+/// Decodes the escape sequence after a backslash.
+fn unescape(chars: &mut std::str::Chars<'_>) -> Option<char> {
+    let first = chars.next()?;
+    if let Some(mut code) = first.to_digit(8) {
+        // An octal escape is at most \377.
+        for _ in 0..if code < 4 { 2 } else { 1 } {
+            let Some(digit) = chars.clone().next().and_then(|it| it.to_digit(8)) else { break };
+            chars.next();
+            code = code * 8 + digit;
+        }
+        return char::from_u32(code);
+    }
+    Some(match first {
+        'a' => '\x07',
+        'b' => '\x08',
+        'f' => '\x0c',
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'v' => '\x0b',
+        other => other,
+    })
 }
 
 #[cfg(test)]
@@ -129,9 +225,42 @@ mod tests {
     }
 
     #[test]
-    fn an_unterminated_file_and_a_password_that_is_empty_or_a_property_are_rejected() {
-        for text in ["Server { user_a=\"b", "user_a=b /*", "user_a=''", "user_a='${secret}'"] {
-            assert!(parse(text, &Selection::default()).is_err(), "{text}");
+    fn escapes_in_a_password_are_decoded_as_in_java() {
+        let text = r#"Server { a.Module REQUIRED "user_a@b"="\t\101\477\q\\"; };"#;
+        let users = parse(text, &Selection::default());
+        assert_eq!(users, Ok([("a@b".into(), "\tA'7q\\".into())].into()));
+    }
+
+    /// Unknown syntax used to be skipped, so a user behind `#` could log in.
+    #[test]
+    fn a_syntax_error_rejects_the_file_and_names_only_its_line() {
+        for line in [
+            "# user_old=\"secret\"; };",
+            "#user_old=\"secret\"; };",
+            "-- user_old=\"secret\"; };",
+            "; user_old=\"secret\"; };",
+            "user_old=\"secret\" };",
+            "user_old=\"secret\"; }",
+            "user_old='secret'; };",
+            "user_old=1secret; };",
+            "user_old=secret!; };",
+            "user_old=\"secret; };\n\"; };",
+            "; }; user_old=\"secret\";",
+            "; }; Server { a.Module required user_old=\"secret\"; };",
+            "; a.Module maybe user_old=\"secret\"; };",
+            "; }; /* secret",
+        ] {
+            let text = format!("Server {{ a.Module required user_ann=\"a\"\n{line}");
+            let error = parse(&text, &Selection::default()).unwrap_err();
+            assert!(error.starts_with("line 2: ") && !error.contains("secret"), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_password_that_is_empty_or_a_property_is_rejected() {
+        for password in ["", "${secret}"] {
+            let text = format!("Server {{ a.Module required user_a=\"{password}\"; }};");
+            assert!(parse(&text, &Selection::default()).unwrap_err().contains("password"));
         }
     }
 }

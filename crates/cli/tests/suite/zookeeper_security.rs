@@ -147,3 +147,41 @@ fn an_ensemble_uses_pkcs12_stores_for_its_clients_and_its_quorum() {
     runtime.block_on(ping(secure2, None)).unwrap_err();
     assert!(!fs::read_to_string(home.join("1/log")).unwrap().contains("changeit"));
 }
+
+/// An anonymous client could set a hard limit that blocked the owner's writes, and that the owner could not lift.
+#[test]
+fn only_an_administrator_of_a_subtree_can_limit_it() {
+    const LIMITS: &str = "/zookeeper/quota/app/zookeeper_limits";
+    let server = Server::start("quota-admin", "", &[]);
+    let mut ann = log_in(server.connect(), "ann", "pw").unwrap();
+    let of_ann = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("sasl"), string("ann")].concat();
+    ann.call(1, &[&string("/app"), &string(""), &of_ann, &[0; 4]]).unwrap();
+    ann.set("/zookeeper/quota/app", "").unwrap();
+
+    let mut anonymous = server.connect();
+    assert_eq!(anonymous.set(LIMITS, "countHardLimit=1"), Err(NO_AUTH));
+    ann.set("/app/a", "").unwrap();
+    ann.set(LIMITS, "countHardLimit=2").unwrap();
+    assert_eq!(anonymous.call(2, &[&string(LIMITS), &NULL]), Err(NO_AUTH));
+    assert_eq!(ann.set("/app/b", ""), Err(-125), "QuotaExceeded");
+}
+
+/// `#` does not start a comment in a JAAS file, and the user behind it could log in.
+#[test]
+fn a_jaas_file_with_a_user_behind_a_hash_is_rejected() {
+    let dir = directory("jaas-hash");
+    fs::create_dir_all(&dir).unwrap();
+    let jaas = dir.join("jaas");
+    fs::write(&jaas, "Server { a.Module required user_ann=pw\n# user_old=pw\n; };").unwrap();
+    let data = dir.join("data");
+    let found = run(&[
+        "doctor",
+        "--",
+        "server",
+        "--data-dir",
+        text(&data),
+        "--zookeeper-sasl-users",
+        text(&jaas),
+    ]);
+    assert!(found.code != Some(0) && found.out.contains("line 2"), "{found:?}");
+}

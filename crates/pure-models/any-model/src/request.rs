@@ -122,6 +122,10 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.since())
     }
 
+    fn upgrade(&mut self, version: Version) {
+        each!(Command(it) = self => it.upgrade(version));
+    }
+
     fn needed_room(&self) -> LogRoom {
         each!(Command(it) = self => it.needed_room())
     }

@@ -54,6 +54,10 @@ pub trait Command: Operation {
     /// Match without a wildcard, so that a new kind does not compile until it names its version.
     fn since(&self) -> Version;
 
+    /// Replaces it with the kind that supersedes it at this cluster version. A frontend then needs no knowledge of the version,
+    /// and a client cannot evade a newer rule by sending the older kind.
+    fn upgrade(&mut self, _version: Version) {}
+
     /// The room that the logs must have for it: [`LogRoom::Writes`] if it stores something in any state.
     fn needed_room(&self) -> LogRoom;
 

@@ -58,7 +58,9 @@ impl DataModel for Data {
 
     fn growth(&self, command: &Command) -> u64 {
         match command {
-            Command::Write { .. } => command.ops().map(|op| self.growth_of(op) as u64).sum(),
+            Command::Write { .. } | Command::WriteQuotas { .. } => {
+                command.ops().map(|op| self.growth_of(op) as u64).sum()
+            }
             // A client needs a session to delete something. Sessions have a bound of their own.
             Command::Connect { .. }
             | Command::Close { .. }
@@ -145,7 +147,9 @@ fn need_span(need: &mut dyn FnMut(Need), stem: &[u8], [first, end]: [&[u8]; 2], 
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
-        if !matches!(self, Self::Write { .. }) && !contract::Command::precedes_login(self) {
+        if !matches!(self, Self::Write { .. } | Self::WriteQuotas { .. })
+            && !contract::Command::precedes_login(self)
+        {
             need(Need::Node);
         }
         for op in self.ops() {
@@ -156,6 +160,14 @@ impl Operation for Command {
                 (Op::Check { .. }, Some(path)) => need_path(need, path, Access::READ),
                 (_, Some(path)) => need_path(need, path, Access::WRITE),
                 (_, None) => {}
+            }
+        }
+        if matches!(self, Self::WriteQuotas { .. }) {
+            // A limit can block every write to its subtree.
+            for top in self.ops().filter_map(Op::quota_subtree) {
+                need_path(need, &top, Access::WRITE);
+                let stem = top.bytes().strip_suffix(b"/").unwrap_or(top.bytes());
+                need_span(need, stem, [b"/", b"0"], Access::WRITE);
             }
         }
     }
@@ -190,7 +202,7 @@ impl contract::Command for Command {
             (_, Some(Op::Delete { .. }), None) => "delete",
             (_, Some(Op::SetData { .. }), None) => "setData",
             (_, Some(Op::SetAcl { .. }), None) => "setACL",
-            (Self::Write { .. }, ..) => "multi",
+            (Self::Write { .. } | Self::WriteQuotas { .. }, ..) => "multi",
             (Self::Connect { .. }, ..) => "connect",
             (Self::Close { .. }, ..) => "closeSession",
             _ => "housekeeping",
@@ -208,12 +220,27 @@ impl contract::Command for Command {
         };
         match self {
             Self::Write { .. } => self.ops().map(of_op).fold(Version::V1, Version::max),
+            Self::WriteQuotas { .. } => self.ops().map(of_op).fold(Version::V3, Version::max),
             Self::Connect { .. }
             | Self::Close { .. }
             | Self::Expire { .. }
             | Self::Renew { .. }
             | Self::Clean
             | Self::Configure { .. } => Version::V1,
+        }
+    }
+
+    fn upgrade(&mut self, version: Version) {
+        if version >= Version::V3
+            && self.ops().any(|op| op.quota_subtree().is_some())
+            && let Self::Write { session, credentials, time_ms, transactions } = self
+        {
+            *self = Self::WriteQuotas {
+                session: *session,
+                credentials: Arc::clone(credentials),
+                time_ms: *time_ms,
+                transactions: core::mem::take(transactions),
+            };
         }
     }
 

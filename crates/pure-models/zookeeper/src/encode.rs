@@ -48,6 +48,7 @@ variants! { Command {
     5 => Renew { new_leader, ids },
     6 => Clean,
     7 => Configure { text, after },
+    8 => WriteQuotas { session, credentials, time_ms, transactions },
 } }
 
 variants! { Op {

@@ -11,6 +11,10 @@ pub const CONFIG: &str = "/zookeeper/config";
 
 /// The znode below which clients set quotas.
 pub(crate) const QUOTAS: &str = "/zookeeper/quota";
+/// The suffix of the znode that holds the limits of a quota.
+pub(crate) const LIMITS: &[u8] = b"/zookeeper_limits";
+/// The suffix of the znode that reports the usage of a quota.
+pub(crate) const USAGE: &[u8] = b"/zookeeper_stats";
 
 /// A path, which may be illegal. Paths sort by their directory first, so the children of a znode are neighbours.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,6 +70,16 @@ impl Path {
         let with =
             |last: &[u8]| Self { bytes: [stem, last].concat().into(), name_at: stem.len() + 1 };
         (with(b"/"), with(b"0"))
+    }
+
+    /// For a path under [`QUOTAS`], the root of the subtree that it describes. For example, `/zookeeper/quota/a`, its
+    /// `zookeeper_limits` and anything under that all describe `/a`.
+    pub(crate) fn quota_subtree(&self) -> Option<Self> {
+        let rest = self.bytes.strip_prefix(QUOTAS.as_bytes())?.strip_prefix(b"/")?;
+        let is_reserved = |name: &[u8]| [LIMITS, USAGE].iter().any(|it| it.get(1..) == Some(name));
+        let names = rest.split(|byte| *byte == b'/').take_while(|it| !is_reserved(it));
+        let length: usize = names.map(|it| 1 + it.len()).sum();
+        Some(self.bytes.slice(QUOTAS.len()..QUOTAS.len() + length.max(1)).into())
     }
 
     /// A copy that keeps no larger buffer alive.

@@ -36,6 +36,15 @@ pub enum Command {
         time_ms: i64,
         transactions: Vec<Vec<Op>>,
     },
+    /// Like [`Command::Write`], but changing a quota also requires `ADMIN` on the subtree that it limits. From cluster
+    /// version 3, a node proposes this in place of any write under `/zookeeper/quota`. It is a separate kind because older
+    /// entries must replay with their original result.
+    WriteQuotas {
+        session: Attachment,
+        credentials: Credentials,
+        time_ms: i64,
+        transactions: Vec<Vec<Op>>,
+    },
     /// [`model::session::SessionChange::Expire`].
     Expire { ids: Vec<i64> },
     /// [`model::session::SessionChange::Renew`].
@@ -189,6 +198,11 @@ impl Op {
         }
     }
 
+    /// The root of the subtree whose quota this operation changes, if it writes under `/zookeeper/quota`.
+    pub(crate) fn quota_subtree(&self) -> Option<Path> {
+        if matches!(self, Self::Check { .. }) { None } else { self.path()?.quota_subtree() }
+    }
+
     /// The bytes that it may add to the state, without the overhead of a znode.
     pub(crate) fn stored_bytes(&self) -> usize {
         let length = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
@@ -205,7 +219,12 @@ impl Op {
 
 impl Command {
     pub(crate) fn ops(&self) -> impl Iterator<Item = &Op> {
-        let all = if let Self::Write { transactions, .. } = self { &transactions[..] } else { &[] };
+        let all = match self {
+            Self::Write { transactions, .. } | Self::WriteQuotas { transactions, .. } => {
+                &transactions[..]
+            }
+            _ => &[],
+        };
         all.iter().flatten()
     }
 

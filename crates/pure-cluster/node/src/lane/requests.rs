@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
 use metadata::state::change::Change;
 use model::BadRequest;
-use model::contract::Query as _;
+use model::contract::{Command as _, Query as _};
 
 impl Lane {
     /// Runs a request through the stages. A stage that returns `Ok(None)` has taken it over, and its response comes
@@ -33,13 +33,16 @@ impl Lane {
         &mut self,
         now: Time,
         id: RequestId,
-        request: Box<Request>,
+        mut request: Box<Request>,
         out: &mut Vec<Action>,
     ) {
         if self.is_isolated() && !diverged::serves(&request) {
             return self.host.requests.reject(id, diverged::REFUSAL);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
+        if let Body::Write(command) = &mut request.body {
+            command.upgrade(host.version);
+        }
         let routed = match authorizer.authorize(host, subrequests, now, id, request) {
             // The version is checked before a request is routed: the node that serves it may not be able to decode it.
             Ok(Some(request)) if request.since() > host.version => {

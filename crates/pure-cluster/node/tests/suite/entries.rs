@@ -122,6 +122,12 @@ fn golden_entries_of_zookeeper_are_unchanged() {
         Command::Renew { new_leader: true, ids: vec![4] },
         Command::Clean,
         Command::Configure { text: "server.1".into(), after: 0 },
+        Command::WriteQuotas {
+            session,
+            credentials: [].into(),
+            time_ms: 9,
+            transactions: vec![vec![Op::Delete { path: "/zookeeper/quota/a".into(), version: 1 }]],
+        },
     ];
     assert_commands::<zookeeper::Data>("entries-zookeeper", commands);
 }

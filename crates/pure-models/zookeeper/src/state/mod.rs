@@ -140,9 +140,16 @@ impl Data {
         self.history.trim();
         let changes = self.history.count();
         let result = match command {
-            Command::Write { session, credentials, time_ms, transactions } => {
-                let context =
-                    write::Context { session: *session, credentials, time_ms: *time_ms, log_time };
+            Command::Write { session, credentials, time_ms, transactions }
+            | Command::WriteQuotas { session, credentials, time_ms, transactions } => {
+                let authorizes_quotas = matches!(command, Command::WriteQuotas { .. });
+                let context = write::Context {
+                    session: *session,
+                    credentials,
+                    time_ms: *time_ms,
+                    log_time,
+                    authorizes_quotas,
+                };
                 let reply = |ops: &Vec<_>| {
                     // Whether a transaction shares its entry with others must not decide its outcome.
                     let allowance = meter.allowance();

@@ -3,15 +3,63 @@
 //! Hard limits are always enforced. Soft limits are only stored.
 
 use super::Data;
-use crate::path::{Path, QUOTAS};
+use super::work::work_of_lookup;
+use super::write::permitted;
+use super::znodes::Znode;
+use crate::acl::Identity;
+use crate::acl::permission::ADMIN;
+use crate::path::{LIMITS, Path, QUOTAS, USAGE};
+use crate::request::Op;
 use crate::response::Code;
 use alloc::format;
 use bytes::Bytes;
-
-const LIMITS: &[u8] = b"/zookeeper_limits";
-const USAGE: &[u8] = b"/zookeeper_stats";
+use model::Meter;
 
 impl Data {
+    /// Rejects a write under `/zookeeper/quota` unless the caller administers the subtree that it describes.
+    ///
+    /// `/zookeeper/quota` is open by default, so its own ACLs would let anybody block the writes to a protected subtree. They
+    /// still apply, which lets an operator impose a quota that the subtree's owner cannot lift.
+    ///
+    /// Every such write needs `ADMIN` on the root of the subtree, or on its nearest ancestor if it does not exist yet. ACLs are
+    /// not inherited, so writing the limits also needs `ADMIN` on every descendant: a limit on an open parent would
+    /// otherwise block its protected children.
+    pub(super) fn authorize_quota_change(
+        &self,
+        op: &Op,
+        caller: &[Identity],
+        meter: &mut Meter,
+    ) -> Result<(), Code> {
+        let (Some(path), Some(top)) = (op.path(), op.quota_subtree()) else { return Ok(()) };
+        let exists = self.znodes.get(path).is_some();
+        // The operation fails anyway, and clients rely on its usual error: `setquota` ignores `NodeExists` for each parent.
+        let is_futile = match op {
+            Op::Create { is_sequential, .. } => exists && !is_sequential,
+            _ => !exists,
+        };
+        if is_futile {
+            return Ok(());
+        }
+        let mut require_admin = |znode: &Znode| {
+            meter.charge(work_of_lookup(&znode.path, Some(znode), caller));
+            meter.check().map_err(|_| Code::MarshallingError)?;
+            permitted(Some(znode), caller, ADMIN).map(drop)
+        };
+        // A znode can only be created under an existing one, which also bounds the depth of the search below.
+        self.znodes.get(&path.parent()).ok_or(Code::NoNode)?;
+        top.ancestors()
+            .find_map(|it| self.znodes.get(&it))
+            .map_or(Err(Code::NoNode), &mut require_admin)?;
+        if matches!(op, Op::Create { .. } | Op::SetData { .. }) && path.bytes().ends_with(LIMITS) {
+            let (start, end) = top.descendants();
+            self.znodes
+                .iter_from(&start)
+                .take_while(|it| it.path < end)
+                .try_for_each(require_admin)?;
+        }
+        Ok(())
+    }
+
     /// Refuses to add so many znodes and bytes at `path` if that exceeds a hard limit above it.
     pub(super) fn check_quota(&self, path: &Path, count: u64, bytes: usize) -> Result<(), Code> {
         if (count, bytes) == (0, 0) || !self.znodes.has_quotas {

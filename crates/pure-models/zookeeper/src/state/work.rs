@@ -60,7 +60,7 @@ impl Data {
 }
 
 /// Finding a znode, and comparing each entry of its ACL with each of the caller's identities.
-fn work_of_lookup(path: &Path, znode: Option<&Znode>, caller: &[Identity]) -> u64 {
+pub(super) fn work_of_lookup(path: &Path, znode: Option<&Znode>, caller: &[Identity]) -> u64 {
     let comparisons = znode.map_or(0, |it| it.acls.len()) * caller.len();
     Meter::VISIT + path.bytes().len() as u64 + Meter::STEP * comparisons as u64
 }

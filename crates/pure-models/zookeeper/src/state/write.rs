@@ -24,6 +24,8 @@ pub(super) struct Context<'a> {
     pub(super) credentials: &'a [Identity],
     pub(super) time_ms: i64,
     pub(super) log_time: u64,
+    /// Whether [`Data::authorize_quota_change`] applies.
+    pub(super) authorizes_quotas: bool,
 }
 
 impl Data {
@@ -44,9 +46,14 @@ impl Data {
         for op in ops {
             let is_over = self.history.bytes() > end || meter.check().is_err();
             let has_quotas = self.znodes.has_quotas;
+            let authorized = if context.authorizes_quotas && !is_over {
+                self.authorize_quota_change(op, context.credentials, meter)
+            } else {
+                Ok(())
+            };
             let charge = |guard: Option<&Znode>| {
                 meter.charge(work_of(op, guard, context.credentials, has_quotas));
-                refuse_if(is_over, Code::MarshallingError)
+                refuse_if(is_over, Code::MarshallingError).and(authorized)
             };
             match self.run(context, op, charge) {
                 Ok(outcome) => outcomes.push(outcome),
@@ -324,7 +331,13 @@ mod tests {
             Op::Create { path, data: None, acls, mode: Mode::Persistent, is_sequential }
         };
         let session = Attachment { id: 1, owner: Revision(1) };
-        let context = Context { session, credentials: &[], time_ms: 0, log_time: 0 };
+        let context = Context {
+            session,
+            credentials: &[],
+            time_ms: 0,
+            log_time: 0,
+            authorizes_quotas: false,
+        };
         let failures = [
             Op::SetData { path: root.clone(), data: None, version: i32::MAX },
             Op::SetAcl { path: root.clone(), acls: acls.clone(), version: -2 },
@@ -348,7 +361,13 @@ mod tests {
         let imported = data.znodes.get(&root).unwrap().clone().with_data(Some(&large));
         data.znodes.insert(imported);
         let session = Attachment { id: 1, owner: Revision(1) };
-        let context = Context { session, credentials: &[], time_ms: 0, log_time: 0 };
+        let context = Context {
+            session,
+            credentials: &[],
+            time_ms: 0,
+            log_time: 0,
+            authorizes_quotas: false,
+        };
         let acls = vec![Acl::world(permission::ALL); 128].into();
         let grow = Op::SetAcl { path: root, acls, version: -1 };
         assert_eq!(data.run(&context, &grow, |_| Ok(())).err(), Some(Code::MarshallingError));

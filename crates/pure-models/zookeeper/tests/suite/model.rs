@@ -8,7 +8,8 @@
 
 use base::KeyspaceId;
 use bytes::Bytes;
-use model::contract::{Change as _, DataModel};
+use model::Version;
+use model::contract::{Change as _, Command as _, DataModel};
 use model::machine::snapshot::{Frozen, Restore};
 use model::session::ConnectionId;
 use zookeeper::permission::{ALL, READ};
@@ -70,9 +71,18 @@ impl Tree {
     }
 
     fn write(&mut self, ops: Vec<Op>) -> Response {
+        self.write_at(Version::NEWEST, ops)
+    }
+
+    /// Applies what a node proposes at this cluster version.
+    fn write_at(&mut self, version: Version, ops: Vec<Op>) -> Response {
         let session = self.session;
         let credentials = self.credentials.clone().into();
-        self.apply(&Command::Write { session, credentials, time_ms: 7, transactions: vec![ops] })
+        let mut command =
+            Command::Write { session, credentials, time_ms: 7, transactions: vec![ops] };
+        command.upgrade(version);
+        assert!(command.since() <= version);
+        self.apply(&command)
     }
 
     fn query(&self, read: Read) -> Query {
@@ -196,6 +206,67 @@ fn a_hard_quota_counts_the_subtree_and_not_its_neighbours() {
     let usage =
         tree.read(Read::Data { path: "/zookeeper/quota/a/zookeeper_stats".into(), watch: false });
     assert!(matches!(usage, Outcome::Data { data: Some(text), .. } if text == "count=3,bytes=14"));
+}
+
+const LIMITS: &str = "/zookeeper/quota/open/app/zookeeper_limits";
+
+/// A tree in which only `ann` has permissions on `/open/app`. The caller is anonymous, and `/zookeeper/quota` is open.
+fn tree_with_protected_app() -> Tree {
+    let mut tree = Tree::new();
+    let of_ann = Acl { permissions: ALL, identity: identity(Scheme::Sasl, "ann") };
+    tree.credentials = vec![of_ann.identity.clone()];
+    let mut ops = vec![create("/open"), create_with("/open/app", Mode::Persistent, of_ann)];
+    ops.extend(
+        ["/open/app/public", "/zookeeper/quota/open", "/zookeeper/quota/open/app"].map(create),
+    );
+    assert_eq!(tree.write(ops).failure(), None);
+    tree.credentials.clear();
+    tree
+}
+
+/// An anonymous client could set a hard limit that blocked the owner's writes, and that the owner could not lift.
+#[test]
+fn changing_a_quota_needs_admin_on_its_subtree() {
+    let mut tree = tree_with_protected_app();
+    let acls = [Acl::world(ALL)].into();
+    for op in [
+        create(LIMITS),
+        set(LIMITS, "countHardLimit=100"),
+        Op::SetAcl { path: LIMITS.into(), acls, version: -1 },
+        delete(LIMITS, -1),
+        // The parent is open, but its limit would apply to the protected child.
+        create("/zookeeper/quota/open/zookeeper_limits"),
+        // The subtree does not exist yet, so its nearest ancestor decides.
+        create("/zookeeper/quota/open/app/later"),
+        create("/zookeeper/quota/open/app/later/zookeeper_limits"),
+        create("/zookeeper/quota/open/app/zookeeper_stats"),
+        create("/zookeeper/quota/open/app/zookeeper_stats/child"),
+    ] {
+        tree.credentials.clear();
+        assert_eq!(tree.write(vec![op.clone()]).failure(), Some(Code::NoAuth), "{op:?}");
+        let multi = tree.write(vec![create("/undone"), op.clone()]);
+        assert_eq!(Vec::from_iter(multi.outcomes().cloned()), [Outcome::Done, Code::NoAuth.into()]);
+        tree.credentials = vec![identity(Scheme::Sasl, "ann")];
+        assert_eq!(tree.write(vec![op.clone()]).failure(), None, "{op:?}");
+    }
+}
+
+#[test]
+fn a_quota_on_an_open_subtree_needs_no_permission_on_its_ancestors() {
+    let mut tree = tree_with_protected_app();
+    assert_eq!(
+        tree.write(vec![create("/zookeeper/quota/open/app")]).failure(),
+        Some(Code::NodeExists)
+    );
+    let ops = ["", "/zookeeper_limits"]
+        .map(|it| create(&format!("/zookeeper/quota/open/app/public{it}")));
+    assert_eq!(tree.write(ops.into()).failure(), None);
+}
+
+#[test]
+fn quota_writes_are_applied_as_in_release_0_2_before_cluster_version_3() {
+    let mut tree = tree_with_protected_app();
+    assert_eq!(tree.write_at(Version::V2, vec![create(LIMITS)]).failure(), None);
 }
 
 #[test]

@@ -83,7 +83,8 @@ impl Log {
     fn add(&mut self, command: Command, response: Response, before: Revision, at: Time) {
         let zxid = response.replies.last().map_or(before, |it| it.zxid);
         match command {
-            Command::Write { session, transactions, .. } => {
+            Command::Write { session, transactions, .. }
+            | Command::WriteQuotas { session, transactions, .. } => {
                 let all = transactions.into_iter().zip(response.replies);
                 self.transactions.extend(all.map(|(ops, reply)| Transaction {
                     session,

@@ -25,8 +25,15 @@ impl ZooKeeperModel {
         self.log_time = log_time;
         let mut result = Ok(Outcome::Done);
         match command {
-            Command::Write { session, credentials, time_ms, transactions } => {
-                let writer = write::Writer { session: *session, credentials, time_ms: *time_ms };
+            Command::Write { session, credentials, time_ms, transactions }
+            | Command::WriteQuotas { session, credentials, time_ms, transactions } => {
+                let authorizes_quotas = matches!(command, Command::WriteQuotas { .. });
+                let writer = write::Writer {
+                    session: *session,
+                    credentials,
+                    time_ms: *time_ms,
+                    authorizes_quotas,
+                };
                 let run = |ops: &Vec<_>| {
                     let outcomes = self.transact(&writer, ops);
                     self.commit(outcomes)

@@ -11,6 +11,7 @@ pub(super) struct Writer<'a> {
     pub(super) session: Attachment,
     pub(super) credentials: &'a [Identity],
     pub(super) time_ms: i64,
+    pub(super) authorizes_quotas: bool,
 }
 
 fn require_version(current: i32, expected: i32) -> Result<(), Code> {
@@ -53,6 +54,9 @@ impl ZooKeeperModel {
 
     fn run(&mut self, writer: &Writer<'_>, op: &Op) -> Result<Outcome, Code> {
         let caller = writer.credentials;
+        if writer.authorizes_quotas {
+            self.require_quota_admin(caller, op)?;
+        }
         match op {
             Op::Create { path, data, acls, mode, is_sequential } => {
                 let zxid = self.zxid + 1;
@@ -98,6 +102,40 @@ impl ZooKeeperModel {
             }
             Op::Fail { code } => Err(*code),
         }
+    }
+
+    /// A write under `/zookeeper/quota` needs `ADMIN` on the root of its subtree, and writing limits needs it on the whole subtree.
+    fn require_quota_admin(&self, caller: &[Identity], op: &Op) -> Result<(), Code> {
+        let exists = |path: &str| self.znodes.contains_key(path);
+        let (path, writes_data) = match op {
+            Op::Create { path, is_sequential, .. } if *is_sequential || !exists(&text(path)) => {
+                (text(path), true)
+            }
+            Op::SetData { path, .. } if exists(&text(path)) => (text(path), true),
+            Op::Delete { path, .. } | Op::SetAcl { path, .. } if exists(&text(path)) => {
+                (text(path), false)
+            }
+            _ => return Ok(()),
+        };
+        let Some(rest) =
+            path.strip_prefix("/zookeeper/quota/").filter(|_| exists(parent_of(&path)))
+        else {
+            return Ok(());
+        };
+        let names =
+            rest.split('/').take_while(|it| !["zookeeper_limits", "zookeeper_stats"].contains(it));
+        let top = format!("/{}", Vec::from_iter(names).join("/"));
+        let mut nearest = top.as_str();
+        while !exists(nearest) {
+            nearest = parent_of(nearest);
+        }
+        self.open(nearest, caller, ADMIN)?;
+        if writes_data && path.ends_with("/zookeeper_limits") {
+            for (name, _) in self.descendants(&top) {
+                self.open(&format!("{}/{name}", top.trim_end_matches('/')), caller, ADMIN)?;
+            }
+        }
+        Ok(())
     }
 
     fn create(

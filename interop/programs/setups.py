@@ -36,6 +36,7 @@ PACKAGES = {
     "socat": "socat",
     "openssl": "openssl",
     "default-jre-headless": "keytool",
+    "zookeeper": str(ensemble.ZK_SERVER),
 }
 
 

@@ -33,7 +33,7 @@ pub fn main() -> ExitCode {
     }
     let outcome = match Program::current() {
         Program::Trimaran => run(&words),
-        Program::ZkServer | Program::KafkaZooKeeper => server::zookeeper::run(&words),
+        Program::ZooKeeperScript => Err(server::replaced_zookeeper_script()),
         Program::Etcd => as_etcd(&words),
         Program::Etcdctl => client_command(&words),
         Program::Etcdutl => as_etcdutl(&words),

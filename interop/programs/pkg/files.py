@@ -62,6 +62,9 @@ def archive(_: Lab, packages: Path) -> None:
         check("\ntrimaran-member-add \\- Add a member" in page and "learner" in page, page)
         for line, expected in {"mem": ["member"], "--hex member re": ["remove"], "server --jo": ["--join"]}.items():
             check(completions(line) == expected, f"`{line}` is completed to {completions(line)}")
+        main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+        version = run("/usr/local/lib/trimaran/bin/java", "--version", main)
+        check("trimaran" in version, f"the java wrapper does not run the binary: {version}")
         run("rm", "-r", "/usr/local/bin/trimaran", *Path("/usr/local/lib/systemd/system").glob("trimaran*"))
 
 

@@ -6,6 +6,7 @@ import contextlib
 import importlib
 import sys
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 from harness import Lab, check, run, step
@@ -13,12 +14,42 @@ from zk import kazoo_client
 
 from .hosts import WAIT_SECONDS, Host, soon
 
+MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+ZK_SERVER = Path("/usr/share/zookeeper/bin/zkServer.sh")
+# Debian's zkEnv.sh has fixed paths. This one has the parts of Apache's that the setups depend on.
+ZK_ENV = """
+    ZOOCFGDIR=${ZOOCFGDIR:-$ZOOBINDIR/../conf}
+    if [ "$1" = --config ]; then ZOOCFGDIR=$2; shift 2; fi
+    ZOOCFG=$ZOOCFGDIR/zoo.cfg
+    if [ -f "$ZOOCFGDIR/java.env" ]; then . "$ZOOCFGDIR/java.env"; fi
+    JAVA=$JAVA_HOME/bin/java
+    CLASSPATH=/usr/share/java/zookeeper.jar
+"""
+# Debian does not package Kafka. This script passes on the same variables as Kafka's.
+KAFKA_START = f"""
+    #!/bin/sh
+    exec "$JAVA_HOME/bin/java" $KAFKA_HEAP_OPTS -server $KAFKA_JMX_OPTS $KAFKA_LOG4J_OPTS -cp '/opt/kafka/libs/*' \\
+        $KAFKA_OPTS {MAIN} "$@"
+"""
+
 
 def install(lab: Lab) -> None:
     kazoo_client.install(lab)
     if not (lab.installed / "kazoo" / "puresasl").exists():
         run(sys.executable, "-m", "pip", "install", "--target", lab.installed / "kazoo", "pure-sasl==0.6.2")
         importlib.invalidate_caches()
+
+
+def install_zk_server(host: Host, directory: str) -> None:
+    """Installs the real zkServer.sh, and the wrapper."""
+    host.copy(ZK_SERVER, f"{directory}/zkServer.sh")
+    host.write(f"{directory}/zkEnv.sh", ZK_ENV)
+    host.install_java_wrapper()
+
+
+def install_kafka_script(host: Host, path: str) -> None:
+    host.write_script(path, KAFKA_START)
+    host.install_java_wrapper()
 
 
 def properties(words: str, *lines: str) -> str:

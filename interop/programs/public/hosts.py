@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from cs import machines
-from harness import Lab, Process, check, run, step, wait_for
+from harness import ROOT, Lab, Process, check, run, step, wait_for
 
 T = TypeVar("T")
 
@@ -22,13 +22,17 @@ UNPRIVILEGED = 1001
 WAIT_SECONDS = 60
 # Kubernetes kills a pod that takes longer to stop.
 GRACE_SECONDS = 30
-# The only variable that a setup may add.
+# The only variable that a setup may add, apart from `JAVA_HOME`.
 CONSENT = {"TRIMARAN_INSECURE": "true"}
+# The `JAVA_HOME` of the `java` wrapper, if the packages are installed under /opt.
+WRAPPER_HOME = "/opt/lib/trimaran"
 
 # The mounts exist only in the namespace of this script, so deleting the lab's directory cannot reach into them.
 BOOT = """
 hostname "$1"
-for shared in usr etc/alternatives etc/ssl; do mkdir -p $shared; mount --bind -o ro /$shared $shared; done
+for shared in /usr /etc/alternatives /etc/ssl /etc/java-*; do
+    mkdir -p .$shared; mount --bind -o ro $shared .$shared
+done
 for shared in dev proc sys; do mkdir $shared; mount --rbind /$shared $shared; done
 for merged in bin sbin lib lib64; do ln -s usr/$merged $merged; done
 mkdir -m 1777 tmp
@@ -91,6 +95,8 @@ class Host:
         self.prelude = ""
         self.line = ""
         self.validate = ""
+        # The prefix that turns `line` into a dry run.
+        self.dry_run = "trimaran doctor --"
         self.probes: list[str] = []
         self.process: Process | None = None
         self._namespaces = self._boot()
@@ -132,6 +138,16 @@ class Host:
         self.path(inside).parent.mkdir(parents=True, exist_ok=True)
         self.path(inside).symlink_to("/opt/bin/trimaran")
 
+    def write_script(self, inside: str, text: str) -> None:
+        self.write(inside, text)
+        self.path(inside).chmod(0o755)
+
+    def install_java_wrapper(self) -> None:
+        """Makes ZooKeeper's start scripts run Trimaran."""
+        self.copy(ROOT / "deploy/zookeeper/bin/java", f"{WRAPPER_HOME}/bin/java")
+        self.env["JAVA_HOME"] = WRAPPER_HOME
+        self.dry_run = "TRIMARAN_DOCTOR=true"
+
     def _command(self, script: str) -> list[str]:
         enter = ["nsenter", f"--target={self._namespaces}", "--mount", "--uts", "--net", "--root", "--wd"]
         variables = [f"{name}={value}" for name, value in self.env.items()]
@@ -161,7 +177,7 @@ class Host:
         return self.lab.start(name, self._command(script))
 
     def _dry_runs(self) -> list[str]:
-        doctor = f"{self.prelude}\ntrimaran doctor -- {self.line}"
+        doctor = f"{self.prelude}\n{self.dry_run} {self.line}"
         return [doctor, self.validate] if self.validate else [doctor]
 
     def _files(self) -> set[str]:

@@ -8,10 +8,22 @@ import struct
 from harness import check, fetch, step
 from zk.kazoo_client import raises
 
-from .ensemble import acl, check_large_value, connected, login, properties, roll, server_lines, word, write_id
+from .ensemble import (
+    MAIN,
+    acl,
+    check_large_value,
+    connected,
+    install_kafka_script,
+    install_zk_server,
+    login,
+    properties,
+    roll,
+    server_lines,
+    word,
+    write_id,
+)
 from .hosts import CONSENT, NO_CONSENT, WAIT_SECONDS, Host, Mistake, Network, soon, start_all
 
-MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 SASL_PROVIDER = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
 DIGEST_MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule"
 SESSION_CLOSED_REQUIRE_SASL = -124
@@ -82,7 +94,8 @@ def pulsar(network: Network) -> None:
         host.prelude = (
             "cd /pulsar; ZK_OPTS='-Dzookeeper.4lw.commands.whitelist=* -Dzookeeper.snapshot.trust.empty=true'"
         )
-        host.line = f"trimaran $ZK_OPTS $OPTS -Dpulsar.log.file=zookeeper.log {MAIN} {file}"
+        host.install_java_wrapper()
+        host.line = f"$JAVA_HOME/bin/java $ZK_OPTS $OPTS -Dpulsar.log.file=zookeeper.log {MAIN} {file}"
         host.probes = ["echo ruok | nc 127.0.0.1 2181 | grep imok"]
     hosts[0].refuses(
         NO_CONSENT,
@@ -167,7 +180,7 @@ def confluent(network: Network) -> None:
         host.write(users, f'Server {{ {DIGEST_MODULE} required user_kafka="secret"; }};')
         write_id(host, "/var/lib/zookeeper/data")
         host.mkdir("/var/lib/zookeeper/log")
-        host.link("/opt/bin/zookeeper-server-start")
+        install_kafka_script(host, "/opt/bin/zookeeper-server-start")
         host.env |= CONSENT | {
             "ZOOKEEPER_SERVER_ID": str(host.number),
             "ZOOKEEPER_CLIENT_PORT": "2181",
@@ -205,7 +218,7 @@ def bitnami(network: Network) -> None:
         host.write(f"{home}/conf/java.env", f'export JVMFLAGS="{options}"')
         write_id(host, "/bitnami/zookeeper/data")
         host.mkdir(f"{home}/logs")
-        host.link(f"{home}/bin/zkServer.sh")
+        install_zk_server(host, f"{home}/bin")
         host.env |= CONSENT | {
             "JVMFLAGS": "",
             "ZOO_LOG_DIR": f"{home}/logs",
@@ -229,7 +242,9 @@ def bitnami(network: Network) -> None:
         with connected(first, **login("app", "first")) as client:
             for path in ("/", "/zookeeper", "/zookeeper/quota"):
                 client.set_acls(path, [acl("sasl", "app"), acl("sasl", "admin")])
-        first.sh("zkServer.sh stop; mv $ZOO_LOG_FILE $ZOO_LOG_FILE.firstboot")
+        pid = first.sh("cat /bitnami/zookeeper/data/zookeeper_server.pid")
+        first.sh("zkServer.sh stop")
+        soon("the node to exit", lambda: not first.sh(f"ls /proc/{pid}/fd 2> /dev/null || true"))
         first.fails("zkServer.sh status", "not running")
         first.start()
         for host in hosts:

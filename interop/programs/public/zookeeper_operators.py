@@ -7,7 +7,16 @@ from pathlib import Path
 
 from harness import check, fetch, run, step
 
-from .ensemble import check_acls_are_skipped, connected, properties, roll, word, write_id
+from .ensemble import (
+    check_acls_are_skipped,
+    connected,
+    install_kafka_script,
+    install_zk_server,
+    properties,
+    roll,
+    word,
+    write_id,
+)
 from .hosts import CONSENT, NO_CONSENT, Host, Mistake, Network, soon, start_all
 
 STRIMZI_FILE = "/tmp/zookeeper.properties"
@@ -60,7 +69,7 @@ def prepare_strimzi(host: Host, hosts: list[Host]) -> None:
     host.write(STRIMZI_FILE, properties(STRIMZI, *lines))
     write_id(host, "/var/lib/zookeeper/data")
     host.mkdir("/var/lib/zookeeper")
-    host.link("/opt/kafka/bin/zookeeper-server-start.sh")
+    install_kafka_script(host, "/opt/kafka/bin/zookeeper-server-start.sh")
     host.env |= {
         "LOG_DIR": "/var/lib/zookeeper/logs",
         "KAFKA_HEAP_OPTS": "-Xms128M",
@@ -134,7 +143,7 @@ def pravega_pod(network: Network, index: int) -> Host:
     write_id(host, "/data")
     host.mkdir("/data/conf")
     host.write("/data/conf/zoo.cfg", properties(PRAVEGA, PRAVEGA_WORDS, f"dynamicConfigFile={PRAVEGA_MEMBERS}"))
-    host.link("/opt/bin/zkServer.sh")
+    install_zk_server(host, "/opt/bin")
     host.env |= CONSENT | {"ZOOCFGDIR": "/data/conf", "ZOO_LOG_DIR": "/logs"}
     host.mkdir("/logs")
     host.line = "zkServer.sh --config /data/conf start-foreground"

@@ -11,13 +11,12 @@ const FILES: &[(&str, &str)] = &[
     ("LICENSE", "share/doc/trimaran/LICENSE"),
     ("deploy/trimaran.yaml", "share/doc/trimaran/trimaran.yaml"),
     ("deploy/agent.env", "share/doc/trimaran/agent.env"),
+    // In `bin` it would hide the real Java. Here, `lib/trimaran` can serve as `JAVA_HOME`.
+    ("deploy/zookeeper/bin/java", "lib/trimaran/bin/java"),
     ("deploy/completions/trimaran.bash", "share/bash-completion/completions/trimaran"),
     ("deploy/completions/trimaran.fish", "share/fish/vendor_completions.d/trimaran.fish"),
     ("deploy/completions/trimaran.zsh", "share/zsh/site-functions/_trimaran"),
 ];
-
-/// Links in `lib/trimaran`. In `bin` they would hide the scripts of a ZooKeeper that is still in use.
-const LINKS: [&str; 3] = ["zkServer.sh", "zookeeper-server-start.sh", "zookeeper-server-start"];
 
 pub(super) const UNITS: [&str; 4] = [
     "trimaran.service",
@@ -33,11 +32,6 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
     copy(bom, &prefix.join("share/doc/trimaran/bom.cdx.json"))?;
     for (from, to) in FILES {
         copy(from, &prefix.join(to))?;
-    }
-    let links = prefix.join("lib/trimaran");
-    std::fs::create_dir_all(&links)?;
-    for name in LINKS {
-        std::os::unix::fs::symlink("../../bin/trimaran", links.join(name))?;
     }
     for unit in UNITS {
         copy(format!("deploy/systemd/{unit}"), &prefix.join("lib/systemd/system").join(unit))?;

@@ -11,7 +11,6 @@ mod log;
 pub(crate) mod proxy;
 pub(crate) mod rehearsal;
 mod serve;
-pub(crate) mod zookeeper;
 
 use crate::args::RestoreArgs;
 use crate::failure::Failure;
@@ -51,6 +50,15 @@ fn prepare(program: Program, args: &ServerArgs) -> Result<PreparedNode, Failure>
     log::check(&log.level, &log.outputs, log.format.as_deref())?;
     let verdict = check_node(config);
     Ok(PreparedNode { resolved, log, verdict })
+}
+
+/// The error for a symlink that replaces one of ZooKeeper's start scripts.
+pub(crate) fn replaced_zookeeper_script() -> Failure {
+    Failure::feature(format!(
+        "Trimaran no longer replaces ZooKeeper's start scripts, because only a shell can compute their options\n  \
+         try: if the script is a symlink to Trimaran, restore the original. Then {}",
+        flags::USE_JAVA_WRAPPER
+    ))
 }
 
 fn parse(words: &[OsString]) -> Result<ServerArgs, Failure> {

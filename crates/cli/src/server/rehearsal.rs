@@ -2,20 +2,22 @@
 
 use super::agent::PreparedAgent;
 use super::consul::PreparedConsul;
-use super::{PreparedNode, agent, auto_tls, consul, parse, prepare, proxy, zookeeper};
+use super::{
+    PreparedNode, agent, auto_tls, consul, parse, prepare, proxy, replaced_zookeeper_script,
+};
 use crate::failure::{Failure, FailureText};
 use crate::help;
 use config::ServerConfig;
 use diagnosis::doctor::start_line::StartLineFacts;
 use flags::env::ProcessEnv;
-use flags::{Program, Settings, ZooKeeperLink, ZooKeeperVerb};
+use flags::{Program, Settings};
 use server::Listeners;
 use std::ffi::OsString;
 use tls::{Refused, Security, Target};
 use treatment::Notices;
 
 const NO_START_LINE: &str = "this line starts no server\n  try: begin it with `trimaran server`, `trimaran agent`, \
-    `trimaran proxy`, `etcd`, `zkServer.sh`, `zookeeper-server-start.sh` or `consul agent`; put variables before `trimaran doctor`";
+    `trimaran proxy`, `etcd`, `java` or `consul agent`; put variables before `trimaran doctor`";
 
 /// `words` may leave out `trimaran` or `trimaran server`. `client` has the certificates of a client to try.
 pub(crate) fn collect_facts(
@@ -40,10 +42,7 @@ pub(crate) fn collect_facts(
     match (program, command) {
         (Program::Trimaran, "server") => try_node(program, flags, client),
         (Program::Trimaran, _) if flags::is_java_line(words) => try_node(program, words, client),
-        (Program::ZkServer | Program::KafkaZooKeeper, _) => {
-            let link = ZooKeeperLink::parse(path.as_ref(), words, &ProcessEnv);
-            try_link(&link.map_err(Failure::error)?, client)
-        }
+        (Program::ZooKeeperScript, _) => failed(replaced_zookeeper_script()),
         (Program::Etcd, _) => try_node(program, words, client),
         (Program::Trimaran, "proxy") => try_proxy(flags).or_else(failed),
         (Program::Trimaran, "agent") => {
@@ -68,18 +67,6 @@ fn failed(failure: Failure) -> Result<StartLineFacts, Failure> {
         FailureText::Plain(failure) => Ok(StartLineFacts { failure, ..StartLineFacts::default() }),
         FailureText::Clap(_) | FailureText::Reported => Err(failure),
     }
-}
-
-fn try_link(
-    link: &ZooKeeperLink<'_>,
-    client: Option<&Security>,
-) -> Result<StartLineFacts, Failure> {
-    let files = match link.verb {
-        ZooKeeperVerb::Foreground => Ok(()),
-        ZooKeeperVerb::Start | ZooKeeperVerb::Restart => zookeeper::check_files(link),
-        _ => return Err(Failure::arguments(NO_START_LINE)),
-    };
-    files.and_then(|()| try_node(link.program, &link.server_words(), client)).or_else(failed)
 }
 
 fn try_proxy(words: &[OsString]) -> Result<StartLineFacts, Failure> {

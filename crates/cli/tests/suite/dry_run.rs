@@ -96,8 +96,8 @@ fn the_dry_run_refuses_what_the_start_refuses() {
     }
     for [line, cause] in [
         ["etcd grpc-proxy start", "trimaran proxy"],
-        ["zkServer.sh start-foreground ./zoo.cfg", "version-2"],
-        ["zookeeper-server-start.sh absent", "absent"],
+        ["java org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg", "version-2"],
+        ["zkServer.sh start-foreground", "`java` wrapper"],
         ["consul agent -dev -config-file acl.hcl", "prot"],
         ["trimaran proxy --listen 0.0.0.0:0", "--insecure"],
         ["trimaran proxy --listen nonsense", "cannot listen on"],

@@ -99,6 +99,6 @@ mod watches;
 mod ways_in;
 mod zoo_cfg;
 mod zookeeper_data;
-mod zookeeper_links;
 mod zookeeper_move;
 mod zookeeper_security;
+mod zookeeper_wrapper;

@@ -24,7 +24,6 @@ pub use resolve::{JoinAddresses, Resolved, resolve, resolve_offline};
 pub use sources::args::ServerArgs;
 pub use sources::etcd::{refuse_etcd_command, with_two_dashes};
 pub use sources::settings::Settings;
-pub use sources::zoo_cfg::jvm::link::{
-    ZooKeeperLink, ZooKeeperVerb, is_java_line, with_jvm_options,
-};
+pub use sources::zoo_cfg::jvm::USE_JAVA_WRAPPER;
+pub use sources::zoo_cfg::jvm::command_line::{is_java_line, with_jvm_options};
 pub use sources::zoo_cfg::read_servers;

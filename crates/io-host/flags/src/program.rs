@@ -1,4 +1,4 @@
-//! Tells by which name the program was called. Links named like the programs of etcd, ZooKeeper and Consul stand in for them.
+//! Tells by which name the program was called. Links named like the programs of etcd and Consul stand in for them.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -16,16 +16,12 @@ pub enum Program {
     Etcdutl,
     /// The agent or a server, with Consul's flags.
     Consul,
-    /// ZooKeeper's script, which starts, stops and probes a server.
-    ZkServer,
-    /// Kafka's script that starts ZooKeeper.
-    KafkaZooKeeper,
+    /// A start script of ZooKeeper. Release 0.2 could replace these, so such symlinks still exist, and must fail.
+    ZooKeeperScript,
 }
 
 /// The version of Consul that `/v1/agent/self` reports too; a test compares them.
 const CONSUL_VERSION: &str = "1.16.0";
-/// The version of ZooKeeper that `srvr` reports too; a test compares them.
-const ZOOKEEPER_VERSION: &str = "3.9.5";
 
 impl Program {
     /// The role of this process.
@@ -40,8 +36,9 @@ impl Program {
             Some("etcdctl") => Self::Etcdctl,
             Some("etcdutl") => Self::Etcdutl,
             Some("consul") => Self::Consul,
-            Some("zkServer.sh" | "zkServer") => Self::ZkServer,
-            Some("zookeeper-server-start.sh" | "zookeeper-server-start") => Self::KafkaZooKeeper,
+            Some(
+                "zkServer.sh" | "zkServer" | "zookeeper-server-start.sh" | "zookeeper-server-start",
+            ) => Self::ZooKeeperScript,
             _ => Self::Trimaran,
         }
     }
@@ -51,13 +48,10 @@ impl Program {
         let own = env!("CARGO_PKG_VERSION");
         let api = config::API_VERSION;
         let first = match self {
-            Self::Trimaran => String::new(),
+            Self::Trimaran | Self::ZooKeeperScript => String::new(),
             Self::Etcd => format!("etcd Version: {api}\n"),
             Self::Etcdctl => format!("etcdctl version: {api}\n"),
             Self::Etcdutl => format!("etcdutl version: {api}\n"),
-            Self::ZkServer | Self::KafkaZooKeeper => {
-                format!("Apache ZooKeeper, version {ZOOKEEPER_VERSION}\n")
-            }
             Self::Consul => format!("Consul v{CONSUL_VERSION}\n"),
         };
         let (minor, _patch) = api.rsplit_once('.').unwrap_or((api, ""));
@@ -68,7 +62,7 @@ impl Program {
             Self::Etcdctl | Self::Etcdutl => {
                 format!("{first}API version: {minor}\ntrimaran version: {own}\n")
             }
-            Self::Consul | Self::ZkServer | Self::KafkaZooKeeper => {
+            Self::Consul | Self::ZooKeeperScript => {
                 format!("{first}trimaran version: {own}\n")
             }
         }

@@ -223,8 +223,8 @@ fn resolve_http(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<()
 }
 
 /// The remedies for an exposed listener in ZooKeeper's terms, because its start line is often fixed in an image.
-const ZOO_CFG_REMEDY: &str = "\n  or, without flags: TRIMARAN_INSECURE=true in the environment of the service, not in \
-    ZooKeeper's scripts; or in its configuration clientPortAddress=127.0.0.1, secureClientPort for remote clients, and \
+const ZOO_CFG_REMEDY: &str = "\n  or, without flags: TRIMARAN_INSECURE=true in the environment of the service; \
+    or in zoo.cfg clientPortAddress=127.0.0.1, secureClientPort for remote clients, and \
     sslQuorum=true for an ensemble (docs/zookeeper/security.md)";
 
 /// Rejects listeners beyond loopback that authenticate no caller.

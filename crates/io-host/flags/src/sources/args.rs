@@ -43,12 +43,6 @@ pub(crate) struct JvmArgs {
     /// Another word of Java's command line.
     #[arg(long, hide = true)]
     pub(crate) jvm_option: Vec<String>,
-    /// `ZOOCFGDIR`; for the link `zkServer.sh`.
-    #[arg(long, hide = true)]
-    pub(crate) zookeeper_conf_dir: Option<std::path::PathBuf>,
-    /// The directory of that link.
-    #[arg(long, hide = true)]
-    pub(crate) zookeeper_bin_dir: Option<std::path::PathBuf>,
 }
 
 impl ServerArgs {

@@ -95,7 +95,7 @@ impl<'a> Settings<'a> {
     ) -> Option<Self> {
         let plain = Self::without_files(program, args, environment);
         let path = plain.of("zookeeper-config")?;
-        let launch = Launch { program, args: &args.jvm, environment };
+        let launch = Launch { args: &args.jvm, environment };
         Some(Self { zoo_cfg: zoo_cfg::read_logging(path.as_ref(), &launch), ..plain })
     }
 
@@ -134,7 +134,7 @@ impl<'a> Settings<'a> {
             if settings.is_set("peer-auto-tls")? {
                 given.tls.extend(["peer-cert-file", "peer-trusted-ca-file"]);
             }
-            let launch = Launch { program, args: &args.jvm, environment };
+            let launch = Launch { args: &args.jvm, environment };
             settings.zoo_cfg = zoo_cfg::read(path.as_ref(), &given, &launch)?;
         } else if !args.jvm.properties.is_empty() || !args.jvm.jvm_option.is_empty() {
             return Err("-D and Java's other options need --zookeeper-config".into());

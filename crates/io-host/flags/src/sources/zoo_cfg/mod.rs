@@ -1,4 +1,4 @@
-//! Translates a `zoo.cfg`, its `myid` and the system properties of ZooKeeper's start scripts into the values of flags.
+//! Translates a `zoo.cfg`, its `myid` and ZooKeeper's system properties into the values of flags.
 //! The translation takes the keys that it obeys, and `table` judges the rest.
 
 pub(crate) mod jvm;
@@ -72,7 +72,7 @@ pub(crate) const TLS_FLAGS: [&str; 4] =
 /// Reads the file, and those that it names or that lie beside it.
 pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Result<ZooCfg, String> {
     let mut keys = properties::read(path)?;
-    let notices = launch.add_properties(path, &mut keys)?;
+    let notices = launch.add_properties(path, &mut keys);
     let of_log = keys.clone();
     keys.retain(|key, _| !table::matches(table::OF_LOG, key));
     let myid = |dir: &Path| std::fs::read_to_string(dir.join("myid")).ok();
@@ -87,7 +87,7 @@ pub(crate) fn read(path: &Path, given: &GivenFlags, launch: &Launch<'_>) -> Resu
 /// Reads only the settings of the log, as far as it can, for a start that has been refused.
 pub(crate) fn read_logging(path: &Path, launch: &Launch<'_>) -> ZooCfg {
     let mut keys = properties::read(path).unwrap_or_default();
-    let _ = launch.add_properties(path, &mut keys);
+    launch.add_properties(path, &mut keys);
     let mut cfg = ZooCfg::default();
     cfg.add_logging(&keys, launch, false);
     cfg
@@ -118,12 +118,17 @@ fn translate(
         || given.tls.contains(&"peer-cert-file")
         || given.peer_url.as_ref().is_some_and(|it| it.starts_with("https://"));
     let servers = servers(&mut keys, if is_secure { "https" } else { "http" })?;
-    let number: u64 = match myid(&dir) {
+    // ZooKeeper reads only the first line, and some provisioning scripts append the ID on every run.
+    let first_line = |text: String| text.split(['\n', '\r']).next().unwrap_or_default().to_owned();
+    let number: u64 = match myid(&dir).map(first_line) {
         // Debian's package has a sentence in the file, which ZooKeeper 3.4 reads only in an ensemble.
         Some(text) if servers.is_empty() => text.trim().parse().unwrap_or(1),
         None if servers.len() <= 1 => servers.first().map_or(1, |it| it.number),
         text => text.and_then(|it| it.trim().parse().ok()).ok_or_else(|| {
-            format!("{} must hold the N of this node's server.N", dir.join("myid").display())
+            format!(
+                "{} must hold the N of this node's server.N on its first line",
+                dir.join("myid").display()
+            )
         })?,
     };
     cfg.values.insert("name", startup::server_name(number));

@@ -12,8 +12,8 @@ pub(super) type Keys = BTreeMap<String, String>;
 /// The system property that names the JAAS file.
 pub(super) const JAAS: &str = "java.security.auth.login.config";
 
-/// A larger file is neither a configuration nor a start script.
-pub(super) const FILE_BYTES_MAX: usize = 1 << 20;
+/// A larger file is not a configuration.
+const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// With an empty address ZooKeeper listens on loopback, and with one of the others empty it does not start.
 const NEVER_EMPTY: [&str; 8] = [
@@ -45,7 +45,7 @@ pub(super) fn read(path: &Path) -> Result<Keys, String> {
 }
 
 /// Reads a file whose comments may have any encoding.
-pub(super) fn read_text(path: &Path) -> Result<String, String> {
+fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))

@@ -18,8 +18,8 @@ const fn when(keys: &'static str, values: &'static str, treatment: Treatment) ->
     Rule { keys, values, treatment }
 }
 
-/// The key for options that come from a file, or that only a shell could compute.
-pub(super) const UNREAD: &str = "@FILE";
+/// The key for Java options that come from a file.
+pub(super) const OPTIONS_FILE: &str = "@FILE";
 
 /// The keys that select the level and the file of the log.
 pub(super) const OF_LOG: &str = "root.logger console.threshold log.threshold log.dir log.file";
@@ -97,9 +97,9 @@ const RULES: &[Rule] = &[
         why: "Java's own settings for TLS are not read",
         remedy: "use the keys ssl.* and ssl.quorum.*" }),
 
-    rule(UNREAD, Refused {
-        why: "options of Java that come from a file, a command such as $(cat FILE), a loop, an array or an edited variable are not read, and may require a login",
-        remedy: "write those options out in the variable that passes them to Java" }),
+    rule(OPTIONS_FILE, Refused {
+        why: "Java options from a file are not read, and they may require a login",
+        remedy: "put those options on the command line, or their properties in zoo.cfg" }),
     rule("quorum.auth.serverRequireSasl quorum.auth.learnerRequireSasl", Refused {
         why: "the nodes of an ensemble do not log in to each other with SASL",
         remedy: "replace it with sslQuorum=true and certificates" }),

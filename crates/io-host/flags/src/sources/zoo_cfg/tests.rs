@@ -148,6 +148,15 @@ fn myid_must_exist_and_match_a_server_entry() {
 }
 
 #[test]
+fn only_the_first_line_of_myid_is_read() {
+    let text = "clientPort=1\nserver.1=a:1:2\nserver.2=127.0.0.1:1:2";
+    for myid in ["2\n2\n", "2\r\n1", "2\n# managed by Puppet"] {
+        assert_values(&parsed(text, Some(myid)).unwrap(), &[("name", "zk2")]);
+    }
+    assert!(parsed(text, Some("two\n2")).unwrap_err().contains("first line"));
+}
+
+#[test]
 fn a_file_without_servers_needs_no_number_in_myid() {
     assert_values(&parsed("clientPort=1", Some("replace this")).unwrap(), &[("name", "zk1")]);
     assert_values(&parsed("clientPort=1", Some("2")).unwrap(), &[("name", "zk2")]);

@@ -1,7 +1,6 @@
 //! Translates the properties by which ZooKeeper's usual configuration of log4j selects a level and a file.
 
 use super::Launch;
-use crate::program::Program;
 use crate::sources::zoo_cfg::ZooCfg;
 use crate::sources::zoo_cfg::properties::Keys;
 use std::path::Path;
@@ -29,8 +28,7 @@ impl ZooCfg {
             return;
         }
         let remedy = "set --log-outputs and --log-level (TRIMARAN_LOG_OUTPUTS, TRIMARAN_LOG_LEVEL)";
-        let is_stand_in = launch.program != Program::Trimaran || launch.is_java();
-        let mut outputs = String::from(if is_stand_in { "stdout" } else { "stderr" });
+        let mut outputs = String::from(if launch.is_java() { "stdout" } else { "stderr" });
         let dir = Path::new(text("log.dir").unwrap_or("."));
         let file = dir.join(text("log.file").unwrap_or("zookeeper.log"));
         if has_file {

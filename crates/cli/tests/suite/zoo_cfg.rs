@@ -1,7 +1,8 @@
 //! Nodes that start from ZooKeeper's configuration files, and the keyspace of their clients.
 
-use crate::harness::zookeeper::{CONNECTION_LOSS, Client, PERSISTENT, string, word};
-use crate::harness::{Running, command, directory, ports, run, text, wait_until};
+use crate::harness::network::in_namespaces;
+use crate::harness::zookeeper::{CONNECTION_LOSS, Client, NO_NODE, PERSISTENT, string, word};
+use crate::harness::{Running, command, directory, output, ports, run, text, wait_until};
 use crate::tls::logged;
 use std::fs;
 use std::io::{Read, Write};
@@ -125,4 +126,51 @@ fn a_single_server_is_standalone_and_honours_the_keys_that_images_set() {
     let mut socket = TcpStream::connect(("127.0.0.1", metrics)).expect("it listens");
     socket.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("a request");
     assert!(std::io::read_to_string(socket).expect("a response").contains("znode_count"));
+}
+
+/// The node kept its data next to the volume, so a recreated container served an empty tree.
+#[test]
+#[ignore = "needs mount namespaces"]
+fn a_volume_at_version_2_is_refused_unless_the_node_keeps_its_data_on_it() {
+    in_namespaces("", |_| {
+        for dir in ["volume", "data/version-2"] {
+            fs::create_dir_all(dir).unwrap();
+        }
+        // A bind mount has the same device number as its parent.
+        output(std::process::Command::new("mount"), &["--bind", "volume", "data/version-2"]).ok();
+        fs::write("zoo.cfg", "dataDir=data\nclientPort=2181\nclientPortAddress=127.0.0.1").unwrap();
+        let start = ["doctor", "--", "server", "--zookeeper-config", "zoo.cfg"];
+        for line in [&start[..], &start[2..], &["import", "--zookeeper-config", "zoo.cfg"]] {
+            let ended = run(line);
+            assert_ne!(ended.code, Some(0), "{line:?}");
+            assert!((ended.out + &ended.err).contains("separate volume"), "{line:?}");
+        }
+        assert!(!Path::new("data/trimaran").exists());
+
+        output(std::process::Command::new("ip"), &["link", "set", "lo", "up"]).ok();
+        for expected in [Err(NO_NODE), Ok("kept".into())] {
+            let mut node = command();
+            node.args(&start[2..]).env("TRIMARAN_DATA_DIR", "data/version-2/trimaran");
+            let _node = Running::start(node);
+            let mut client = Client::connect(2181, 0, None);
+            assert_eq!(client.text("/a"), expected);
+            client.set("/a", "kept").unwrap();
+        }
+        assert!(Path::new("volume/trimaran").exists());
+    });
+}
+
+#[test]
+fn a_node_starts_with_its_id_on_two_lines_of_myid() {
+    let dir = directory("myid-twice");
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("myid"), "2\n2\n").unwrap();
+    let [one, two, client] = ports();
+    let servers =
+        format!("server.1=127.0.0.1:{one}:1\nserver.2=127.0.0.1:{two}:2;127.0.0.1:{client}");
+    let file = dir.join("zoo.cfg");
+    fs::write(&file, format!("dataDir={}\n{servers}", text(&dir))).unwrap();
+    let mut doctor = command();
+    doctor.env_remove("TRIMARAN_LISTEN_PEER_URLS");
+    output(doctor, &["doctor", "--", "server", "--zookeeper-config", text(&file)]).ok();
 }

@@ -2,9 +2,11 @@
 
 use crate::error::{DirectoryError, fault, unfit};
 use recovery::zk::RecordHead;
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// How the name of a snapshot begins.
@@ -134,6 +136,34 @@ impl Directories {
         Ok(position)
     }
 
+    /// Fails if `version-2` has its own volume, and the node's `data_dir` would be next to that volume instead of on one.
+    ///
+    /// ZooKeeper keeps all of its data in `version-2`, so a container may persist only that directory. The node's data would
+    /// then disappear with the container. It does not help that `dataDir` is a mount point too: images declare it as an
+    /// anonymous volume, which a new container does not inherit.
+    pub fn check_volume(&self, data_dir: &Path) -> Result<(), DirectoryError> {
+        let Some(parent) = self.snapshots.parent() else { return Ok(()) };
+        let data_dir = absolute(data_dir);
+        let outer = Mount::of(parent);
+        if !data_dir.starts_with(parent)
+            || Mount::of(&self.snapshots) == outer
+            || Mount::of(&data_dir) != outer
+        {
+            return Ok(());
+        }
+        let why = format!(
+            "this directory is a separate volume, but the node keeps its data outside it, in {data_dir}. Recreating a \
+             container would lose that data\n  \
+             try: mount the volume at {parent}, with its files in a subdirectory version-2\n  \
+             or: set TRIMARAN_DATA_DIR={volume}/trimaran, for both the import and the node\n  \
+             If {data_dir} already exists, first move it to the volume",
+            data_dir = data_dir.display(),
+            parent = parent.display(),
+            volume = self.snapshots.display(),
+        );
+        Err(unfit(&self.snapshots, why))
+    }
+
     /// Fails if a process is seen to write the newest log.
     pub fn refuse_running(&self) -> Result<(), DirectoryError> {
         match list(&self.logs, LOG)?.last().and_then(|(_, newest)| process_with(newest)) {
@@ -142,6 +172,28 @@ impl Directories {
                 Err(unfit(&self.logs, why))
             }
             None => Ok(()),
+        }
+    }
+}
+
+/// Identifies a mount.
+#[derive(PartialEq, Eq)]
+enum Mount {
+    /// The kernel's mount ID, which also distinguishes two bind mounts of one file system.
+    Id(u64),
+    /// The device number, on kernels before Linux 5.8.
+    Device(u64),
+}
+
+impl Mount {
+    /// The mount that holds `path`, or that would hold it if it were created. Follows symlinks.
+    fn of(path: &Path) -> Option<Self> {
+        let existing = path.ancestors().find(|it| it.exists())?;
+        match statx(CWD, existing, AtFlags::empty(), StatxFlags::MNT_ID) {
+            Ok(found) if found.stx_mask & StatxFlags::MNT_ID.bits() != 0 => {
+                Some(Self::Id(found.stx_mnt_id))
+            }
+            _ => existing.metadata().ok().map(|it| Self::Device(it.dev())),
         }
     }
 }

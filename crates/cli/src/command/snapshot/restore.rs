@@ -54,6 +54,11 @@ pub(in crate::command) fn run(
             own.peer_url.replace("0.0.0.0", "HOST").replace("[::]", "HOST")
         )));
     }
+    if let Some(directories) = &config.zookeeper.directories {
+        let checked =
+            data_dir::zookeeper::Directories::below(directories).check_volume(&config.data_dir);
+        checked.map_err(|why| Failure::error(why.to_string()))?;
+    }
     let (path, log_dir) = match (args.words.as_slice(), &config.zookeeper.directories) {
         ([path], _) => (Path::new(path), None),
         ([], Some([data, logs])) if purpose == Purpose::Import => {

@@ -11,7 +11,7 @@ use data_dir::{BEFORE_TRIMARAN, DirectoryError, ImportRecord, has_node, unfit};
 use journal::disk::Disk;
 use tracing::{info, warn};
 
-/// Refuses a start if ZooKeeper's files hold data that the node would ignore. Changes nothing.
+/// Refuses a start if ZooKeeper's files hold data that the node would ignore, or if only they are on a volume. Changes nothing.
 pub(crate) fn check(config: &ServerConfig) -> Result<(), ServerError> {
     check_all(config, |_| Ok(()))
 }
@@ -72,6 +72,9 @@ fn check_all(
     let record = ImportRecord::load(&config.data_dir)?;
     let record = record.as_ref();
     let configured = own_directories(config);
+    if let Some(Err(why)) = configured.as_ref().map(|it| it.check_volume(&config.data_dir)) {
+        return Err(ServerError::ZooKeeper(why.to_string()));
+    }
     let own = configured.as_ref().or(record.and_then(|it| it.own.as_ref()));
     let other = record.and_then(|it| it.other.as_ref());
     for files in own.into_iter().chain(other) {

@@ -6,7 +6,7 @@ use crate::consul_link::write;
 use crate::harness::{Output, directory, listing, lives, output, ports, spawn, wait_until};
 use crate::tls::logged;
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const READY: &str = "ready to serve client requests";
 const NODE: &str = "--data-dir data --segment-bytes 65536 --listen-client-urls http://127.0.0.1:0 \

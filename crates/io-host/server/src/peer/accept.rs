@@ -135,6 +135,8 @@ impl PeerAcceptor {
             self.handshakes.run(from.ip(), exchange).await.ok_or(HandshakeError::Busy)??;
         let Some((connection, hello)) = greeted else { return Ok(None) };
         let remote = self.peers.get_or_add_unknown(hello.node);
+        // The caller can delay the handshake until after its removal. From here on, a change of the members closes the link.
+        self.peers.admit(hello.node, connection.peer()).map_err(HandshakeError::Certificate)?;
         if cluster_identity() != known_before {
             // The link was judged without it, and the peer dials again.
             return Ok(None);

@@ -5,7 +5,7 @@ use crate::request::Request;
 use crate::request::forwarding::encode_request;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{Era, GroupId, Incarnation, Index, NodeId, Time};
+use base::{Ballot, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
 
 /// A frame that announces a member at this peer URL.
@@ -21,6 +21,13 @@ pub fn request(request: &Request, marker: u64, number: u64) -> Option<Bytes> {
     let body = encode_request(request, Time::ZERO, Index::ZERO)?;
     let call_id = CallId { process: marker, number };
     Some(frame(GroupId::DEFAULT, PeerMessage::RemoteRequest { call_id, process: 0, body }))
+}
+
+/// A frame that asks the leader of `default` under `ballot` to propose this encoded command.
+#[must_use]
+pub fn proposal(ballot: Ballot, body: Bytes, number: u64) -> Bytes {
+    let call_id = CallId { process: u64::MAX, number };
+    frame(GroupId::DEFAULT, PeerMessage::Forward { call_id, ballot, body })
 }
 
 fn frame(group: GroupId, message: PeerMessage) -> Bytes {

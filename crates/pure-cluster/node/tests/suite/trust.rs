@@ -3,7 +3,7 @@
 
 use crate::harness::{Cluster, get, plain};
 use crate::scaling::wait;
-use base::NodeId;
+use base::{GroupId, NodeId};
 use model::Consistency;
 use node::event::{Body, Event, MemberChange, Note};
 use node::peer::forge;
@@ -47,6 +47,35 @@ fn a_removed_member_that_keeps_sending_is_ignored_and_reported_once() {
     assert!(!is_served(&mut cluster, removed, 600));
     let is_report = |it: &&(usize, Note)| matches!(it.1, Note::RemovedMemberActive { node, .. } if node == removed);
     assert_eq!(cluster.notes.iter().filter(is_report).count(), 1);
+}
+
+/// Has `from` forward a copy of a put to the leader. Returns whether the leader has appended it.
+fn can_write(cluster: &mut Cluster, from: NodeId) -> bool {
+    cluster.put(0, "secret", "value");
+    let leader = cluster.leader();
+    let status = |it: &Cluster| {
+        it.nodes[leader].as_ref().unwrap().lane.protocol_status(GroupId::DEFAULT).unwrap()
+    };
+    let before = status(cluster);
+    let put = cluster.nodes[leader].as_ref().unwrap().lane.entry(GroupId::DEFAULT, before.last);
+    let frame = forge::proposal(before.ballot, put.unwrap().body.clone(), cluster.now.0);
+    cluster.step(leader, Event::Frame { from, frame });
+    wait(cluster, Duration::from_millis(50));
+    status(cluster).last > before.last
+}
+
+#[test]
+fn a_removed_member_that_keeps_its_link_cannot_write() {
+    let mut cluster = Cluster::new();
+    let leader = cluster.leader();
+    let follower = cluster.nodes[(leader + 1) % 3].as_ref().unwrap().me;
+    assert!(can_write(&mut cluster, follower), "a member may forward writes");
+    let removed = remove_last(&mut cluster);
+    // The first frames make it a peer again, so that it can be told of its removal.
+    for _ in 0..10 {
+        assert!(!can_write(&mut cluster, removed));
+        assert!(!can_write(&mut cluster, ALIAS));
+    }
 }
 
 #[test]

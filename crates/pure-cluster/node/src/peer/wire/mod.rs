@@ -112,7 +112,6 @@ mod tests {
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotUnderstood }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
             envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
-            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
             envelope(PeerMessage::MemberAddress {
                 node: NodeId(4),
                 urls: vec!["http://d:2380".into()],
@@ -165,7 +164,6 @@ mod tests {
             envelope(PeerMessage::ValueRequest { name: "name".into(), stuck_at: Index(7) }),
             envelope(PeerMessage::ValueResponse { name: "name".into(), value: "value".into() }),
             envelope(PeerMessage::ReplacementRequest),
-            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Shard(GroupId(300)))),
             envelope(PeerMessage::Successor {

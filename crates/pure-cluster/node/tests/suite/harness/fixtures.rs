@@ -41,12 +41,20 @@ pub(crate) fn write(folder: &Path, name: &str, samples: &[impl AsRef<[u8]>]) {
     std::fs::write(folder.join(format!("{name}.hex")), lines.join("\n") + "\n").unwrap();
 }
 
+/// Messages that only clusters with flexible quorums sent. Such a cluster cannot be upgraded.
+const RETIRED: [&str; 2] = [
+    "04000e1c000000ac020105000000000000004d00000000000000040000000000000007",
+    "04002d0c000000ac0201050000000000000002
+04002d0e000000ac0201050000000000000003ac02",
+];
+
 /// The samples in the files of this name, of all releases.
 pub(crate) fn read(name: &str) -> Vec<Vec<u8>> {
     let text = |release| std::fs::read_to_string(folder(release).join(format!("{name}.hex")));
     let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
     let lines: String = releases().map(|release| text(release).unwrap()).collect();
-    lines.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
+    let current = lines.lines().filter(|line| !RETIRED.contains(line));
+    current.map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
 }
 
 /// Asserts that this build encodes its samples as every release did. It may have more samples.

@@ -44,8 +44,7 @@ pub(crate) fn write(folder: &Path, name: &str, samples: &[impl AsRef<[u8]>]) {
 /// Messages that only clusters with flexible quorums sent. Such a cluster cannot be upgraded.
 const RETIRED: [&str; 2] = [
     "04000e1c000000ac020105000000000000004d00000000000000040000000000000007",
-    "04002d0c000000ac0201050000000000000002
-04002d0e000000ac0201050000000000000003ac02",
+    "04002d0c000000ac0201050000000000000002",
 ];
 
 /// The samples in the files of this name, of all releases.

@@ -134,6 +134,9 @@ pub(crate) struct MemberAddArgs {
     /// Add it as a learner, which replicates data but does not vote
     #[arg(long)]
     pub(crate) learner: bool,
+    /// Admit a node that has asked to join, even while a voter is down
+    #[arg(long)]
+    pub(crate) waiting: bool,
 }
 
 /// `member remove`, `member promote` and `move-leader`.

@@ -129,12 +129,19 @@ async fn extend_start(server: &Server) {
 async fn explain_wait(server: &Server, data_dir: &Path) {
     while timeout(EXPLAIN_AFTER, server.ready()).await.is_err() && data_dir::awaits_peers(data_dir)
     {
-        tracing::warn!(
-            "this member has a new data directory, and does not vote yet. A new or restored cluster needs all its initial \
-             members once: if one is lost, begin again without it. A member that has lost its disk needs a quorum of the \
-             others: see `trimaran events`. If this member should join a running cluster, empty its directory and use \
-             --initial-cluster-state=existing"
-        );
+        if server.knows_of_cluster() {
+            tracing::warn!(
+                "this member has a new data directory, and does not vote yet. It needs a quorum of the other members to \
+                 register its disk: see `trimaran status` and `trimaran events`"
+            );
+        } else {
+            tracing::warn!(
+                "this member has a new data directory, and does not vote yet. A new or restored cluster needs all its initial \
+                 members once: if one is lost, begin again without it. A member that has lost its disk needs a quorum of the \
+                 others: see `trimaran events`. If this member should join a running cluster, empty its directory and use \
+                 --initial-cluster-state=existing"
+            );
+        }
     }
 }
 

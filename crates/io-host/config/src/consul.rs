@@ -26,6 +26,8 @@ pub struct ConsulConfig {
     pub files: Option<agent_runtime::Files>,
     /// The management token with which the node bootstraps ACLs, before it serves more than `/v1/status`.
     pub initial_management: Option<AclSecret>,
+    /// The secrets of the tokens that a new server offers when it asks a closed cluster to admit it.
+    pub admission_tokens: Vec<String>,
     /// `/v1/agent/leave` removes the member if so many others run, and otherwise ends the wait of `Server::leave_asked`. With
     /// `None` it is refused.
     pub servers_kept: Option<usize>,

@@ -266,7 +266,12 @@ pub fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String> {
 impl ServerConfig {
     /// What the node's start decides by.
     pub fn startup(&self) -> startup::StartConfig {
+        let verifies_peers =
+            self.peer_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+        let plain = self.listen_peer.iter().filter(|it| !(it.secure && verifies_peers));
+        let is_local = |it: &Listen| it.address.tcp().is_none_or(|it| it.ip().is_loopback());
         startup::StartConfig {
+            is_plain_peer_port_local: plain.clone().count() > 0 && plain.clone().all(is_local),
             is_closed: self.effective_access().level() > Protection::Open,
             name: self.name.clone(),
             listed_as: self.listed_as.clone(),

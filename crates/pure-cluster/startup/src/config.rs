@@ -35,6 +35,8 @@ pub struct StartConfig {
     pub protocol: ProtocolKind,
     /// Whether it closes the cluster to callers without credentials.
     pub is_closed: bool,
+    /// Whether it accepts peers without a certificate, but only from its own machine.
+    pub is_plain_peer_port_local: bool,
     /// How it finds or founds its cluster.
     pub policy: StartPolicy,
     /// The client URL of this node, for the commands in remedies.
@@ -68,7 +70,7 @@ pub enum AdmittedPeers {
     /// No caller may add itself.
     #[default]
     Nobody,
-    /// All, because the port accepts only a name that is reserved for servers, or only servers reach it.
+    /// Every caller, because the port accepts only certificates with the name that is reserved for servers.
     Servers,
     /// Every host of the CA, while the cluster is known to have no ACLs.
     Hosts,
@@ -137,6 +139,12 @@ impl StartConfig {
         let is_address = self.policy.permission.collects()
             && self.peer_urls.iter().any(|url| address_of(url) == name);
         is_address || self.name == name || self.listed_as.as_deref() == Some(name)
+    }
+
+    /// Whether a peer without a certificate can only be a process on this machine. The listeners decide that, whatever
+    /// the node advertises. No other machine dials an advertised loopback address either.
+    pub(crate) fn has_only_local_callers(&self) -> bool {
+        self.is_plain_peer_port_local || are_local(&self.peer_urls)
     }
 
     /// The id that a cluster with majorities gets from these founders.

@@ -31,7 +31,7 @@ pub use context::ProcessIdentity;
 pub use machine::Startup;
 pub use member::{LinkRefusal, admission_remedy};
 pub use message::{
-    ASK_TIMEOUT, Answer, AskOutcome, ClusterListing, Credential, Introduction, Question,
+    ASK_TIMEOUT, AclProof, Answer, AskOutcome, ClusterListing, Credential, Introduction, Question,
     SeedOutcome,
 };
 pub use record::{FoundDirectory, StartRecord, StartState};

@@ -5,7 +5,7 @@ use crate::config::{Lookup, Return, StartConfig, overlap};
 use crate::context::{ProcessIdentity, StartContext};
 use crate::member::{LinkRefusal, RunningMember};
 use crate::message::{
-    Answer, AskOutcome, ClusterListing, Credential, Introduction, Question, SeedOutcome,
+    AclProof, Answer, AskOutcome, ClusterListing, Credential, Introduction, Question, SeedOutcome,
 };
 use crate::record::{FoundDirectory, KnownMember, StartRecord, StartState};
 use crate::search::{Past, Search};
@@ -299,6 +299,7 @@ impl Startup {
         now: Time,
         question: &Question,
         credential: Credential<'_>,
+        token: AclProof,
     ) -> (Answer, Option<MemberChange>) {
         self.cx.now = now;
         let mut answer = Answer::default();
@@ -335,7 +336,7 @@ impl Startup {
         let change = self
             .node
             .as_mut()
-            .and_then(|it| it.answer(&mut self.cx, question, credential, &mut answer));
+            .and_then(|it| it.answer(&mut self.cx, question, credential, token, &mut answer));
         (answer, change)
     }
 

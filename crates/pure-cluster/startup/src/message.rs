@@ -50,9 +50,25 @@ pub struct Question {
     /// Who it is.
     #[prost(message, optional, tag = "8")]
     pub introduction: Option<Introduction>,
-    /// The client port has refused to add it, and it asks to be admitted for its certificate.
+    /// It cannot add itself through the client port, and asks this member to admit it.
     #[prost(bool, tag = "9")]
     pub asks_to_join: bool,
+    /// Its name, if it is a Consul server. A dead member may have the same name or address.
+    #[prost(string, tag = "10")]
+    pub name: String,
+    /// The secrets of the Consul tokens that it offers with `asks_to_join`. The drivers attach and verify them, so the
+    /// state machine sees only an [`AclProof`].
+    #[prost(string, repeated, tag = "11")]
+    pub acl_tokens: Vec<String>,
+}
+
+/// What the driver has established about [`Question::acl_tokens`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AclProof {
+    /// No token is known to be sufficient.
+    Missing,
+    /// A token has `operator:write` and `acl:write`. Its holder can already read everything that a server stores.
+    Management,
 }
 
 /// The answer to a [`Question`].

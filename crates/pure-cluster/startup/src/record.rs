@@ -23,6 +23,17 @@ pub struct FoundDirectory {
     pub is_former: bool,
 }
 
+impl FoundDirectory {
+    /// The peer URLs at which the other members dial this directory's node, as far as it knows.
+    #[must_use]
+    pub fn peer_urls(&self) -> Option<&[String]> {
+        let origin = self.origin.as_ref()?;
+        let recorded = self.record.as_ref().and_then(|it| it.members.get(&origin.node));
+        let initial = origin.members.iter().find(|it| it.id == origin.node);
+        recorded.map(KnownMember::urls).or(initial.map(|it| &it.urls[..]))
+    }
+}
+
 /// What a node remembers from one start to the next.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartRecord {

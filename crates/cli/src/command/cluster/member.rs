@@ -59,7 +59,7 @@ async fn add(args: &MemberAddArgs, context: &ClientContext) -> Result<(), Failur
     let request = MemberAddRequest {
         peer_urls: args.peer_urls.clone(),
         is_learner: args.learner,
-        is_running: false,
+        is_running: args.waiting,
     };
     let response = match context.client.send(request).await {
         Ok(response) => response,

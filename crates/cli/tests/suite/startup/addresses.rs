@@ -1,9 +1,10 @@
 //! Members return with their disks at other addresses, and nobody sends a command.
 
 use super::{ALL, assert_serves, members, stop_all, three_servers, wait_until_recorded};
-use crate::harness::port;
+use crate::as_etcd::called;
+use crate::harness::{port, run};
 use crate::lifecycle::fleet::{Attempt, Fleet};
-use crate::lifecycle::{consul, zookeeper};
+use crate::lifecycle::{consul, etcd, trimaran, zookeeper};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, TYPE};
 use std::collections::BTreeSet;
@@ -81,6 +82,64 @@ fn dns_gives_the_new_address_of_a_lone_consul_server() {
         });
     }
     wait_until_recorded(&fleet);
+}
+
+/// The member's entry in `--initial-cluster`. As with a pod that is not ready yet, the name does not resolve.
+const POD_URL: &str = "http://etcd-0.etcd.invalid:8300";
+
+/// Starts a member at two IP addresses in turn, each of which it advertises, and checks that it keeps its name.
+fn assert_keeps_host_name(fleet: &mut Fleet) {
+    for host in 1..=2 {
+        fleet.change_ip(1);
+        let mut command = etcd::with_identity(called("etcd", &fleet.dir), fleet, 1);
+        command.arg(format!("--initial-cluster=n1={POD_URL}"));
+        // A loopback address would never replace a name. Nobody dials the only member, so it need not listen here.
+        command.arg(format!("--initial-advertise-peer-urls=http://192.0.2.{host}:8300"));
+        fleet.start_with(1, command);
+        fleet.wait_until_ready(1);
+        let list = fleet.retry("the client URL is recorded", || {
+            let list = members(fleet);
+            if list.contains(&fleet.client_url(1)) { Ok(list) } else { Err(list) }
+        });
+        assert!(list.contains(POD_URL), "{list}");
+        let log = fleet.log(1);
+        assert!(!log.contains("asks its peers whether it may run at"), "{log}");
+    }
+}
+
+/// Karmada's flags were rejected, because the two URLs differ.
+#[test]
+#[ignore = "long"]
+fn a_new_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {
+    let mut fleet = Fleet::new("named-new", &etcd::DIALECT);
+    fleet.new_voter();
+    assert_keeps_host_name(&mut fleet);
+}
+
+/// The first start replaced the name with the address of a pod that would not last.
+#[test]
+#[ignore = "long"]
+fn a_restored_member_that_advertises_its_ip_address_keeps_its_listed_host_name() {
+    let mut fleet = Fleet::new("named-restored", &etcd::DIALECT);
+    fleet.found(1);
+    let [backup, data_dir] =
+        [fleet.dir.join("backup"), fleet.data_dir(1)].map(|it| it.display().to_string());
+    trimaran::call(&fleet, 1, &format!("snapshot save {backup}"));
+    fleet.empty(1);
+    let listed = format!("--initial-cluster=n1={POD_URL}");
+    let advertised = format!("--initial-advertise-peer-urls={POD_URL}");
+    run(&[
+        "snapshot",
+        "restore",
+        &backup,
+        "--name=n1",
+        "--data-dir",
+        &data_dir,
+        &listed,
+        &advertised,
+    ])
+    .ok();
+    assert_keeps_host_name(&mut fleet);
 }
 
 /// The addresses in the A records of a name.

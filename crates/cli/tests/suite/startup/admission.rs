@@ -87,6 +87,9 @@ fn consul_server_waits(network: u8, name: Option<&str>, settings: &str) -> bool 
         certs(&dir, &["node", &format!("s{number}"), name.unwrap_or(&ip)]).ok();
         let tls =
             format!(r#"ca_file = "ca.crt" cert_file = "s{number}.crt" key_file = "s{number}.key""#);
+        // Only the first server has the management token, which would admit the second.
+        let settings =
+            if number == 1 { settings.into() } else { settings.replace("master", "dns") };
         write(&dir, &format!("{number}.hcl"), &format!("{tls} verify_incoming = true {settings}"));
         Host::start(&dir, &ip, &format!("-server -config-file {number}.hcl {flags}"))
     };
@@ -117,22 +120,38 @@ fn a_consul_server_joins_by_a_hosts_certificate_only_without_acls_and_a_gossip_k
     ));
 }
 
-/// With ACLs and without TLS, the servers beyond `bootstrap_expect` waited for ever at the first installation.
+/// `TRIMARAN_INSECURE=true` on the members admitted any server that reached their peer port.
 #[test]
 #[ignore = "long"]
-fn a_consul_server_joins_without_tls_only_if_the_members_trust_their_network() {
-    for (network, is_trusted) in [(5, true), (6, false)] {
-        let dir = directory(&format!("admission-consul-{network}"));
-        write(&dir, "a.hcl", "server = true acl { enabled = true }");
+fn a_consul_server_joins_without_tls_only_with_a_management_token() {
+    let dir = directory("admission-consul-5");
+    let start = |number: u8, tokens: &str, flags: &str| {
+        let settings = format!("server = true acl {{ enabled = true tokens {{ {tokens} }} }}");
+        write(&dir, &format!("{number}.hcl"), &settings);
         let mut program = called("consul", &dir);
-        program.env("TRIMARAN_INSECURE", is_trusted.to_string());
-        let ip = |number: u8| format!("127.77.{network}.{number}");
-        let first = Host::start_with(program, &dir, &ip(1), "-config-file a.hcl -bootstrap");
-        first.wait_for_count("/v1/status/peers", 1);
-        let second =
-            Host::start(&dir, &ip(2), &format!("-config-file a.hcl -retry-join {}", ip(1)));
-        let command = admitting_command(|| fs::read_to_string(&second.log).unwrap());
-        assert_eq!(command.is_none(), is_trusted);
+        program.env("TRIMARAN_INSECURE", "true");
+        let flags = format!("-config-file {number}.hcl {flags}");
+        Host::start_with(program, &dir, &format!("127.77.5.{number}"), &flags)
+    };
+    let management = format!(r#"master = "{SECRET}""#);
+    let first = start(1, &management, "-bootstrap");
+    first.wait_for_status(&format!("PUT /v1/kv/k?token={SECRET}"), 200);
+    let operator = "0f0f0f0f-1111-2222-3333-444444444444";
+    let token = format!(r#"{{"SecretID": "{operator}", "Policies": [{{"Name": "operator"}}]}}"#);
+    let policy = r#"{"Name": "operator", "Rules": "operator = \"write\""}"#;
+    for (path, body) in [("policy", policy), ("token", &token)] {
+        let response = first.call(&format!("PUT /v1/acl/{path}?token={SECRET}"), body).unwrap();
+        assert_eq!(response.status, 200, "{}", response.body);
+    }
+    for (number, tokens, is_admitted) in [
+        (2, "", false),
+        (3, r#"master = "0f0f0f0f-0000-0000-0000-000000000000""#, false),
+        (4, &format!(r#"agent = "{operator}""#), false),
+        (5, &management, true),
+    ] {
+        let new = start(number, tokens, &format!("-retry-join {}", first.ip));
+        let command = admitting_command(|| fs::read_to_string(&new.log).unwrap());
+        assert_eq!(command.is_none(), is_admitted, "{tokens}");
     }
 }
 
@@ -164,6 +183,8 @@ fn a_consul_server_that_was_removed_under_acls_returns_only_by_a_servers_certifi
         assert_eq!(second.process.wait(), Some(0));
         first.wait_for_count("/v1/status/peers", 1);
 
+        // The management token would admit it too.
+        write(&dir, "acl.hcl", r#"acl { enabled = true default_policy = "deny" }"#);
         let second = Host::start(&dir, &two, &flags);
         if name.is_some() {
             second.wait_for_status(&format!("GET /v1/kv/k?token={SECRET}"), 200);

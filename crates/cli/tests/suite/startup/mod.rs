@@ -8,6 +8,7 @@ mod copies;
 mod founders;
 mod joins;
 pub(crate) mod remedies;
+mod replacements;
 mod standalone;
 mod standbys;
 

@@ -36,11 +36,23 @@ fn with_message(hello: Hello, message: &impl Message) -> Vec<u8> {
 /// A local user announced itself as a member over a link, and was believed. One hello stopped a new server for good.
 #[test]
 fn a_local_stranger_gets_no_link_report_or_tunnel_and_stops_nothing() {
+    assert_rejects_strangers("standalone-stranger", "127.0.0.1");
+}
+
+/// The node judged by the URL that it advertised, although only local processes could reach its listener.
+#[test]
+#[ignore = "long"]
+fn a_local_stranger_is_also_rejected_if_the_member_advertises_a_host_name() {
+    assert_rejects_strangers("standalone-named", "zk1.invalid");
+}
+
+fn assert_rejects_strangers(name: &str, advertised_host: &str) {
     let [client, peer, etcd] = [port(), port(), port()];
     let [peer_url, endpoint] = [peer, etcd].map(|it| format!("http://127.0.0.1:{it}"));
     let lines = format!("clientPort={client}\nclientPortAddress=127.0.0.1\n");
-    let flags = ["--listen-peer-urls", &peer_url, "--listen-client-urls", &endpoint];
-    let _node = crate::zoo_cfg::start(&directory("standalone-stranger"), 1, &lines, &flags);
+    let advertised = format!("--initial-advertise-peer-urls=http://{advertised_host}:{peer}");
+    let flags = ["--listen-peer-urls", &peer_url, "--listen-client-urls", &endpoint, &advertised];
+    let _node = crate::zoo_cfg::start(&directory(name), 1, &lines, &flags);
     Client::connect(client, 0, None).set("/kept", "old").unwrap();
 
     let own = call(peer, &with_message(QUESTION, &())).expect("the ids are public");

@@ -66,6 +66,9 @@ impl ConsulServer {
         config.removed_dir = Some(home.join(REMOVED));
         config.initial_advertise_peer_urls = vec![network.peer_url(network.own.ip())];
         config.initial_cluster.clear();
+        let tokens = [&files.acl.tokens.initial_management, &files.acl.tokens.agent];
+        config.consul.admission_tokens =
+            tokens.into_iter().flatten().map(|it| it.secret().to_owned()).collect();
         let is_alone = files.bootstrap == Some(true) || files.is_dev;
         config.policy = StartPolicy {
             listed: Vec::new(),
@@ -185,7 +188,7 @@ fn accept_server_name(
 /// Whom Consul would take for a server. No node here can prove a gossip key, so a host's certificate does not do if there is one.
 fn admitted_peers(config: &ServerConfig, files: &Config, network: &Network) -> AdmittedPeers {
     if !network.is_secure {
-        if is_network_trusted() { AdmittedPeers::Servers } else { AdmittedPeers::Nobody }
+        AdmittedPeers::Nobody
     } else if config.peer_names.hosts == [server_name(files)] {
         AdmittedPeers::Servers
     } else if files.has_gossip_key || files.acl.enabled == Some(true) {
@@ -195,7 +198,7 @@ fn admitted_peers(config: &ServerConfig, files: &Config, network: &Network) -> A
     }
 }
 
-/// Whether the operator says that only servers reach the peer port.
+/// Whether the operator permits an unprotected peer port. That admits no server.
 fn is_network_trusted() -> bool {
     ProcessEnv.get("TRIMARAN_INSECURE").is_some_and(|it| value::switch(&it) == Ok(true))
 }

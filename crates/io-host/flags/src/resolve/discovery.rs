@@ -1,10 +1,14 @@
-//! `--discovery-srv`: finds the members of a cluster in DNS (RFC 2782).
+//! Finds a node among initial members that are listed by DNS name, in `--initial-cluster` or through `--discovery-srv`.
 //!
-//! DNS has no member names, so each member is listed under its `HOST:PORT` until it tells the cluster its own name.
+//! A pod often advertises its IP address, while the list has its DNS name. The address changes with every restart and the
+//! name does not, so the name is the member's peer URL, as in etcd.
+//!
+//! SRV records (RFC 2782) have no member names, so each member is listed under its `HOST:PORT` until it tells the cluster
+//! its own name.
 
 use super::srv;
 use config::{MemberSpec, ServerConfig};
-use diagnosis::address::address_of;
+use diagnosis::address::{address_of, is_loopback};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
@@ -43,11 +47,8 @@ pub(super) fn resolve(
             names.join(" or ")
         ));
     }
-    let resolved = |url: &String| -> Vec<SocketAddr> {
-        address_of(url).to_socket_addrs().into_iter().flatten().collect()
-    };
     let advertised = &config.initial_advertise_peer_urls;
-    let own_addresses: Vec<SocketAddr> = advertised.iter().flat_map(resolved).collect();
+    let own_addresses: Vec<SocketAddr> = advertised.iter().flat_map(|it| resolved(it)).collect();
     let is_own = |url: &String| {
         advertised.contains(url) || resolved(url).iter().any(|it| own_addresses.contains(it))
     };
@@ -65,6 +66,89 @@ pub(super) fn resolve(
     config.initial_cluster =
         members.into_iter().map(|(name, peer_urls)| MemberSpec { name, peer_urls }).collect();
     Ok(())
+}
+
+/// Checks that `--initial-cluster` lists this new node under its name and at its advertised address.
+pub(super) fn find_own_entry(config: &mut ServerConfig) -> Result<(), String> {
+    let name = &config.name;
+    let own = config.initial_cluster.iter().find(|it| it.name == *name);
+    let Some(MemberSpec { peer_urls: listed, .. }) = own else {
+        return Err(format!(
+            "--initial-cluster has no member {name:?}, which is this node's --name"
+        ));
+    };
+    let advertised = &config.initial_advertise_peer_urls;
+    let is_same_place = |listed: &str, advertised: &str| {
+        if listed == advertised {
+            return true;
+        }
+        if config.server_file.is_some() || scheme_and_port(listed) != scheme_and_port(advertised) {
+            return false;
+        }
+        match &resolved(listed)[..] {
+            // Kubernetes may publish a pod's name only after the pod has started.
+            [] => may_be_name_of(listed, advertised),
+            addresses => resolved(advertised).iter().any(|it| addresses.contains(it)),
+        }
+    };
+    if !all_pair_up(listed, advertised, is_same_place) {
+        return Err(format!(
+            "--initial-cluster has {name}={} but --initial-advertise-peer-urls is {}; they must be \
+             the same, or resolve to the same address",
+            listed.join(","),
+            advertised.join(","),
+        ));
+    }
+    if are_names_of(listed, advertised) {
+        config.initial_advertise_peer_urls = listed.clone();
+    }
+    Ok(())
+}
+
+/// Keeps the host names of a member that restarts with an advertised IP address, as long as its configuration still lists it
+/// by name. This does not consult DNS, which may return the previous pod's address for a while.
+pub(super) fn keep_host_names(config: &mut ServerConfig, listed: &[MemberSpec], uses_srv: bool) {
+    let advertised = &config.initial_advertise_peer_urls;
+    let is_listed_by_name = uses_srv
+        || listed
+            .iter()
+            .any(|it| it.name == config.name && are_names_of(&it.peer_urls, advertised));
+    if !is_listed_by_name {
+        return;
+    }
+    // An unreadable directory is reported when the node starts.
+    let directory = data_dir::record::load(&config.data_dir, None).unwrap_or_default();
+    if let Some(stored) = directory.peer_urls().filter(|it| are_names_of(it, advertised)) {
+        config.initial_advertise_peer_urls = stored.to_vec();
+    }
+}
+
+/// Whether the two lists differ at most in that `names` has host names where `advertised` has IP addresses.
+fn are_names_of(names: &[String], advertised: &[String]) -> bool {
+    all_pair_up(names, advertised, |name, url| name == url || may_be_name_of(name, url))
+}
+
+fn may_be_name_of(name: &str, advertised: &str) -> bool {
+    let ip = |url| address_of(url).parse::<SocketAddr>().ok().map(|it| it.ip());
+    ip(name).is_none()
+        && ip(advertised).is_some_and(|it| !it.is_unspecified())
+        && scheme_and_port(name) == scheme_and_port(advertised)
+        // A member at `localhost` that advertises a routable address has moved.
+        && (is_loopback(advertised) || !is_loopback(name))
+}
+
+/// Whether every URL in either list has a match in the other.
+fn all_pair_up(left: &[String], right: &[String], matches: impl Fn(&str, &str) -> bool) -> bool {
+    left.iter().all(|one| right.iter().any(|other| matches(one, other)))
+        && right.iter().all(|other| left.iter().any(|one| matches(one, other)))
+}
+
+fn scheme_and_port(url: &str) -> (Option<&str>, Option<&str>) {
+    (url.split("://").next(), url.rsplit(':').next())
+}
+
+fn resolved(url: &str) -> Vec<SocketAddr> {
+    address_of(url).to_socket_addrs().into_iter().flatten().collect()
 }
 
 /// The client URLs that DNS lists for a domain. `suffix` is `--discovery-srv-name`.

@@ -88,6 +88,9 @@ pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
         MayFound::Listed
     };
     let is_advertised = settings.of("initial-advertise-peer-urls").is_some();
+    if !is_new && is_advertised && config.server_file.is_none() {
+        discovery::keep_host_names(&mut config, &named, settings.of("discovery-srv").is_some());
+    }
     let has_address = is_advertised || settings.of("listen-peer-urls").is_some();
     config.policy = StartPolicy {
         listed: named,
@@ -318,7 +321,7 @@ fn begin(
         }
         (Some(text), None) => {
             config.initial_cluster = members(&text)?;
-            check_membership(config)?;
+            discovery::find_own_entry(config)?;
         }
         (None, Some(domain)) => {
             let suffix = settings.of("discovery-srv-name");
@@ -391,31 +394,6 @@ fn members(text: &str) -> Result<Vec<MemberSpec>, String> {
         }
     }
     Ok(members)
-}
-
-/// etcd's rule: a node finds itself among the members, by name and by URLs.
-fn check_membership(config: &ServerConfig) -> Result<(), String> {
-    let name = &config.name;
-    let own = config.initial_cluster.iter().find(|it| it.name == *name);
-    let Some(MemberSpec { peer_urls: urls, .. }) = own else {
-        return Err(format!(
-            "--initial-cluster has no member {name:?}, which is this node's --name"
-        ));
-    };
-    let sorted = |urls: &[String]| {
-        let mut urls = urls.to_vec();
-        urls.sort();
-        urls
-    };
-    if sorted(urls) != sorted(&config.initial_advertise_peer_urls) {
-        return Err(format!(
-            "--initial-cluster has {name}={} but --initial-advertise-peer-urls is {}; they must be \
-             the same",
-            urls.join(","),
-            config.initial_advertise_peer_urls.join(","),
-        ));
-    }
-    Ok(())
 }
 
 fn check_times(config: &ServerConfig) -> Result<(), String> {
@@ -654,6 +632,19 @@ mod tests {
         assert!(other.contains("they must be the same"), "{other}");
         let unlisted = resolved(&["--initial-cluster", cluster], &[]).err().unwrap_or_default();
         assert!(unlisted.contains("no member \"default\""), "{unlisted}");
+    }
+
+    #[test]
+    fn a_listed_host_name_must_not_resolve_to_another_address() {
+        let peer_urls = |advertised| {
+            let listed = "--initial-cluster=default=http://localhost:1";
+            let config = resolved(&[listed, "--initial-advertise-peer-urls", advertised], &[]);
+            config.map(|it| it.initial_advertise_peer_urls)
+        };
+        assert_eq!(peer_urls("http://127.0.0.1:1"), Ok(vec!["http://localhost:1".into()]));
+        for other in ["http://10.0.0.1:1", "http://127.0.0.1:2"] {
+            assert!(peer_urls(other).is_err_and(|it| it.contains("must be the same")), "{other}");
+        }
     }
 
     #[test]

@@ -17,13 +17,16 @@ use node::event::{
 };
 use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
-use startup::{StartProblem, admission_remedy};
+use startup::{AclProof, StartProblem, admission_remedy};
 
 /// Why a health check fails at a member that serves clients already.
 pub(crate) const LACKS_VOTE: &str =
     "this member does not vote yet: it is still joining, catching up or being repaired";
 
 pub(crate) const LACKS_SPACE: &str = "this member has no disk space to keep up with the others";
+
+/// A new server offers its initial management token and its agent token. Each costs a linearizable read.
+const ACL_TOKENS_MAX: usize = 2;
 
 /// The probes of one listener.
 #[derive(Clone, Debug)]
@@ -80,11 +83,23 @@ impl Probe {
         self.change_members_as(Caller::Node, change).await
     }
 
+    /// Checks the Consul tokens that a new server offers. A token that cannot be looked up proves nothing.
+    pub(crate) async fn verify_acl_tokens(&self, secrets: &[String]) -> AclProof {
+        for secret in secrets.iter().take(ACL_TOKENS_MAX) {
+            if super::service::consul::may_add_server(&self.dispatcher, secret).await {
+                return AclProof::Management;
+            }
+        }
+        AclProof::Missing
+    }
+
     /// Changes the members for a peer that asks to join. The error is the refusal for that peer.
     pub(crate) async fn change_for_peer(&self, change: MemberChange) -> Result<(), StartProblem> {
         let mut outcome = self.change_members(change.clone()).await;
         // A peer that has not left by itself comes back only if the cluster lets anybody add members.
-        if outcome == Err(Failure::MEMBER_NOT_FOUND) {
+        if outcome == Err(Failure::MEMBER_NOT_FOUND)
+            && matches!(change, MemberChange::Readmit { .. })
+        {
             outcome = self.change_members_as(Caller::Anonymous, change.clone()).await;
         }
         match (outcome, change) {
@@ -102,6 +117,8 @@ impl Probe {
                 );
                 Err(StartProblem { what, remedy })
             }
+            // The answer already says which member is in the way, and how to remove it.
+            (Err(_), MemberChange::Evict(_)) => Ok(()),
             (Err(why), MemberChange::Readmit { peer_urls, .. }) => {
                 Err(StartProblem { what: why.text.into(), remedy: admission_remedy(&peer_urls) })
             }

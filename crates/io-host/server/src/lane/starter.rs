@@ -17,6 +17,8 @@ pub(crate) struct Starter {
     machine: Mutex<Startup>,
     /// Notified after each input.
     pub(crate) changed: Notify,
+    /// For [`startup::Question::acl_tokens`].
+    pub(crate) acl_tokens: Vec<String>,
     /// Locked during a write.
     data_dir: Mutex<PathBuf>,
 }
@@ -31,6 +33,7 @@ impl Starter {
         Ok(Self {
             machine: machine.into(),
             changed: Notify::new(),
+            acl_tokens: config.consul.admission_tokens.clone(),
             data_dir: config.data_dir.clone().into(),
         })
     }

@@ -17,7 +17,7 @@ use config::Member;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use model::servers::Server;
 use node::peer::hello::Hello;
-use startup::{ASK_TIMEOUT, Answer, AskOutcome, Question};
+use startup::{ASK_TIMEOUT, AclProof, Answer, AskOutcome, Question};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -139,8 +139,12 @@ impl Answerer {
         let certificate = connection.peer();
         let (mut answer, change) = match admission::check_kind(certificate, &self.tls) {
             Ok(()) => {
+                let token = match &self.probe {
+                    Some(probe) => probe.verify_acl_tokens(&question.acl_tokens).await,
+                    None => AclProof::Missing,
+                };
                 let credential = |url: &str| admission::covers(certificate, &self.tls, url);
-                self.starter.input(|it, now| it.answer(now, &question, &credential))
+                self.starter.input(|it, now| it.answer(now, &question, &credential, token))
             }
             Err(refusal) => (Answer { refusal, ..Answer::default() }, None),
         };

@@ -290,6 +290,13 @@ impl Server {
         metrics.counted.copy_steps.get() + metrics.counted.copied_entries.get()
     }
 
+    /// Whether the node knows that its cluster already exists, so that it does not wait to bootstrap one.
+    pub fn knows_of_cluster(&self) -> bool {
+        let machine = self.starter.machine();
+        let record = machine.record();
+        record.state != startup::StartState::Founding || record.identity.is_some()
+    }
+
     /// Once the node is ready, follows its `zoo.cfg`, if it has one.
     pub(super) fn follow_file<'a>(
         &'a self,

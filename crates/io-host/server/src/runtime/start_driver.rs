@@ -138,7 +138,10 @@ impl StartDriver {
         None
     }
 
-    fn ask(&mut self, url: String, question: Question) {
+    fn ask(&mut self, url: String, mut question: Question) {
+        if question.asks_to_join {
+            question.acl_tokens.clone_from(&self.starter.acl_tokens);
+        }
         let began = clock::now();
         let asked = self
             .asked

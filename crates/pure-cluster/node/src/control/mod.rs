@@ -48,7 +48,7 @@ use model::servers::Server;
 pub use planner::RepairPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
-use replacement::Replacements;
+use replacement::{Replacements, evict};
 use shards::ShardReconciler;
 
 /// The control plane of one node.
@@ -175,6 +175,7 @@ impl ControlPlane {
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
             MemberChange::RaiseVersion(version) => Change::RaiseVersion(version),
             MemberChange::Remove(node) => Change::Remove { node, dead: false },
+            MemberChange::Evict(node) => return evict(host, now, id, request, node, out),
         };
         if let Change::Remove { .. } | Change::Reconfigure { .. } | Change::Retire { .. } = change {
             host.requests.admit(now, id, request, GroupId::METADATA, change.encode().len())?;

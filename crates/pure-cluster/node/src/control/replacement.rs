@@ -13,14 +13,16 @@
 //!
 //! The argument is in docs/decisions/0067-replacing-an-emptied-member.md.
 
-use crate::event::{Action, Note, RepairStep, ReplacementObstacle};
+use crate::event::{self, Action, Note, RepairStep, ReplacementObstacle, Response};
 use crate::host::ReplicaHost;
 use crate::host::leaders::RemoteLead;
 use crate::peer::wire::PeerMessage;
+use crate::pipeline::execute::{ExecuteResult, write_metadata};
 use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::{GroupId, Incarnation, NodeId, Time};
+use base::{GroupId, Incarnation, NodeId, RequestId, Time};
+use metadata::member::{MemberError, Presence};
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 use placement::risk::Risk;
@@ -117,6 +119,41 @@ impl Replacements {
             }
         }
         unsettled.iter().copied().find(is_in_doubt)
+    }
+}
+
+/// Proposes to remove a dead member. This bypasses the planner, which would drain a member that came back while the
+/// request waited.
+pub(super) fn evict(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    request: &event::Request,
+    node: NodeId,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    match check_eviction(host, now, node) {
+        Ok(()) => write_metadata(host, now, id, request, &Change::Remove { node, dead: true }, out),
+        Err(why) => Ok(Some(Response::Unchanged(why))),
+    }
+}
+
+/// Checks that a member may be removed because a new server needs its name or address.
+///
+/// The metadata must have recorded that no voter hears the member, and it must not have been heard since. A member that is
+/// offline or drained stays, because an operator has announced its absence.
+fn check_eviction(host: &ReplicaHost, now: Time, node: NodeId) -> Result<(), MemberError> {
+    let metadata = host.metadata().ok_or(MemberError::Unknown)?;
+    let member = metadata.members().get(node).ok_or(MemberError::Unknown)?;
+    let is_up = |other| other == host.own.me || host.net.reaches(now, other);
+    let responds = !member.is_silent || is_up(node) || host.net.links.is_heard_by_others(now, node);
+    let is_excused = member.presence == Presence::Offline || metadata.members().is_drained(node);
+    if responds || is_excused {
+        Err(MemberError::IdTaken)
+    } else if metadata.risks_of_losing(node, is_up).is_empty() {
+        Ok(())
+    } else {
+        Err(MemberError::NoMajority)
     }
 }
 

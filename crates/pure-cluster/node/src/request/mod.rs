@@ -191,6 +191,9 @@ pub enum MemberChange {
     Promote(NodeId),
     /// Remove a member permanently.
     Remove(NodeId),
+    /// Remove a dead member whose name or address a new server needs. Unlike [`Self::Remove`], it never affects a member that
+    /// responds. The response comes when the removal is recorded.
+    Evict(NodeId),
     /// Begin the removal of a member, if enough others stay. The response comes when that is recorded, unless another
     /// member blocks it. It is for a node that
     /// removes itself: that node learns of the end by [`crate::event::Halt::Removed`].

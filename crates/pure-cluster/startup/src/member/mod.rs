@@ -8,7 +8,7 @@ use crate::action::{LogLevel, StartAction, StartProblem};
 use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
-    Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
+    AclProof, Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
     PeerReport, Question, are_valid, unpack,
 };
 use crate::record::StartState;
@@ -203,7 +203,7 @@ impl RunningMember {
     pub(crate) fn is_standalone(&self, cx: &StartContext) -> bool {
         let may_have_lost_peers = self.view.is_healing || cx.record.state == StartState::Joining;
         (cx.config.is_closed || self.view.is_closed)
-            && are_local(&cx.config.peer_urls)
+            && cx.config.has_only_local_callers()
             && cx.record.members.keys().all(|id| *id == self.origin.node)
             && !may_have_lost_peers
     }
@@ -273,6 +273,7 @@ impl RunningMember {
         cx: &mut StartContext,
         question: &Question,
         credential: Credential<'_>,
+        token: AclProof,
         answer: &mut Answer,
     ) -> Option<MemberChange> {
         answer.has_begun = self.view.may_vote
@@ -283,7 +284,7 @@ impl RunningMember {
             if question.asks_if_removed.is_some() || self.moving.is_some() {
                 return None;
             }
-            let change = newcomers::answer(cx, &self.view, question, credential, answer);
+            let change = newcomers::answer(cx, &self.view, question, credential, token, answer);
             // Release 0.1 takes any token as it comes.
             if (answer.id != 0 || question.asks_for_cluster)
                 && (self.knows_token() || caller.is_none())

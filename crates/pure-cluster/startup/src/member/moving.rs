@@ -233,7 +233,7 @@ impl PendingMove {
             "another node answers there".into()
         } else if self.keeps_name(cx) {
             remedy = format!(
-                "make that name lead here, or restart it with --initial-advertise-peer-urls {urls}"
+                "make that name lead here, or restart it with --initial-advertise-peer-urls {urls}, and with that URL in --initial-cluster if you set it"
             );
             "the host name in its peer URL does not lead to it".into()
         } else if self.lacks_certificate() {

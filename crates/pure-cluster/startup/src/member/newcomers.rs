@@ -2,9 +2,9 @@
 //! (docs/decisions/0077-server-list.md).
 
 use crate::action::StartProblem;
-use crate::config::{AdmittedPeers, Return, are_local};
+use crate::config::{AdmittedPeers, Return, are_local, overlap};
 use crate::context::StartContext;
-use crate::message::{Answer, Credential, Question, are_valid};
+use crate::message::{AclProof, Answer, Credential, Question, are_valid};
 use crate::record::KnownMember;
 use crate::view::LaneView;
 use alloc::format;
@@ -12,8 +12,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
 use metadata::member::ListingState::Unconfirmed;
-use model::servers::is_wildcard;
-use node::event::MemberChange;
+use model::servers::{address_of, is_wildcard};
+use node::event::{Member, MemberChange};
 
 /// Completes the answer. Returns a change of the members after which the node would get an id.
 pub(super) fn answer(
@@ -21,6 +21,7 @@ pub(super) fn answer(
     view: &LaneView,
     question: &Question,
     credential: Credential<'_>,
+    token: AclProof,
     answer: &mut Answer,
 ) -> Option<MemberChange> {
     let urls = &question.peer_urls;
@@ -31,6 +32,11 @@ pub(super) fn answer(
     }
     let members = &cx.record.members;
     let is_own = |url: &String| urls.contains(url) && credential(url);
+    let has_proven_urls = are_valid(urls) && urls.iter().all(is_own);
+    let conflicts = conflicts(view, question);
+    if has_proven_urls && !conflicts.is_empty() {
+        return resolve_conflicts(cx, view, question, token, &conflicts, answer);
+    }
     // A server that ran alone may have the wildcard that a new one has in its own file.
     let lacks_address = urls.iter().all(|url| is_wildcard(url));
     let is_caller = |it: &KnownMember| {
@@ -57,10 +63,7 @@ pub(super) fn answer(
         }
         return None;
     }
-    if are_valid(urls)
-        && urls.iter().all(is_own)
-        && let Some(change) = admission(cx, view, question)
-    {
+    if has_proven_urls && let Some(change) = admission(cx, view, question, token) {
         return Some(correct_own_url(cx, view, question).unwrap_or(change));
     }
     let list = urls.join(",");
@@ -88,25 +91,108 @@ pub(super) fn answer(
     None
 }
 
+/// The members that have the name or the address of a Consul server that wants to join, but not both. A member with both is
+/// that server itself, on an empty disk.
+fn conflicts<'a>(view: &'a LaneView, question: &Question) -> Vec<&'a Member> {
+    let Question { name, peer_urls, .. } = question;
+    if name.is_empty() || !question.asks_to_join && question.former_id.is_none() {
+        return Vec::new();
+    }
+    // An initial member is listed under its address until it has reported its name.
+    let is_named = |it: &Member| it.name == *name;
+    let is_placeholder = |it: &Member| peer_urls.iter().any(|url| address_of(url) == it.name);
+    let is_conflict = |it: &&Member| {
+        it.has_started() && !is_placeholder(it) && is_named(it) != overlap(&it.peer_urls, peer_urls)
+    };
+    view.members.iter().filter(is_conflict).collect()
+}
+
+/// Tells a new server which member is in its way, and evicts that member if it is dead and the server would be admitted.
+/// The server then joins like any other, under a new ID.
+fn resolve_conflicts(
+    cx: &StartContext,
+    view: &LaneView,
+    question: &Question,
+    token: AclProof,
+    conflicts: &[&Member],
+    answer: &mut Answer,
+) -> Option<MemberChange> {
+    let urls = &question.peer_urls;
+    let live = conflicts.iter().find(|it| !it.is_silent);
+    let member = live.or(conflicts.first())?;
+    let what = if member.name == question.name { "name" } else { "address" };
+    let conflict = format!("member {:?} has this server's {what}", member.name);
+    if live.is_some() {
+        answer.refuse(
+            &format!("{conflict}, and is not known to be dead"),
+            format!("stop that member if this server replaces it; otherwise, give this server another {what}"),
+        );
+        return None;
+    }
+    let is_open = !cx.config.is_closed && !view.is_closed;
+    let was_added = view.members.iter().any(|it| !it.has_started() && it.peer_urls == *urls);
+    let is_admitted = is_open || was_added || has_credentials(cx, view, token);
+    let removal = format!("on a member's machine, trimaran member remove {:x}", member.id.0);
+    if !is_admitted {
+        // The address must be free before it can be added again.
+        let addition = admission_remedy(urls);
+        let remedy = match conflicts.iter().find(|it| overlap(&it.peer_urls, urls)) {
+            Some(Member { id, .. }) => {
+                format!(
+                    "if it is permanently lost, trimaran member remove {:x}; then, {addition}",
+                    id.0
+                )
+            }
+            None => addition,
+        };
+        answer.refuse(
+            &format!("this server waits to be admitted, and the unresponsive {conflict}"),
+            remedy,
+        );
+        return None;
+    }
+    answer.refuse(
+        &format!("the unresponsive {conflict}, and has not been removed yet"),
+        format!("if this persists, {removal}"),
+    );
+    // Only a Consul cluster replaces servers by name.
+    let may_evict = question.asks_to_join && cx.config.policy.permission.collects();
+    (may_evict && view.is_current && !view.gone.contains(&member.id))
+        .then_some(MemberChange::Evict(member.id))
+}
+
+/// Whether the caller's certificate or Consul token admits it to a closed cluster. Neither does in a cluster with users.
+fn has_credentials(cx: &StartContext, view: &LaneView, token: AclProof) -> bool {
+    let is_certified = match cx.config.policy.admits {
+        AdmittedPeers::Nobody => false,
+        AdmittedPeers::Servers => true,
+        AdmittedPeers::Hosts => !view.may_have_acls,
+    };
+    !view.may_have_users && (is_certified || token == AclProof::Management)
+}
+
 /// Says how an administrator admits the node at these peer URLs.
 #[must_use]
 pub fn admission_remedy(peer_urls: &[String]) -> String {
-    format!("on a member's machine, trimaran member add NAME --peer-urls {}", peer_urls.join(","))
+    format!(
+        "on a member's machine, trimaran member add NAME --waiting --peer-urls {}",
+        peer_urls.join(",")
+    )
 }
 
 /// The change that admits a node which has proved its peer URLs. What it says of itself is never enough.
-fn admission(cx: &StartContext, view: &LaneView, question: &Question) -> Option<MemberChange> {
+fn admission(
+    cx: &StartContext,
+    view: &LaneView,
+    question: &Question,
+    token: AclProof,
+) -> Option<MemberChange> {
     let policy = &cx.config.policy;
     let peer_urls = question.peer_urls.clone();
     let former = question.former_id.map(NodeId);
-    let is_certified = match policy.admits {
-        AdmittedPeers::Nobody => false,
-        AdmittedPeers::Servers => !view.may_have_users,
-        AdmittedPeers::Hosts => !view.may_have_users && !view.may_have_acls,
-    };
     let wants_to_join =
         question.asks_to_join || former.is_some_and(|it| view.removed.contains(&it));
-    if is_certified && wants_to_join && view.is_current {
+    if wants_to_join && has_credentials(cx, view, token) && view.is_current {
         return Some(MemberChange::Join { peer_urls });
     }
     if let Some(former) = former {

@@ -94,7 +94,7 @@ fn only_a_server_with_the_number_and_the_address_of_a_line_changes_the_members()
             ..Question::default()
         };
         let mut answer = Answer { has_begun: true, ..Answer::default() };
-        newcomers::answer(&cx, &view, &question, &|_| is_proven, &mut answer)
+        newcomers::answer(&cx, &view, &question, &|_| is_proven, AclProof::Missing, &mut answer)
     };
     assert_eq!(change(2, "https://localhost:1", true), None);
     assert_eq!(change(2, "https://c:1", true), None);
@@ -189,7 +189,13 @@ fn only_a_trusted_certificate_shows_a_copy_of_this_member() {
         announcement.address.urls = vec![url.into()];
         let introduction = Introduction { process: 2, announcement: encode(&announcement), ..own };
         let question = Question { introduction: Some(introduction), ..Question::default() };
-        member.answer(&mut cx, &question, &|it| it == url, &mut Answer::default());
+        member.answer(
+            &mut cx,
+            &question,
+            &|it| it == url,
+            AclProof::Missing,
+            &mut Answer::default(),
+        );
         assert_eq!(member.peers.problems(&cx).len(), usize::from(url == "https://a:1"));
     }
 }

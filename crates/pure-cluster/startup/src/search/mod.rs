@@ -20,6 +20,7 @@ use model::servers::{address_of, is_wildcard};
 use node::event::{Joining, Member};
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
+use place::Obstacle;
 use proto::cause::condition::AWAITS_ADMISSION;
 
 /// How long a node listens for its earlier cluster before it founds one: three rounds of a member's questions.
@@ -41,6 +42,19 @@ pub(crate) enum Past {
     Founder(Origin),
 }
 
+/// How far a node has come in getting itself added to the cluster that its seeds list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Admission {
+    /// It has no request in progress.
+    Idle,
+    /// A member has its name or its address. It asks the members to evict that one, and then starts over.
+    Evicting,
+    /// Its request at a client port is in flight.
+    Adding,
+    /// A client port has rejected it, so it asks the members at their peer ports until one admits it.
+    Waiting,
+}
+
 /// The search of one node.
 #[derive(Debug)]
 pub(crate) struct Search {
@@ -56,9 +70,7 @@ pub(crate) struct Search {
     accepted_by: Option<ClusterId>,
     /// The token of that cluster, if a member has told it.
     token: String,
-    is_adding: bool,
-    /// Whether a client port has refused to add this node, which now asks the members at their peer ports.
-    awaits_admission: bool,
+    admission: Admission,
     /// The last refusal by a member of a running cluster, until one lists this node.
     pub(crate) admission_problem: Option<StartProblem>,
     /// Whether this node has collected founders, and its seeds have begun a cluster without it.
@@ -80,8 +92,7 @@ impl Search {
             callers: BTreeMap::new(),
             accepted_by: None,
             token: String::new(),
-            is_adding: false,
-            awaits_admission: false,
+            admission: Admission::Idle,
             admission_problem: None,
             is_left_out: false,
             failure: "no member has answered".into(),
@@ -137,6 +148,9 @@ impl Search {
             introduction: Some(self.introduction(cx)),
             ..Question::default()
         };
+        if cx.config.policy.permission.collects() {
+            question.name.clone_from(&cx.config.name);
+        }
         if let Past::Removed(origin) | Past::Founder(origin) = &self.past {
             let others = origin.members.iter().filter(|it| it.id != origin.node);
             urls.extend(others.flat_map(|it| it.urls.clone()));
@@ -155,7 +169,7 @@ impl Search {
         self.seeds.retain(|endpoint, _| cx.endpoints().any(|it| it == endpoint));
         for url in urls.into_iter().filter(|url| !question.peer_urls.contains(url)) {
             let mut question = Question { dialled_url: url.clone(), ..question.clone() };
-            if self.awaits_admission
+            if matches!(self.admission, Admission::Evicting | Admission::Waiting)
                 && let Some((_, listing)) = self.listing()
             {
                 question.asks_to_join =
@@ -373,7 +387,7 @@ impl Search {
         let joining = match place::find(&cx.config, listing, "ENDPOINT") {
             Ok(Some(joining)) => joining,
             Ok(None) => return,
-            Err(why) => return self.on_refusal(cx, url, &why),
+            Err(why) => return self.on_refusal(cx, url, why.message()),
         };
         // The ids that flags give are outdated after a restore, and once the flags have other addresses.
         let continues = |own: &String| {
@@ -411,7 +425,7 @@ impl Search {
                     || continues(&cx.config.token)
             }
         };
-        if is_own && !self.is_adding {
+        if is_own && self.admission != Admission::Adding {
             self.on_heard(cx);
             self.join(cx, listing, joining, token);
         } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
@@ -431,7 +445,8 @@ impl Search {
         cx.joined_identity = listing.identity;
         let Joining { cluster, me, members, .. } = &joining;
         let is_unseen = matches!(self.past, Past::Nothing)
-            && cx.record.state == StartState::Joining
+            && (cx.record.state == StartState::Joining
+                || cx.config.policy.permission == MayFound::Never)
             && members.iter().any(|it| it.id == *me && it.client_urls.is_empty());
         let urls = Vec::from_iter(members.iter().flat_map(|it| it.peer_urls.clone()));
         let collects = cx.config.policy.permission.collects();
@@ -447,6 +462,8 @@ impl Search {
         } else if collects {
             found(cx, &urls);
         } else {
+            // `--initial-cluster-state=existing` has not recorded this yet, and it keeps the lane from bootstrapping.
+            cx.enter(StartState::Joining);
             boot(cx, BootPlan::AsConfigured);
         }
     }
@@ -485,9 +502,9 @@ impl Search {
         endpoint: String,
         outcome: SeedOutcome,
     ) {
-        self.is_adding = false;
+        self.admission = Admission::Idle;
         if matches!(outcome, SeedOutcome::Denied(_)) && cx.config.policy.permission.collects() {
-            self.awaits_admission = true;
+            self.admission = Admission::Waiting;
             return self.ask(cx);
         }
         // The other lists may be older than the addition.
@@ -497,18 +514,22 @@ impl Search {
 
     /// Joins or founds a cluster if that is possible now, or gives up.
     pub(crate) fn decide(&mut self, cx: &mut StartContext) {
-        if self.is_adding || !self.uses_seeds(cx.now) {
+        if self.admission == Admission::Adding || !self.uses_seeds(cx.now) {
             return;
         }
         if let Some((endpoint, listing)) = self.listing() {
             match place::find(&cx.config, listing, endpoint) {
-                Err(why) => return fail(cx, &why),
+                Err(Obstacle::Conflict(_)) if cx.config.policy.permission.collects() => {
+                    self.admission = Admission::Evicting;
+                }
+                Err(why) => return fail(cx, why.message()),
+                Ok(_) if self.admission == Admission::Evicting => self.admission = Admission::Idle,
                 Ok(_) if self.accepted_by != Some(listing.cluster) => {}
                 Ok(Some(joining)) => return self.join(cx, listing, joining, &self.token),
-                Ok(None) if self.awaits_admission => return,
+                Ok(None) if self.admission == Admission::Waiting => return,
                 Ok(None) => {
                     cx.out.push(StartAction::Add(endpoint.clone()));
-                    self.is_adding = true;
+                    self.admission = Admission::Adding;
                     self.refused_since = None;
                     return;
                 }

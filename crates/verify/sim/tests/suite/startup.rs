@@ -8,7 +8,7 @@ use prost::Message;
 use sim::params::{ProtocolKind, Theme};
 use sim::{Options, run};
 use startup::{
-    Answer, FoundDirectory, ProcessIdentity, Question, StartConfig, StartRecord, Startup,
+    AclProof, Answer, FoundDirectory, ProcessIdentity, Question, StartConfig, StartRecord, Startup,
 };
 use std::ops::Range;
 
@@ -57,7 +57,7 @@ fn arbitrary_questions_answers_and_records_cause_no_panic() {
             peer_urls: vec!["http://a:1".into()],
             ..Question::decode(&question[..]).unwrap()
         };
-        machine.answer(Time::ZERO, &question, &|_| true);
+        machine.answer(Time::ZERO, &question, &|_| true, AclProof::Missing);
 
         let mut file = StartRecord::default().encode();
         file.truncate(file.len() - 4);

@@ -453,6 +453,7 @@ fn describe_member_change(change: &MemberChange) -> String {
         MemberChange::Promote(node) => format!("PromoteMember {:x}", node.0),
         MemberChange::RaiseVersion(version) => format!("RaiseVersion {version}"),
         MemberChange::Remove(node) => format!("RemoveMember {:x}", node.0),
+        MemberChange::Evict(node) => format!("EvictMember {:x}", node.0),
         MemberChange::Retire { node, .. } => format!("RetireMember {:x}", node.0),
         MemberChange::Readmit { former, .. } => format!("ReadmitMember {:x}", former.0),
         MemberChange::Update { node, peer_urls } => {

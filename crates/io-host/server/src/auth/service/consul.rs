@@ -85,6 +85,23 @@ impl ConsulCaller {
     }
 }
 
+/// Whether the token with this secret may add a server. A server receives all data, so `operator:write` is not enough.
+/// With `acl:write`, the holder could give itself access to that data anyway.
+pub(crate) async fn may_add_server(dispatcher: &Dispatcher, secret: &str) -> bool {
+    let query = Query { token: Some(Secret::of(secret)), read: Read::OwnToken };
+    let request = Call::of_node(CONSUL.id()).read(query).with(Consistency::LINEARIZABLE);
+    let Ok(served) = submit(dispatcher, request, 0).await else { return false };
+    let response = Served::from(served).response;
+    if response.refusal().is_some() {
+        return false;
+    }
+    let permit = consul::Permit::of(response.rows);
+    let is_valid = |it: &consul::Token| it.expires_ms().is_none_or(|at| clock::wall_ms() < at);
+    permit.token().is_some_and(is_valid)
+        && permit.writes(consul::Resource::Operator, "")
+        && permit.writes(consul::Resource::Acl, "")
+}
+
 impl ConsulKeyspace {
     pub(crate) fn new(dispatcher: Dispatcher) -> Self {
         Self {

@@ -136,6 +136,8 @@ fn outcome(
         }
         MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
         MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
+        // The new server waits until the member is no longer listed.
+        MemberChange::Evict(_) => true,
         // The node that has asked waits until it halts.
         MemberChange::Retire { .. } => true,
         // These change no quorum.

@@ -26,6 +26,7 @@ use base::{GroupId, Incarnation, Lsn, NodeId, Time};
 use consensus::contract::Input;
 use journal::disk::DiskOp;
 use journal::lost;
+use metadata::member::Role;
 use metadata::state::change::Change;
 
 /// What keeps this node from voting.
@@ -206,10 +207,27 @@ impl Repair {
             .filter(|peer| self.eligibility.awaits_answer_from(*peer))
             .collect();
         peers.into_iter().for_each(|peer| host.net.send(peer, PeerMessage::IncarnationQuery));
-        if self.eligibility == Eligibility::Lost {
+        if self.eligibility == Eligibility::Lost || self.is_stranded(host) {
             let peers: Vec<_> = host.net.peers.ids().collect();
             peers.into_iter().for_each(|peer| host.net.send(peer, PeerMessage::ReplacementRequest));
         }
+    }
+
+    /// Whether this node has joined under the ID of an initial member, and cannot find out who the voters are.
+    ///
+    /// Only the configuration of the initial members names them until the first membership change. Without them, the node
+    /// cannot tell whose answers rule out an earlier disk, so it needs a new ID. If this holds only briefly while the node
+    /// replays the log, nothing happens, because the leader waits for repeated requests.
+    fn is_stranded(&self, host: &ReplicaHost) -> bool {
+        let me = host.own.me;
+        let replica = host.groups.get(GroupId::METADATA);
+        let Some((replica, metadata)) = replica.zip(host.metadata()) else { return false };
+        let members = metadata.members();
+        matches!(self.eligibility, Eligibility::Asking { .. })
+            && replica.log.members().voters().is_empty()
+            && members.has_role(me, Role::Voter)
+            && members.transition(me).is_none()
+            && members.incarnation(me).is_none()
     }
 
     /// The metadata leader does not replace this node for now.

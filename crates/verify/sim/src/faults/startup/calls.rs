@@ -9,7 +9,7 @@ use crate::workload::generate::of_cluster;
 use base::{NodeId, RequestId, Time};
 use core::time::Duration;
 use node::event::{Body, Member, MemberChange, Response, StateQuery};
-use startup::{ASK_TIMEOUT, AskOutcome, ClusterListing, Lookup, Question, SeedOutcome};
+use startup::{ASK_TIMEOUT, AclProof, AskOutcome, ClusterListing, Lookup, Question, SeedOutcome};
 
 /// How long the client of a joining node waits for a silent seed.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,7 +71,7 @@ fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &
     }
     let now = fleet.clock(to);
     let process = fleet.process(to).expect("it listens");
-    let (answer, change) = process.startup.answer(now, question, &|_| true);
+    let (answer, change) = process.startup.answer(now, question, &|_| true, AclProof::Missing);
     let outcome =
         AskOutcome::Answered { hello: process.hello(NodeId::ZERO), answer: answer.into() };
     // The caller learns the result from its next question.

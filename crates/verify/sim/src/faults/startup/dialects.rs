@@ -6,6 +6,9 @@ use metadata::bootstrap::MemberSpec;
 use model::servers::Server;
 use startup::{MayFound, Return, Seed, StartConfig, server_name};
 
+/// The cluster token of the initial members.
+pub(super) const TOKEN: &str = "sim";
+
 /// What a process has read at its start.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
@@ -57,7 +60,7 @@ pub(super) fn settings(
     let mut config = StartConfig {
         name: own.name.clone(),
         peer_urls: own.peer_urls.clone(),
-        token: "sim".into(),
+        token: TOKEN.into(),
         protocol,
         servers: servers.clone(),
         ..StartConfig::default()

@@ -1,5 +1,6 @@
 //! The episodes in which each member has one directory. Each but the first begins with a whole cluster.
 
+use super::dialects::TOKEN;
 use super::fleet::{EpisodeResult, Fleet};
 use super::operator::{
     any, await_service, cut, heal, isolate, maybe_confirm, readdress, shuffled, stop, until,
@@ -12,6 +13,13 @@ use std::collections::BTreeSet;
 /// Starts the empty machines in any order, with faults in between.
 pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = shuffled(fleet);
+    let founders = fleet.params.founders;
+    if fleet.params.dialect == Dialect::Listed && founders >= 3 && fleet.prng.chance(1, 2) {
+        // With another token it cannot derive the initial voters, and needs a new ID.
+        let token = if fleet.prng.chance(1, 2) { TOKEN } else { "other" };
+        fleet.late_member = Some((founders - 1, token));
+        fleet.log(founders - 1, &format!("give it the state `existing`, and the token {token}"));
+    }
     for &node in &homes {
         start(fleet, node);
         pause(fleet)?;
@@ -21,7 +29,8 @@ pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
         // A loss between the first vote and the registration of the disk cannot be detected.
         let has_votes = fleet.world.hosts.iter().any(|it| it.disk.votes());
         // The others may still begin on the word of the lost disk, and then need a majority without it.
-        let is_spare = fleet.params.founders != 2 && fleet.world.counts.losses == 0;
+        let is_spare =
+            founders != 2 && fleet.world.counts.losses == 0 && fleet.late_member.is_none();
         if fleet.prng.chance(1, 4) && !has_votes && is_spare {
             let node = any(fleet, &homes);
             wipe(fleet, node);
@@ -124,6 +133,23 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
         emptied.iter().for_each(|it| start(fleet, *it));
         emptied.iter().all(|it| fleet.identity(*it) == fleet.histories.identity)
     })
+}
+
+/// Starts a new Consul server with the name of a lost member, at another address. Nobody removes that member.
+pub(super) fn reuse_name(fleet: &mut Fleet<'_>) -> EpisodeResult {
+    let homes = fleet.homes.clone();
+    let node = any(fleet, &homes);
+    wipe(fleet, node);
+    let url = fleet.routes.allocate(node);
+    readdress(fleet, node, url);
+    homes.iter().for_each(|it| update_file(fleet, *it));
+    fleet.log(node, "reuse its name");
+    start_badly(fleet, node);
+    for _ in 0..fleet.prng.below(5) {
+        pause(fleet)?;
+        disturb(fleet, &homes)?;
+    }
+    Ok(())
 }
 
 /// Gives some or all members new addresses, or each other's. A minority may be gone meanwhile.

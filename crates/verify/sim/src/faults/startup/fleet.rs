@@ -70,6 +70,8 @@ pub(super) struct Fleet<'a> {
     pub(super) histories: Histories,
     /// Whether clients write only when the operator waits for that.
     pub(super) is_idle: bool,
+    /// An initial member that is told that the cluster exists already, and the token that it is given.
+    pub(super) late_member: Option<(usize, &'static str)>,
     /// What the operator has done and the nodes have logged, a line each.
     pub(super) transcript: String,
 }
@@ -95,6 +97,7 @@ impl<'a> Fleet<'a> {
             pending: BTreeMap::new(),
             histories: Histories::default(),
             is_idle: false,
+            late_member: None,
             transcript: String::new(),
         }
     }

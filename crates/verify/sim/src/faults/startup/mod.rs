@@ -16,7 +16,7 @@ mod process;
 mod routes;
 mod sockets;
 
-use crate::params::StartupParams;
+use crate::params::{Dialect, StartupParams};
 use crate::world::World;
 use base::prng::Prng;
 use fleet::{EpisodeResult, Fleet};
@@ -45,6 +45,9 @@ fn script(fleet: &mut Fleet<'_>) -> EpisodeResult {
             5 if fleet.params.members > 1 => copies::race(fleet),
             6 => copies::start_beside_originals(fleet),
             7 | 8 => episodes::storm(fleet),
+            9 | 10 if has_spare && fleet.params.dialect == Dialect::Expected => {
+                episodes::reuse_name(fleet)
+            }
             _ => episodes::change_addresses(fleet),
         }?;
         operator::settle(fleet)?;

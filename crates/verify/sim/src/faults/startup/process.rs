@@ -39,8 +39,12 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     file.splice(position..=position, [url.clone()]);
     fleet.log(node, &format!("start it at {url}"));
     let is_first = fleet.histories.identity.is_none();
-    let settings =
+    let mut settings =
         dialects::settings(fleet.params, fleet.world.params.protocol, &file, position, is_first);
+    if let Some((_, token)) = fleet.late_member.filter(|it| is_first && it.0 == node) {
+        settings.config.policy.permission = startup::MayFound::Never;
+        settings.config.token = token.into();
+    }
     let host = fleet.world.hosts.at_mut(node);
     host.wiped = false;
     host.disk.reopen();

@@ -46,6 +46,7 @@ pub(crate) fn fix() -> Result {
         &[("UPDATE_TRANSCRIPTS", "1")],
         "cargo test -p consensus --test suite transcripts::",
     )?;
+    shell::run(&[("UPDATE_TRANSCRIPTS", "1")], "cargo test -p startup --lib transcripts::")?;
     shell::run(&[("UPDATE_REFERENCE", "1")], "cargo test -p cli -p flags --lib reference")?;
     println!("fix: done; read the diff before you commit it");
     Ok(())

@@ -1,7 +1,6 @@
 //! Reads what a data directory says about its node, without taking its lock.
 
 use crate::layout::files_in;
-use startup::RESTORED_FROM;
 use std::path::Path;
 
 /// The node name stored in a data directory. `None` if it is missing or unreadable; startup reports the cause.
@@ -26,5 +25,5 @@ pub fn origin_in(data_dir: &Path) -> Option<node::lane::boot::Origin> {
 /// Whether a restore has made this directory for a cluster of one.
 #[must_use]
 pub fn is_restored_alone(data_dir: &Path) -> bool {
-    origin_in(data_dir).is_some_and(|it| it.members.len() == 1 && it.token.contains(RESTORED_FROM))
+    origin_in(data_dir).is_some_and(|it| it.members.len() == 1 && it.token.is_restored())
 }

@@ -23,7 +23,7 @@ use node::state::restore::StateRestore;
 use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
 pub use recovery::backup::{DIRECTORY, Head, ShardOf, end, missing};
 use recovery::import::{ImportOptions, Importer};
-use startup::RESTORED_FROM;
+use startup::ClusterToken;
 use std::fs::File;
 use std::io::{BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
@@ -372,7 +372,8 @@ fn import_options(
     let source = if config.initial_cluster.len() == 1 { random() } else { source };
     ImportOptions {
         name: config.name.clone(),
-        token: format!("{}{RESTORED_FROM}{source:016x}", config.token),
+        token: ClusterToken::Restored { configured: config.token.clone(), backup: source }
+            .to_string(),
         members: config.initial_cluster.clone(),
         protocol: config.protocol.unwrap_or_default(),
         segment_bytes: config.segment_bytes,

@@ -15,9 +15,6 @@ use base::{ClusterId, NodeId};
 use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 
-/// The prefix of the token that `unsafe-recover` gives its new cluster.
-pub const RECOVERED_TOKEN: &str = "what was left of cluster";
-
 /// A member as listed in the initial cluster configuration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MemberSpec {

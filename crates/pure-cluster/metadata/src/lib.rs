@@ -13,5 +13,6 @@ pub mod member;
 pub mod protection;
 pub mod rebuild;
 pub mod state;
+pub mod token;
 pub mod users;
 pub mod version;

@@ -8,9 +8,6 @@ use metadata::bootstrap::{Bootstrap, MemberSpec};
 use model::servers::{Server, address_of};
 use node::lane::boot::ProtocolKind;
 
-/// Joins the token of a restored cluster to what identifies its backup.
-pub const RESTORED_FROM: &str = " from ";
-
 /// The token of a node whose flags give none.
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 

@@ -1,6 +1,6 @@
 //! What all states of a start share: the configuration, the record, the known addresses and the output.
 
-use crate::action::{End, LogLevel, StartAction};
+use crate::action::{BootPlan, End, LogLevel, StartAction};
 use crate::config::{Lookup, StartConfig};
 use crate::message::Introduction;
 use crate::record::{StartRecord, StartState};
@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::URL_BYTES_MAX;
-use base::{ClusterIdentity, Time};
+use base::{ClusterIdentity, Time, invariant};
 use core::time::Duration;
 
 /// How many addresses a node takes from other nodes, and for how long.
@@ -31,6 +31,18 @@ pub struct ProcessIdentity {
     pub wall_ms: u64,
 }
 
+/// How the current phase ends. The driver hears of it only once the record is stored, because a boot or an exit may depend on
+/// what the record says.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a process has only one")]
+pub(crate) enum Decision {
+    Undecided,
+    /// A [`StartAction::Boot`] or [`StartAction::End`] that waits for the record.
+    Pending(StartAction),
+    /// The driver has been told, and the machine waits for the next lane, if there is one.
+    Issued,
+}
+
 #[derive(Debug)]
 pub(crate) struct StartContext {
     pub(crate) config: StartConfig,
@@ -48,8 +60,7 @@ pub(crate) struct StartContext {
     met: BTreeMap<String, Time>,
     logged: BTreeMap<String, Time>,
     pub(crate) out: Vec<StartAction>,
-    /// An [`StartAction::Boot`] or [`StartAction::End`], which waits until the record is stored.
-    pub(crate) decision: Option<StartAction>,
+    pub(crate) decision: Decision,
 }
 
 impl StartContext {
@@ -71,11 +82,19 @@ impl StartContext {
             met: BTreeMap::new(),
             logged: BTreeMap::new(),
             out: Vec::new(),
-            decision: None,
+            decision: Decision::Undecided,
         }
     }
 
+    /// Changes the durable state. A refusal and a dispute are final, and end the process.
     pub(crate) fn enter(&mut self, state: StartState) {
+        let before = &self.record.state;
+        if state != *before {
+            if matches!(before, StartState::Refused(_) | StartState::Disputed(_)) {
+                return;
+            }
+            invariant!(I282, state.may_follow(before), "{state:?} after {before:?}");
+        }
         match &state {
             StartState::Disputed(caller) => self.end(End::Disputed(caller.clone())),
             StartState::Refused(why) => self.end(End::Refused(why.clone())),
@@ -91,8 +110,22 @@ impl StartContext {
         Introduction { process: self.process.nonce, identity, ..Introduction::default() }
     }
 
+    pub(crate) const fn is_undecided(&self) -> bool {
+        matches!(self.decision, Decision::Undecided)
+    }
+
+    /// Decides to boot the lane, unless there is a decision already.
+    pub(crate) fn boot(&mut self, plan: BootPlan) {
+        if self.is_undecided() {
+            self.decision = Decision::Pending(StartAction::Boot(plan));
+        }
+    }
+
+    /// Decides to stop. This overrides a boot that the driver has not been told about.
     pub(crate) fn end(&mut self, end: End) {
-        self.decision = Some(StartAction::End(end));
+        if !matches!(self.decision, Decision::Issued) {
+            self.decision = Decision::Pending(StartAction::End(end));
+        }
     }
 
     pub(crate) fn log(&mut self, level: LogLevel, line: String) {

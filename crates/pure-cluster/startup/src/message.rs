@@ -10,6 +10,7 @@ use base::codec::{Codec, Reader};
 use base::{ClusterId, ClusterIdentity, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use core::time::Duration;
+use metadata::token::ClusterToken;
 use metadata::version::Version;
 use node::event::{Member, Progress};
 use node::lane::boot::ProtocolKind;
@@ -268,6 +269,11 @@ impl Answer {
         self.refusal =
             if remedy.is_empty() { what.into() } else { format!("{what}\n  try: {remedy}") };
         self.remedy = remedy;
+    }
+
+    /// The cluster's token, if the member knows it.
+    pub(crate) fn cluster_token(&self) -> Option<ClusterToken> {
+        (!self.token.is_empty()).then(|| ClusterToken::decode(&self.token))
     }
 
     /// The remedy of a refusal by any release. A member of release 0.1 sends it only as a part of the refusal.

@@ -149,6 +149,24 @@ impl StartRecord {
 }
 
 impl StartState {
+    /// Whether a node can enter this state from a different one. Only a new disk returns to `Probing` or `Founding`, so a
+    /// node that has heard of its cluster never bootstraps another.
+    pub(crate) const fn may_follow(&self, before: &Self) -> bool {
+        match self {
+            Self::Probing | Self::Founding => false,
+            Self::Joining => matches!(before, Self::Probing | Self::Founding),
+            Self::Founded => matches!(before, Self::Founding | Self::Joining),
+            Self::Disputed(_) => matches!(before, Self::Founding | Self::Joining | Self::Founded),
+            Self::Member => matches!(before, Self::Founded | Self::Moving(_)),
+            Self::Moving(_) | Self::Refused(_) => before.has_cluster(),
+        }
+    }
+
+    /// Whether the node has bootstrapped or joined a cluster.
+    pub(crate) const fn has_cluster(&self) -> bool {
+        !matches!(self, Self::Probing | Self::Joining | Self::Founding)
+    }
+
     /// Whether a lane must have no links, and serve only its status.
     pub(crate) const fn is_fenced(&self) -> bool {
         matches!(self, Self::Moving(_) | Self::Refused(_) | Self::Disputed(_))

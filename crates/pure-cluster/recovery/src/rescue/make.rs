@@ -5,7 +5,7 @@ use super::copy::GroupCopy;
 use super::report::{LostValues, RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
 use crate::import::{ImportError, NewDirectory, NewReplica};
-use alloc::format;
+use alloc::string::ToString;
 use alloc::vec::Vec;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Incarnation, NodeId};
@@ -17,6 +17,7 @@ use journal::record::Owner;
 use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 use metadata::state::Metadata;
+use metadata::token::ClusterToken;
 use model::chunk::layout::ValueLayout;
 use node::lane::boot::new_identity;
 use node::state::machine::GroupMachine;
@@ -78,7 +79,7 @@ pub fn make(
     directory.begin_log(disk, options.segment_bytes, &groups)?;
     let old = survivors.first().map(Survivor::cluster).unwrap_or_default();
     let bootstrap = Bootstrap {
-        token: format!("{} {old}", metadata::bootstrap::RECOVERED_TOKEN),
+        token: ClusterToken::Recovered { cluster: old.to_string() }.to_string(),
         protocol,
         members: Vec::from([me]),
         voters: Voters::majority([]),

@@ -5,7 +5,7 @@ mod newcomers;
 mod peers;
 
 use crate::action::{LogLevel, StartAction, StartProblem};
-use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
+use crate::config::{DEFAULT_TOKEN, MayFound, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{
     AclProof, Announcement, Answer, AskOutcome, CopyCheck, Credential, Introduction, MemberAddress,
@@ -15,12 +15,12 @@ use crate::record::StartState;
 use crate::view::LaneView;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::codec::encode;
-use base::{Lsn, NodeId, Time, mutant};
+use base::{Lsn, NodeId, Time, invariant, mutant};
 use core::time::Duration;
-use metadata::bootstrap::RECOVERED_TOKEN;
+use metadata::token::ClusterToken;
 use model::servers::is_wildcard;
 use moving::{MoveDecision, PeerResponse, PendingMove, ProbeResult};
 pub use newcomers::admission_remedy;
@@ -78,6 +78,14 @@ impl RunningMember {
             node.begin_run(cx);
         }
         node
+    }
+
+    /// Stops the process on a violation.
+    pub(crate) fn validate(&self, cx: &StartContext) {
+        let state = &cx.record.state;
+        invariant!(I281, self.moving.is_some() || !matches!(state, StartState::Moving(_)));
+        invariant!(I281, self.moving.is_none() || state.is_fenced(), "{state:?}");
+        invariant!(I281, self.start <= cx.record.start);
     }
 
     /// Where the other members dial this one.
@@ -276,9 +284,8 @@ impl RunningMember {
         token: AclProof,
         answer: &mut Answer,
     ) -> Option<MemberChange> {
-        answer.has_begun = self.view.may_vote
-            || self.origin.has_joined
-            || self.origin.token.contains(RESTORED_FROM);
+        answer.has_begun =
+            self.view.may_vote || self.origin.has_joined || self.origin.token.is_restored();
         let caller = question.introduction.as_ref();
         let Some(announcement) = caller.and_then(Introduction::announcement) else {
             if question.asks_if_removed.is_some() || self.moving.is_some() {
@@ -289,7 +296,7 @@ impl RunningMember {
             if (answer.id != 0 || question.asks_for_cluster)
                 && (self.knows_token() || caller.is_none())
             {
-                answer.token.clone_from(&self.origin.token);
+                answer.token = self.origin.token.to_string();
             }
             return change;
         };
@@ -341,9 +348,11 @@ impl RunningMember {
     /// Whether an emptied founder can compare this node's token with its own flag. A node that has joined stores the default
     /// if it received no token. A restore and `unsafe-recover` generate tokens that need not match any flag.
     fn knows_token(&self) -> bool {
-        let Origin { token, has_joined, .. } = &self.origin;
-        !(*has_joined && (token == DEFAULT_TOKEN || token.contains(RESTORED_FROM))
-            || token.starts_with(RECOVERED_TOKEN))
+        match &self.origin.token {
+            ClusterToken::Configured(token) => !self.origin.has_joined || token != DEFAULT_TOKEN,
+            ClusterToken::Restored { .. } => !self.origin.has_joined,
+            ClusterToken::Recovered { .. } => false,
+        }
     }
 
     /// The URL of the server with this number, for one whose own file has a wildcard.

@@ -16,7 +16,7 @@ fn empty_member(cx: &mut StartContext) -> RunningMember {
         cluster: ClusterId(1),
         node: NodeId(1),
         incarnation: Incarnation(1),
-        token: DEFAULT_TOKEN.into(),
+        token: ClusterToken::Configured(DEFAULT_TOKEN.into()),
         members: Vec::new(),
         has_joined: false,
     };
@@ -123,6 +123,7 @@ fn a_node_that_may_have_lost_its_peers_is_not_standalone() {
 
 /// The member `a` of a cluster with `b`. Its configuration still lists this URL.
 fn member_with_tls(cx: &mut StartContext, outdated_url: &str) -> RunningMember {
+    cx.record.state = StartState::Member;
     let member = empty_member(cx);
     cx.record.members.entry(NodeId(1)).or_default().recorded = vec!["https://a:1".into()];
     cx.record.members.entry(NodeId(2)).or_default().recorded = vec!["https://b:1".into()];

@@ -4,20 +4,21 @@ mod founders;
 mod place;
 
 use crate::action::{BootPlan, End, LogLevel, StartAction, StartProblem};
-use crate::config::{DEFAULT_TOKEN, MayFound, RESTORED_FROM, are_local, overlap};
+use crate::config::{DEFAULT_TOKEN, MayFound, are_local, overlap};
 use crate::context::StartContext;
 use crate::message::{Answer, AskOutcome, ClusterListing, Introduction, Question, SeedOutcome};
 use crate::record::StartState;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::{ClusterId, Time, mutant};
+use base::{ClusterId, NodeId, Time, invariant, mutant};
 use core::time::Duration;
 use founders::Founders;
 use metadata::bootstrap::Bootstrap;
+use metadata::token::ClusterToken;
 use model::servers::{address_of, is_wildcard};
-use node::event::{Joining, Member};
+use node::event::Joining;
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
 use place::Obstacle;
@@ -55,6 +56,30 @@ enum Admission {
     Waiting,
 }
 
+/// A member of some cluster that has called this node. It may be looking for an earlier disk at this address.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Caller {
+    /// It has not answered a question yet, so this node must not bootstrap a cluster.
+    Unanswered,
+    /// It has answered. If this node is one of its members, that answer has said so.
+    Answered,
+}
+
+/// The cluster whose peer port has accepted this node's certificate.
+#[derive(Debug)]
+struct Acceptance {
+    cluster: ClusterId,
+    /// `None` until a member that knows the token has answered.
+    token: Option<ClusterToken>,
+}
+
+/// When members first and last rejected this node.
+#[derive(Clone, Copy, Debug)]
+struct Rejections {
+    first: Time,
+    last: Time,
+}
+
 /// The search of one node.
 #[derive(Debug)]
 pub(crate) struct Search {
@@ -64,22 +89,17 @@ pub(crate) struct Search {
     seeds: BTreeMap<String, SeedOutcome>,
     /// The peer URLs at which new servers answer.
     new_servers: BTreeSet<String>,
-    /// The peer URLs of members that have called, and whether they have said since that this node is not one of theirs.
-    callers: BTreeMap<String, bool>,
-    /// The cluster whose peer port has accepted this node's certificate.
-    accepted_by: Option<ClusterId>,
-    /// The token of that cluster, if a member has told it.
-    token: String,
+    /// The members that have called, by peer URL.
+    callers: BTreeMap<String, Caller>,
+    acceptance: Option<Acceptance>,
     admission: Admission,
     /// The last refusal by a member of a running cluster, until one lists this node.
     pub(crate) admission_problem: Option<StartProblem>,
     /// Whether this node has collected founders, and its seeds have begun a cluster without it.
     is_left_out: bool,
-    /// Why the node has not joined, and since when a member refuses it.
+    /// Why the node has not joined. A rejection takes precedence over a failed call.
     failure: String,
-    refused_since: Option<Time>,
-    /// The time from the first refusal to the last.
-    refused_for: Duration,
+    rejections: Option<Rejections>,
 }
 
 impl Search {
@@ -90,14 +110,12 @@ impl Search {
             seeds: BTreeMap::new(),
             new_servers: BTreeSet::new(),
             callers: BTreeMap::new(),
-            accepted_by: None,
-            token: String::new(),
+            acceptance: None,
             admission: Admission::Idle,
             admission_problem: None,
             is_left_out: false,
             failure: "no member has answered".into(),
-            refused_since: None,
-            refused_for: Duration::ZERO,
+            rejections: None,
         }
     }
 
@@ -157,7 +175,7 @@ impl Search {
         }
         match &self.past {
             Past::Removed(origin) => question.former_id = Some(origin.node.0),
-            Past::Founder(origin) if origin.token.contains(RESTORED_FROM) => question.number = None,
+            Past::Founder(origin) if origin.token.is_restored() => question.number = None,
             // With its number, a cluster that merely lists this node would add it.
             Past::Nothing if !question.peer_urls.iter().all(|url| is_wildcard(url)) => {
                 question.number = None
@@ -247,7 +265,7 @@ impl Search {
             cx.meet(urls);
             self.on_called_by(cx, announcement.cluster);
             if let Some(url) = urls.first().filter(|url| cx.contacts().contains(*url)) {
-                self.callers.entry(url.clone()).or_insert(false);
+                self.callers.entry(url.clone()).or_insert(Caller::Unanswered);
             }
         } else if cx.config.policy.permission.collects() {
             cx.meet(urls);
@@ -267,13 +285,13 @@ impl Search {
     }
 
     fn on_failure(&mut self, cx: &mut StartContext, level: LogLevel, address: &str, why: &str) {
-        if self.refused_since.is_none() {
+        if self.rejections.is_none() {
             self.failure = format!("{address}: {why}");
         }
         match self.past {
             Past::Nothing => cx.log(level, format!("cannot join the cluster yet: {address}: {why}")),
             Past::Removed(_) => cx.log(level, format!("cannot come back yet: {address}: {why}")),
-            Past::Founder(_) if self.callers.get(address) == Some(&false) => cx.log(LogLevel::Warning, format!(
+            Past::Founder(_) if self.callers.get(address) == Some(&Caller::Unanswered) => cx.log(LogLevel::Warning, format!(
                 "this node founds no cluster while the member at {address} calls it and cannot be asked: {why}; try: let it reach that member, or stop that"
             )),
             // Its links say whom it cannot reach.
@@ -292,25 +310,26 @@ impl Search {
         // A node that has yet to add itself is no member, and is told so.
         if !cx.config.policy.has_seeds || self.listing().is_some() {
             self.failure = format!("{url}: {why}");
-            self.refused_for = cx.now.since(*self.refused_since.get_or_insert(cx.now));
+            let first = self.rejections.map_or(cx.now, |it| it.first);
+            self.rejections = Some(Rejections { first, last: cx.now });
         }
     }
 
     fn on_answer(&mut self, cx: &mut StartContext, url: &String, hello: &Hello, answer: &Answer) {
-        if let Some(has_answered) = self.callers.get_mut(url) {
-            *has_answered = true;
+        if let Some(caller) = self.callers.get_mut(url) {
+            *caller = Caller::Answered;
         }
         if !answer.peer_url.is_empty() && cx.config.peer_urls.iter().all(|url| is_wildcard(url)) {
             cx.config.peer_urls = [answer.peer_url.clone()].into();
             cx.config.founders.retain(|it| it.name != cx.config.name);
             if matches!(self.past, Past::Founder(_)) {
-                boot(cx, BootPlan::At(answer.peer_url.clone()));
+                cx.boot(BootPlan::At(answer.peer_url.clone()));
             }
             return;
         }
         if let Past::Founder(origin) = &self.past
             && cx.config.policy.permission.collects()
-            && !origin.token.contains(RESTORED_FROM)
+            && !origin.token.is_restored()
         {
             self.is_left_out |= answer.has_begun
                 && hello.cluster != origin.cluster
@@ -320,10 +339,9 @@ impl Search {
             self.on_heard(cx);
         }
         if answer.has_begun && answer.refusal.is_empty() {
-            if self.accepted_by != Some(hello.cluster) || !answer.token.is_empty() {
-                self.token.clone_from(&answer.token);
-            }
-            self.accepted_by = Some(hello.cluster);
+            let earlier = self.acceptance.take().filter(|it| it.cluster == hello.cluster);
+            let token = answer.cluster_token().or(earlier.and_then(|it| it.token));
+            self.acceptance = Some(Acceptance { cluster: hello.cluster, token });
         }
         if let Some(other) = answer.introduction.as_ref().filter(|_| !answer.has_begun)
             && cx.config.policy.permission != MayFound::Never
@@ -333,7 +351,7 @@ impl Search {
         match answer.listing(hello.cluster) {
             Some(listing) => {
                 self.admission_problem = None;
-                self.on_listing(cx, url, &listing, &answer.token);
+                self.on_listing(cx, url, &listing, answer.cluster_token().as_ref());
             }
             None if answer.refusal.is_empty() => {}
             None => {
@@ -382,49 +400,14 @@ impl Search {
         cx: &mut StartContext,
         url: &str,
         listing: &ClusterListing,
-        token: &String,
+        token: Option<&ClusterToken>,
     ) {
         let joining = match place::find(&cx.config, listing, "ENDPOINT") {
             Ok(Some(joining)) => joining,
             Ok(None) => return,
             Err(why) => return self.on_refusal(cx, url, why.message()),
         };
-        // The ids that flags give are outdated after a restore, and once the flags have other addresses.
-        let continues = |own: &String| {
-            let has_run = |it: &Member| it.id == joining.me && !it.name.is_empty();
-            token.starts_with(&format!("{own}{RESTORED_FROM}"))
-                || (token == own || token.is_empty()) && listing.members.iter().any(has_run)
-        };
-        let policy = &cx.config.policy;
-        let is_own = match &self.past {
-            Past::Removed(origin) => origin.cluster == listing.cluster && origin.node != joining.me,
-            Past::Founder(origin) if origin.cluster == listing.cluster => origin.node != joining.me,
-            Past::Founder(origin) => {
-                // A cluster that shares only this node may have given its machine away.
-                let mut others = origin.members.iter().filter(|it| it.id != origin.node);
-                let is_related = !self.callers.contains_key(url)
-                    || others.any(|founder| {
-                        founder.urls.iter().any(|it| it == url)
-                            || listing
-                                .members
-                                .iter()
-                                .any(|it| overlap(&it.peer_urls, &founder.urls))
-                    });
-                is_related
-                    && !origin.token.contains(RESTORED_FROM)
-                    && (cx.config.number.is_some() || continues(&origin.token))
-            }
-            // A quorum at a seed knows better than one peer.
-            Past::Nothing if cx.has_other_seeds() => {
-                let has_heard = policy.permission == MayFound::Never || !self.may_found(cx);
-                has_heard && self.have_seeds_answered(cx) && self.listing().is_none()
-            }
-            Past::Nothing => {
-                policy.permission == MayFound::Never
-                    || own_cluster(cx) == Some(listing.cluster)
-                    || continues(&cx.config.token)
-            }
-        };
+        let is_own = self.is_own_cluster(cx, url, listing, joining.me, token);
         if is_own && self.admission != Admission::Adding {
             self.on_heard(cx);
             self.join(cx, listing, joining, token);
@@ -436,36 +419,85 @@ impl Search {
         }
     }
 
-    /// No log names the first voters. So a founder that its cluster has never seen boots with their list, or it would never
-    /// vote. It has heard of that cluster, and so founds none.
-    fn join(&self, cx: &mut StartContext, listing: &ClusterListing, joining: Joining, token: &str) {
-        if cx.decision.is_some() {
+    /// Whether the node should join, as the member `me`, the cluster that the peer at `url` has listed. Any cluster may once
+    /// have had a member at this address, so being listed is not enough.
+    fn is_own_cluster(
+        &self,
+        cx: &StartContext,
+        url: &str,
+        listing: &ClusterListing,
+        me: NodeId,
+        token: Option<&ClusterToken>,
+    ) -> bool {
+        let may_only_join = cx.config.policy.permission == MayFound::Never;
+        match &self.past {
+            Past::Removed(origin) => origin.cluster == listing.cluster && origin.node != me,
+            Past::Founder(origin) if origin.cluster == listing.cluster => origin.node != me,
+            // A restored directory is the start of a new cluster.
+            Past::Founder(origin) if origin.token.is_restored() => false,
+            Past::Founder(origin) => {
+                // A cluster that merely called, and that shares only this node, may have given its machine away.
+                let is_related =
+                    !self.callers.contains_key(url) || shares_peer(origin, url, listing);
+                let has_no_token = cx.config.number.is_some();
+                is_related
+                    && (has_no_token || continues(&origin.token.to_string(), token, listing, me))
+            }
+            // A quorum at a seed knows better than one peer.
+            Past::Nothing if cx.has_other_seeds() => {
+                let has_heard = may_only_join || !self.may_found(cx);
+                has_heard && self.have_seeds_answered(cx) && self.listing().is_none()
+            }
+            Past::Nothing => {
+                may_only_join
+                    || own_cluster(cx) == Some(listing.cluster)
+                    || continues(&cx.config.token, token, listing, me)
+            }
+        }
+    }
+
+    /// Boots the node as a member of an existing cluster.
+    fn join(
+        &self,
+        cx: &mut StartContext,
+        listing: &ClusterListing,
+        joining: Joining,
+        token: Option<&ClusterToken>,
+    ) {
+        if !cx.is_undecided() {
             return;
         }
         cx.joined_identity = listing.identity;
-        let Joining { cluster, me, members, .. } = &joining;
-        let is_unseen = matches!(self.past, Past::Nothing)
-            && (cx.record.state == StartState::Joining
-                || cx.config.policy.permission == MayFound::Never)
-            && members.iter().any(|it| it.id == *me && it.client_urls.is_empty());
-        let urls = Vec::from_iter(members.iter().flat_map(|it| it.peer_urls.clone()));
-        let collects = cx.config.policy.permission.collects();
-        let list = if collects { founders::members_at(&urls) } else { cx.config.founders.clone() };
-        let are_founders =
-            Bootstrap::new(&cx.config.token, cx.config.protocol, &list).is_ok_and(|first| {
-                first.cluster() == *cluster && members.iter().all(|it| first.voters.contains(it.id))
-            });
-        if !is_unseen || !are_founders || list.len() == 1 {
-            // Nothing checks the flag of a node that joins. A wrong token would hide the cluster from an emptied founder.
-            let token = if token.is_empty() { DEFAULT_TOKEN } else { token };
-            boot(cx, BootPlan::Join { joining, token: Some(token.into()) });
-        } else if collects {
-            found(cx, &urls);
-        } else {
-            // `--initial-cluster-state=existing` has not recorded this yet, and it keeps the lane from bootstrapping.
+        if let Some(plan) = self.late_founder_plan(cx, &joining) {
+            // This state keeps the lane from bootstrapping a cluster, although it boots like one that would.
             cx.enter(StartState::Joining);
-            boot(cx, BootPlan::AsConfigured);
+            return cx.boot(plan);
         }
+        // Nothing checks the flag of a node that joins. A wrong token would hide the cluster from an emptied founder.
+        let token = token.map_or_else(|| DEFAULT_TOKEN.into(), ToString::to_string);
+        cx.boot(BootPlan::Join { joining, token: Some(token) });
+    }
+
+    /// The plan for an initial member that its cluster has never seen, if the node's configuration yields that cluster.
+    /// The log does not name the initial voters, so the node must boot with their list to vote under its ID.
+    fn late_founder_plan(&self, cx: &StartContext, joining: &Joining) -> Option<BootPlan> {
+        let Joining { cluster, me, members, .. } = joining;
+        let permission = cx.config.policy.permission;
+        let has_heard = cx.record.state == StartState::Joining || permission == MayFound::Never;
+        let is_unseen = members.iter().any(|it| it.id == *me && it.client_urls.is_empty());
+        if !matches!(self.past, Past::Nothing) || !has_heard || !is_unseen {
+            return None;
+        }
+        let (founders, plan) = if permission.collects() {
+            let urls = Vec::from_iter(members.iter().flat_map(|it| it.peer_urls.clone()));
+            (founders::members_at(&urls), founding_plan(cx, &urls))
+        } else {
+            (cx.config.founders.clone(), BootPlan::AsConfigured)
+        };
+        let initial = Bootstrap::new(&cx.config.token, cx.config.protocol, &founders).ok()?;
+        let is_unchanged =
+            members.iter().all(|it| initial.members.iter().any(|own| own.id == it.id));
+        (founders.len() > 1 && initial.cluster() == *cluster && is_unchanged).then_some(plan)
     }
 
     pub(crate) fn on_seed(
@@ -518,19 +550,21 @@ impl Search {
             return;
         }
         if let Some((endpoint, listing)) = self.listing() {
+            let acceptance = self.acceptance.as_ref().filter(|it| it.cluster == listing.cluster);
+            let token = acceptance.and_then(|it| it.token.as_ref());
             match place::find(&cx.config, listing, endpoint) {
                 Err(Obstacle::Conflict(_)) if cx.config.policy.permission.collects() => {
                     self.admission = Admission::Evicting;
                 }
                 Err(why) => return fail(cx, why.message()),
                 Ok(_) if self.admission == Admission::Evicting => self.admission = Admission::Idle,
-                Ok(_) if self.accepted_by != Some(listing.cluster) => {}
-                Ok(Some(joining)) => return self.join(cx, listing, joining, &self.token),
+                Ok(_) if acceptance.is_none() => {}
+                Ok(Some(joining)) => return self.join(cx, listing, joining, token),
                 Ok(None) if self.admission == Admission::Waiting => return,
                 Ok(None) => {
                     cx.out.push(StartAction::Add(endpoint.clone()));
                     self.admission = Admission::Adding;
-                    self.refused_since = None;
+                    self.rejections = None;
                     return;
                 }
             }
@@ -542,7 +576,7 @@ impl Search {
         {
             fail(cx, "its former peers do not take this server back\n  try: -retry-join HOST");
         }
-        if matches!(self.past, Past::Nothing) && cx.decision.is_none() {
+        if matches!(self.past, Past::Nothing) && cx.is_undecided() {
             self.maybe_give_up(cx);
         }
     }
@@ -555,7 +589,9 @@ impl Search {
                        printed, or --join HOST:PORT with the client address of a member";
             fail(cx, why);
         } else if matches!(policy.permission, MayFound::Never | MayFound::OnSignal) {
-            if self.refused_for >= REFUSAL_TIMEOUT || waited >= JOIN_TIMEOUT {
+            let is_rejected =
+                self.rejections.is_some_and(|it| it.last.since(it.first) >= REFUSAL_TIMEOUT);
+            if is_rejected || waited >= JOIN_TIMEOUT {
                 fail(cx, &self.failure);
             }
         } else if cx.record.state == StartState::Joining && waited >= REFUSAL_TIMEOUT {
@@ -574,7 +610,7 @@ impl Search {
     /// Whether a member of an earlier cluster may still call, or has called and not answered yet.
     fn is_listening(&self, cx: &StartContext) -> bool {
         cx.config.policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
-            || self.callers.values().any(|has_answered| !has_answered)
+            || self.callers.values().any(|it| *it == Caller::Unanswered)
     }
 
     /// Whether the lane of one of several founders must wait although all of them are new. On loopback addresses
@@ -584,6 +620,7 @@ impl Search {
     }
 
     fn maybe_found(&self, cx: &mut StartContext) {
+        invariant!(I282, cx.record.state == StartState::Probing);
         let Some(lookup) = cx.lookup.as_ref().filter(|_| self.have_seeds_answered(cx)) else {
             return;
         };
@@ -599,10 +636,10 @@ impl Search {
             return;
         }
         match policy.permission {
-            MayFound::Listed => boot(cx, BootPlan::AsConfigured),
+            MayFound::Listed => cx.boot(BootPlan::AsConfigured),
             MayFound::OnSignal if lookup.is_signalled => {
                 cx.log(LogLevel::Info, "no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
-                boot(cx, BootPlan::AsConfigured);
+                cx.boot(BootPlan::AsConfigured);
             }
             MayFound::Alone => found(cx, &cx.config.peer_urls.clone()),
             MayFound::Expected(count) => {
@@ -628,13 +665,37 @@ fn own_cluster(cx: &StartContext) -> Option<ClusterId> {
     }
 }
 
-fn boot(cx: &mut StartContext, plan: BootPlan) {
-    cx.decision.get_or_insert(StartAction::Boot(plan));
+/// Whether a cluster with `token` continues the one that was bootstrapped with the token `own`, even though its IDs differ
+/// from those that the flags yield. That is the case after a restore, and once the flags have other addresses.
+fn continues(
+    own: &str,
+    token: Option<&ClusterToken>,
+    listing: &ClusterListing,
+    me: NodeId,
+) -> bool {
+    let has_run = listing.members.iter().any(|it| it.id == me && it.has_started());
+    match token {
+        Some(ClusterToken::Restored { configured, .. }) if configured == own => true,
+        Some(token) => has_run && token.to_string() == own,
+        None => has_run,
+    }
+}
+
+/// Whether another of the directory's initial members is the peer at `url`, or is in its listing.
+fn shares_peer(origin: &Origin, url: &str, listing: &ClusterListing) -> bool {
+    let listed = listing.members.iter().flat_map(|it| &it.peer_urls);
+    let others = origin.members.iter().filter(|it| it.id != origin.node);
+    others.flat_map(|it| &it.urls).any(|own| own == url || listed.clone().any(|it| it == own))
+}
+
+/// The plan that bootstraps a cluster of the servers at these peer URLs.
+fn founding_plan(cx: &StartContext, urls: &[String]) -> BootPlan {
+    let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
+    BootPlan::Found { members: founders::members_at(urls), listed_as }
 }
 
 fn found(cx: &mut StartContext, urls: &[String]) {
-    let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
-    boot(cx, BootPlan::Found { members: founders::members_at(urls), listed_as });
+    cx.boot(founding_plan(cx, urls));
 }
 
 fn fail(cx: &mut StartContext, why: &str) {

@@ -12,6 +12,7 @@ use alloc::vec::Vec;
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use journal::identity::{self, Identity};
+use metadata::token::ClusterToken;
 
 /// How a data directory began.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,7 +24,7 @@ pub struct Origin {
     /// Its disk.
     pub incarnation: Incarnation,
     /// The token of the cluster.
-    pub token: String,
+    pub token: ClusterToken,
     /// The members at that time.
     pub members: Vec<Peer>,
     /// Whether the cluster existed before.
@@ -61,7 +62,7 @@ pub fn origin_in(identity: &Bytes) -> Result<Origin, BootError> {
         cluster: owner.cluster,
         node: owner.node,
         incarnation: owner.incarnation,
-        token: String::from_utf8_lossy(&bootstrap.token).into(),
+        token: ClusterToken::decode(&String::from_utf8_lossy(&bootstrap.token)),
         members: bootstrap.members.into_iter().map(peer).collect(),
         has_joined: bootstrap.joined,
     })
@@ -79,7 +80,7 @@ mod tests {
             cluster: ClusterId(7),
             node: NodeId(1),
             incarnation: own,
-            token: String::new(),
+            token: ClusterToken::Configured(String::new()),
             members: [1, 2].map(|id| Peer::new(NodeId(id), String::new(), Vec::new())).into(),
             has_joined: false,
         };

@@ -2,9 +2,9 @@
 
 mod client;
 mod start_status;
+mod trust;
 
 use crate::job::{Job, JobDone, JobKind};
-pub use crate::peer::trust::Trust;
 pub use crate::request::response::{
     BlockedChange, ChangeObstacle, Delays, FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load,
     MoveObstacle, NO_TERM, Queues, Response, Served, ShardName, ShardStatus, StalledMove, Status,
@@ -37,6 +37,7 @@ pub use model::{
     UnknownOutcome,
 };
 pub use start_status::{LinkStatus, Progress, StartStatus};
+pub use trust::Trust;
 
 /// An input to a lane.
 ///

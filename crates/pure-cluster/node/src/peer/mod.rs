@@ -4,7 +4,6 @@
 pub(crate) mod addresses;
 pub(crate) mod connectivity;
 pub(crate) mod duplicates;
-pub mod forge;
 pub(crate) mod heartbeat;
 pub mod hello;
 pub(crate) mod outgoing;
@@ -12,5 +11,6 @@ pub(crate) mod redial;
 pub(crate) mod round_trip;
 pub mod summary;
 pub(crate) mod suspicion;
-pub(crate) mod trust;
 pub(crate) mod wire;
+
+pub use wire::forge;

@@ -124,7 +124,7 @@ impl Outgoing {
         to: NodeId,
         message: PeerMessage,
     ) {
-        if self.removed.contains(&to) && !super::trust::is_for_removed(&message) {
+        if self.removed.contains(&to) && !wire::trust::is_for_removed(&message) {
             return;
         }
         let place = self.frame(to, class);

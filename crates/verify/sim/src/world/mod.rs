@@ -3,7 +3,6 @@
 //! requests and set timers here, and use `faults`. Uses `record`, `params`, `hardware` and `check`.
 
 mod disks;
-mod ex_members;
 mod faults;
 mod hosts;
 mod invariants;
@@ -55,7 +54,7 @@ pub(crate) struct World {
     pub(crate) observed: Vec<Observed>,
     pub(crate) signals: VecDeque<Message>,
     pub(crate) invariants: Invariants,
-    ex_members: ex_members::ExMembers,
+    ex_members: faults::ex_members::ExMembers,
     pub(crate) recorder: Recorder,
     pub(crate) counts: Counts,
     pub(crate) violations: Vec<Violation>,
@@ -76,7 +75,7 @@ impl World {
             observed: Vec::new(),
             signals: VecDeque::new(),
             invariants: Invariants::new(params),
-            ex_members: ex_members::ExMembers::default(),
+            ex_members: faults::ex_members::ExMembers::default(),
             recorder: Recorder::new(capture, params.protocol),
             counts: Counts::default(),
             violations: Vec::new(),

@@ -1,8 +1,10 @@
 //! Encodes and decodes the frames of a peer connection. See docs/internals/formats.md.
 
+pub mod forge;
 mod layout;
 mod leaders;
 mod message;
+pub(crate) mod trust;
 
 use crate::peer::hello::VERSION;
 use alloc::vec::Vec;

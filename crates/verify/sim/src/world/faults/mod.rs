@@ -1,5 +1,6 @@
 //! Applies faults to the world and heals them.
 
+pub(super) mod ex_members;
 mod rollback;
 
 use super::World;

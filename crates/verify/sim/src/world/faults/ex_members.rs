@@ -4,10 +4,10 @@
 //! announce that id while its removal is still in progress. No node may answer any of these requests.
 
 use crate::record::{Violation, name};
-use crate::workload::generate;
 use base::{GroupId, KeyspaceId, NodeId, Time};
 use bytes::Bytes;
-use node::event::Event;
+use etcd::{KeyRange, Query, RangeQuery};
+use node::event::{Body, Event, Request};
 use node::lane::Lane;
 use node::peer::forge;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ const ATTEMPTS_MAX: u32 = 12;
 
 /// The attacks of one run.
 #[derive(Debug, Default)]
-pub(super) struct ExMembers {
+pub(in crate::world) struct ExMembers {
     /// For each node and attacker, the attempts since the removal and the time of the next one.
     attacks: BTreeMap<(usize, NodeId), (u32, Time)>,
     requests: u64,
@@ -31,7 +31,13 @@ pub(super) struct ExMembers {
 
 impl ExMembers {
     /// The frames that arrive at a node now. The next ones follow at `next`.
-    pub(super) fn frames(&mut self, node: usize, lane: &Lane, now: Time, next: Time) -> Vec<Event> {
+    pub(in crate::world) fn frames(
+        &mut self,
+        node: usize,
+        lane: &Lane,
+        now: Time,
+        next: Time,
+    ) -> Vec<Event> {
         let mut frames = Vec::new();
         let Some(metadata) = lane.metadata() else { return frames };
         for attacker in metadata.members().all_gone() {
@@ -51,7 +57,8 @@ impl ExMembers {
             let senders = if is_leaving { &[ALIAS][..] } else { &[ALIAS, attacker] };
             for from in senders.iter().copied() {
                 self.requests += 1;
-                let read = generate::keys_of(KeyspaceId::DEFAULT);
+                let query = Query::Range(RangeQuery::of(KeyRange::From(Bytes::from_static(b"0"))));
+                let read = Request::new(KeyspaceId::DEFAULT, Body::Read(query.into()));
                 let announcement = forge::announcement(ALIAS, "http://alias:2380".into());
                 let all = [Some(announcement), forge::request(&read, MARKER, self.requests)];
                 frames.extend(all.into_iter().flatten().map(|frame| Event::Frame { from, frame }));
@@ -61,7 +68,12 @@ impl ExMembers {
     }
 
     /// Checks a frame that a node sends.
-    pub(super) fn check(&self, node: usize, to: NodeId, frame: &Bytes) -> Option<Violation> {
+    pub(in crate::world) fn check(
+        &self,
+        node: usize,
+        to: NodeId,
+        frame: &Bytes,
+    ) -> Option<Violation> {
         let is_attacker = to == ALIAS || self.attacks.contains_key(&(node, to));
         let is_response = is_attacker && frame.windows(8).any(|it| it == MARKER.to_le_bytes());
         let what =

@@ -1,6 +1,6 @@
 //! Builds the frames that a hostile peer would send, for the simulator and for tests.
 
-use super::wire::{self, CallId, GroupMessage, PeerMessage};
+use super::{CallId, GroupMessage, PeerMessage, begin_frame, put_envelope};
 use crate::request::Request;
 use crate::request::forwarding::encode_request;
 use alloc::string::String;
@@ -31,8 +31,8 @@ pub fn proposal(ballot: Ballot, body: Bytes, number: u64) -> Bytes {
 }
 
 fn frame(group: GroupId, message: PeerMessage) -> Bytes {
-    let mut frame = wire::begin_frame();
+    let mut frame = begin_frame();
     let envelope = GroupMessage { group, era: Era(1), incarnation: Incarnation(1), message };
-    wire::put_envelope(&mut frame, &envelope);
+    put_envelope(&mut frame, &envelope);
     frame.into()
 }

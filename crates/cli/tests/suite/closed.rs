@@ -283,6 +283,37 @@ fn with_the_open_flag_a_bootstrap_under_users_closes_nothing() {
     machine.as_stranger("role add app").ok();
 }
 
+/// The flag had no effect once a role existed, so the node served everybody and accepted any password.
+#[test]
+fn a_root_password_that_cannot_enable_authentication_stops_the_start() {
+    let machine = Machine::new("closed-root-password");
+    let password = machine.home.join("password");
+    fs::write(&password, "pw").expect("a file");
+    let flags = ["--bcrypt-cost=4", "--root-password-file", text(&password)];
+    let assert_start_fails = || {
+        let mut node = machine.spawn(&flags);
+        wait_until("the node exits", || {
+            assert_ne!(machine.as_stranger("--dial-timeout=100ms --command-timeout=100ms get key").code, Some(0));
+            node.child.try_wait().expect("a status").is_some()
+        });
+        logged(&machine.home.join("log"), "--root-password-file cannot enable authentication");
+    };
+    let node = machine.start(&[]);
+    machine.as_stranger("role add app").ok();
+    drop(node);
+    assert_start_fails();
+
+    let node = machine.start(&flags[..1]);
+    machine.enable_users();
+    drop(node);
+    let node = machine.spawn(&flags);
+    logged(&machine.home.join("log"), "ready to serve");
+    assert!(machine.as_stranger("get key").err.contains("user name is empty"));
+    machine.as_administrator("auth disable").ok();
+    drop(node);
+    assert_start_fails();
+}
+
 /// Only keys counted, so clients that take locks were shut out.
 #[test]
 fn a_lease_without_keys_stops_a_start_that_would_close_the_cluster() {

@@ -148,7 +148,7 @@ pub struct ServerConfig {
     pub password_cost: u32,
     /// The audit log policy.
     pub audit: Option<AuditConfig>,
-    /// A file with the password of the user `root` that a cluster without users gets.
+    /// A file with the password of `root`. With it, the node either finds or enables authentication, or refuses to start.
     pub root_password: Option<PathBuf>,
     /// The master keys that encrypt the data directory.
     pub key_source: Option<KeySource>,
@@ -297,10 +297,7 @@ impl ServerConfig {
             || consul.settings.acl_default_policy.is_some()
             || consul.initial_management.is_some()
             || self.verifies_clients() && consul.listen.iter().any(|it| it.secure);
-        if access.has_closing_setting && self.root_password.is_some() {
-            // The operator has said that etcd's clients need a user.
-            access.anonymous_etcd.get_or_insert(false);
-        }
+        access.requires_users = self.root_password.is_some();
         access
     }
 

@@ -107,6 +107,15 @@ pub enum ServerError {
          --anonymous-etcd=false shuts etcd's clients out (as variables, also for `consul agent`: TRIMARAN_ANONYMOUS_ETCD=true or false, TRIMARAN_OPEN=true)"
     )]
     EtcdInUse,
+    /// `--root-password-file` cannot take effect. The cluster is unchanged.
+    #[error(
+        "--root-password-file cannot enable authentication, because it is disabled in a cluster whose users or roles were \
+         already changed\n  \
+         try: at a member that runs without this flag, review `trimaran user list`, create root if it is missing, and run \
+         `trimaran auth enable`; or remove the flag to run without authentication. Without the flag, a listener beyond \
+         loopback needs client certificates or --insecure"
+    )]
+    AuthDisabled,
     /// This node was removed from the cluster. Start scripts for etcd match the words in parentheses.
     #[error(
         "this node was removed from its cluster, or replaced after it had started on another disk (the member has been \

@@ -24,6 +24,8 @@ pub struct AccessConfig {
     pub anonymous_etcd: Option<bool>,
     /// The node serves ZooKeeper's API, or has one of Consul's settings for ACLs or client certificates.
     pub has_closing_setting: bool,
+    /// `--root-password-file`: the node may start only in a cluster that has authentication enabled.
+    pub requires_users: bool,
 }
 
 impl AccessConfig {
@@ -49,9 +51,9 @@ impl AccessConfig {
         }
     }
 
-    /// Whether the node would shut out etcd's clients although its operator has not said so.
+    /// Whether the state of the cluster can rule these settings out, so that the node must read it before it becomes ready.
     #[must_use]
-    pub fn closes_etcd_implicitly(self) -> bool {
-        self.level() == Protection::Closed && self.anonymous_etcd.is_none()
+    pub fn needs_start_check(self) -> bool {
+        self.requires_users || self.level() == Protection::Closed && self.anonymous_etcd.is_none()
     }
 }

@@ -204,8 +204,9 @@ const TLS: &[ServerFlag] = &[
 #[rustfmt::skip]
 const USERS: &[ServerFlag] = &[
     flag("root-password-file", Value("FILE"),
-        "File with the password of `root`. A cluster that never had users creates this user and enables authentication. \
-         Required to join a cluster with authentication"),
+        "File with the password of `root`. In a cluster that never had users or roles, creates this user and enables \
+         authentication. In any other, the node refuses to start unless authentication is enabled. Required to join a \
+         cluster with authentication"),
     flag("open", Switch,
         "Do not close the cluster for this node's ZooKeeper or Consul settings. Without users, every client may then \
          administer it and bypass their ACLs"),

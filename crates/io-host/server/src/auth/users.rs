@@ -19,24 +19,34 @@ use tracing::{info, warn};
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSES_MAX: u32 = 30;
 
-/// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
-pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
+/// Returns once authentication is enabled. In a cluster that never had users or roles, it creates `root` with this
+/// password and enables it. In any other cluster without authentication it never returns, and the lane stops the node.
+pub(crate) async fn enable_authentication(dispatcher: &Dispatcher, password: String) {
+    let status = |level| {
+        request_as_node(dispatcher, Body::Read(StateQuery::Users(UsersQuery::Status)), level)
+    };
+    let is_enabled = |it: &UsersResponse| matches!(it, UsersResponse::Status { enabled: true, .. });
     let mut hash = None;
     let mut waited = false;
     loop {
-        let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let known = request_as_node(dispatcher, status, Consistency::EVENTUAL).await;
-        if matches!(known, Some(UsersResponse::Status { revision: 2.., .. })) {
+        // A local read lets a restarted member serve without a quorum.
+        let known = status(Consistency::EVENTUAL).await;
+        if known.as_ref().is_some_and(is_enabled) {
             return;
         }
-        if hash.is_none() {
-            hash = dispatcher.gate.logins.hash(password.clone()).await.ok();
-        }
-        if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
-            let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
-            if request_as_node(dispatcher, change, Consistency::LINEARIZABLE).await.is_some() {
-                info!("authentication is enabled and the user root exists");
-                return;
+        if known.as_ref().is_some_and(UsersResponse::is_untouched) {
+            if hash.is_none() {
+                hash = dispatcher.gate.logins.hash(password.clone()).await.ok();
+            }
+            if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
+                let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
+                // The change also succeeds, without an effect, if another one has come first.
+                if request_as_node(dispatcher, change, Consistency::LINEARIZABLE).await.is_some()
+                    && status(Consistency::LINEARIZABLE).await.as_ref().is_some_and(is_enabled)
+                {
+                    info!("authentication is enabled and the user root exists");
+                    return;
+                }
             }
         }
         if !core::mem::replace(&mut waited, true) {

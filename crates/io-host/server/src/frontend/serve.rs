@@ -73,7 +73,7 @@ pub(crate) struct ServeOptions {
     pub(crate) keepalive: Keepalive,
     /// Who may call the HTTP listeners.
     pub(crate) guard: Arc<Guard>,
-    /// The password of `root` for a cluster without users. No client is served until that user exists.
+    /// The password of `root` for a cluster without users. No client is served until authentication is enabled.
     pub(crate) root_password: Option<String>,
     /// The common names and addresses of the proxies that may name their callers.
     pub(crate) trusted_proxies: Arc<[String]>,
@@ -107,7 +107,7 @@ pub(crate) async fn serve(
     let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
     if let Some(password) = options.root_password {
         tokio::select! {
-            () = users::create_root(&dispatcher, password) => {}
+            () = users::enable_authentication(&dispatcher, password) => {}
             () = dispatcher.closing() => return,
         }
     }

@@ -239,6 +239,7 @@ impl Driver {
             Halt::LostReplica(group) => return Err(ServerError::LostReplica(group)),
             Halt::Version(why) => return Err(ServerError::Version(why)),
             Halt::EtcdInUse => return Err(ServerError::EtcdInUse),
+            Halt::AuthDisabled => return Err(ServerError::AuthDisabled),
             Halt::Removed => self.node_view.starter.input(|it, _| it.on_removed()),
             Halt::Rejoin(joining) => self.node_view.starter.input(|it, _| it.on_replaced(*joining)),
         }

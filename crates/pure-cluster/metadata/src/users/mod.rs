@@ -237,6 +237,14 @@ pub enum UsersResponse {
     },
 }
 
+impl UsersResponse {
+    /// Whether this is the status of a cluster in which no user or role was ever changed. Only there does
+    /// [`UsersChange::Begin`] have an effect.
+    pub const fn is_untouched(&self) -> bool {
+        matches!(self, Self::Status { revision: 1, .. })
+    }
+}
+
 /// Why a change or query of users and roles failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UsersError {

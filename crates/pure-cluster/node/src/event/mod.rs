@@ -757,6 +757,8 @@ pub enum Halt {
     Version(Unsupported),
     /// The node would close a cluster whose clients use etcd's API without users. It has not been ready.
     EtcdInUse,
+    /// The node requires authentication, which is disabled and which it cannot enable. It has not been ready.
+    AuthDisabled,
     /// The node was removed from the cluster.
     Removed,
     /// The node has never voted, and its member has a new id. The driver boots it again with this.

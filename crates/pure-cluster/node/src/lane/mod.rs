@@ -37,7 +37,7 @@ use crate::job::{JobDone, Outcome};
 use crate::pipeline::authorizer::{Authorizer, confirm_rights, users_are_trusted};
 use crate::pipeline::connection::{Clients, Context};
 use crate::pipeline::costly_reads::CostlyReads;
-use crate::pipeline::protection::start::ClosingCheck;
+use crate::pipeline::protection::start::AccessCheck;
 use crate::pipeline::revocations::Revocations;
 use crate::pipeline::router::Router;
 use crate::pipeline::subrequests::Subrequests;
@@ -62,7 +62,7 @@ const STOPPED: RequestError = RequestError::Unknown(UnknownOutcome::Stopped);
 pub struct Lane {
     host: ReplicaHost,
     authorizer: Authorizer,
-    closing_check: ClosingCheck,
+    access_check: AccessCheck,
     router: Router,
     revocations: Revocations,
     subrequests: Subrequests,
@@ -102,7 +102,7 @@ impl Lane {
     ) -> Self {
         Self {
             authorizer: Authorizer::new(access),
-            closing_check: ClosingCheck::default(),
+            access_check: AccessCheck::new(access),
             router: Router::new(host.net.round_trips.own_process()),
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),

@@ -224,7 +224,7 @@ impl Lane {
         router.paused.tick(host, subrequests, now);
         control.rebuilds.tick(host, subrequests, now, out);
         revocations.tick(host, subrequests, now);
-        self.closing_check.tick(host, subrequests, now);
+        self.access_check.tick(host, subrequests, now);
         self.run_subrequests(now, out);
     }
 
@@ -330,8 +330,8 @@ impl Lane {
             Continuation::Rebuild(call) => {
                 self.control.rebuilds.on_response(host, subrequests, now, call, response)
             }
-            Continuation::ClosingCheck => {
-                self.closing_check.on_response(host, subrequests, now, &response)
+            Continuation::AccessCheck => {
+                self.access_check.on_response(host, subrequests, now, &response)
             }
             Continuation::Ignore => {}
         }

@@ -67,8 +67,8 @@ pub(crate) enum Continuation {
     Upload(RequestId),
     /// It answers this call of the running rebuild.
     Rebuild(u64),
-    /// It tells a starting node whether etcd's API is in use.
-    ClosingCheck,
+    /// It tells a starting node whether its access settings fit the cluster.
+    AccessCheck,
     /// It is dropped. The sender retries by itself.
     Ignore,
 }

@@ -409,7 +409,7 @@ fn assemble(
         bootstrap,
         proposed_identity: base::ClusterIdentity(prng.next().max(1)),
         servers: options.servers.clone(),
-        protection: (!options.access.closes_etcd_implicitly()).then(|| options.access.level()),
+        protection: (!options.access.needs_start_check()).then(|| options.access.level()),
     };
     let groups = Groups::new(groups);
     let files = ValueFiles::new(owner, &keys);

@@ -1,26 +1,34 @@
-//! Refuses a start that would shut out etcd's clients although the operator has not said so.
+//! Stops a node whose access settings do not fit the state of its cluster.
 //!
-//! The node's own copies may be old or missing, so it reads the keyspaces and counts the keys and leases of `default` as a client
-//! would. Until then it enforces its level, but does not ask the cluster for it, and is not ready.
+//! There are two such cases. `--root-password-file` promises authentication, but cannot enable it once users or roles
+//! have been changed. And a setting that closes the cluster would lock out etcd clients that work without users.
+//!
+//! The node's own replicas may be stale or missing, so the check uses linearizable reads. Until it passes, the node
+//! enforces its level but is not ready, does not ask the cluster for that level, and gets no vote if it is joining.
 
 use crate::event::{Halt, Response};
 use crate::host::ReplicaHost;
 use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::router::list_keyspaces;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
-use crate::request::{Body, Request};
+use crate::request::{Body, Request, StateQuery};
 use any_model::Query;
 use base::{GroupId, Time};
-use metadata::protection::Protection;
-use metadata::users::Users;
+use metadata::protection::{AccessConfig, Protection};
+use metadata::users::{Users, UsersQuery, UsersResponse};
 
 /// The check of one start. It runs while [`metadata::state::LocalNode::protection`] is `None`.
-#[derive(Debug, Default)]
-pub(crate) struct ClosingCheck {
+#[derive(Debug)]
+pub(crate) struct AccessCheck {
+    config: AccessConfig,
     is_reading: bool,
 }
 
-impl ClosingCheck {
+impl AccessCheck {
+    pub(crate) const fn new(config: AccessConfig) -> Self {
+        Self { config, is_reading: false }
+    }
+
     /// Begins the reads, or repeats them after a failure. Runs once per heartbeat interval.
     pub(crate) fn tick(
         &mut self,
@@ -28,10 +36,16 @@ impl ClosingCheck {
         subrequests: &mut Subrequests,
         now: Time,
     ) {
-        if !maybe_pass(host, now) && !self.is_reading {
-            self.is_reading = true;
-            subrequests.submit(list_keyspaces(), Continuation::ClosingCheck);
+        if self.maybe_pass(host, now) || self.is_reading {
+            return;
         }
+        self.is_reading = true;
+        let request = if self.config.requires_users {
+            Request::of_node(GroupId::METADATA, Body::Read(StateQuery::Users(UsersQuery::Status)))
+        } else {
+            list_keyspaces()
+        };
+        subrequests.submit(request, Continuation::AccessCheck);
     }
 
     pub(crate) fn on_response(
@@ -41,50 +55,60 @@ impl ClosingCheck {
         now: Time,
         response: &Response,
     ) {
-        if maybe_pass(host, now) {
+        if self.maybe_pass(host, now) {
             return;
         }
-        let is_in_use = match response {
+        let halt = match response {
+            Response::Users(Ok(UsersResponse::Status { enabled: true, .. })) => None,
+            Response::Users(Ok(status)) if !status.is_untouched() => Some(Halt::AuthDisabled),
             Response::Keyspaces(all) if all.iter().all(|it| it.service.has_acls()) => {
                 return read(subrequests, Query::key_count());
             }
-            Response::Keyspaces(_) => Some(true),
-            Response::Service(response) => match response.key_count() {
-                // A client that only takes locks has no key between them.
-                Some(0) => return read(subrequests, Query::leases()),
-                Some(_) => Some(true),
-                None => response.lease_count().map(|count| count > 0),
-            },
-            _ => None,
+            Response::Keyspaces(_) => Some(Halt::EtcdInUse),
+            // A client that only takes locks has no key between them.
+            Response::Service(it) if it.key_count() == Some(0) => {
+                return read(subrequests, Query::leases());
+            }
+            Response::Service(it) if it.lease_count() == Some(0) => None,
+            Response::Service(it) if it.key_count().is_some() || it.lease_count().is_some() => {
+                Some(Halt::EtcdInUse)
+            }
+            // The read has failed, or the driver has yet to create `root`.
+            _ => {
+                self.is_reading = false;
+                return;
+            }
         };
-        match is_in_use {
-            Some(true) => _ = host.halt.get_or_insert(Halt::EtcdInUse),
-            Some(false) => pass(host, now),
-            None => self.is_reading = false,
+        match halt {
+            Some(halt) => _ = host.halt.get_or_insert(halt),
+            None => self.pass(host, now),
+        }
+    }
+
+    /// Passes without a read if etcd clients already need credentials. Returns whether the check is over.
+    ///
+    /// That shortcut does not apply to `--root-password-file`: authentication may have been disabled while the node was down.
+    fn maybe_pass(&self, host: &mut ReplicaHost, now: Time) -> bool {
+        let is_closed = |it: &Users| it.enabled() || it.protection() == Protection::Closed;
+        if host.own.protection.is_none()
+            && !self.config.requires_users
+            && host.groups.users().is_some_and(is_closed)
+            && users_are_trusted(host)
+        {
+            self.pass(host, now);
+        }
+        host.own.protection.is_some()
+    }
+
+    fn pass(&self, host: &mut ReplicaHost, now: Time) {
+        host.own.protection = Some(self.config.level());
+        if let Some(replica) = host.wake(now, GroupId::METADATA) {
+            replica.log.dirty = true;
         }
     }
 }
 
 fn read(subrequests: &mut Subrequests, query: Query) {
     let request = Request::of_node(GroupId::DEFAULT, Body::Read(query.into()));
-    subrequests.submit(request, Continuation::ClosingCheck);
-}
-
-/// Ends the check if etcd's clients need credentials already. Returns whether it is over.
-fn maybe_pass(host: &mut ReplicaHost, now: Time) -> bool {
-    let is_closed = |it: &Users| it.enabled() || it.protection() == Protection::Closed;
-    if host.own.protection.is_none()
-        && host.groups.users().is_some_and(is_closed)
-        && users_are_trusted(host)
-    {
-        pass(host, now);
-    }
-    host.own.protection.is_some()
-}
-
-fn pass(host: &mut ReplicaHost, now: Time) {
-    host.own.protection = Some(Protection::Closed);
-    if let Some(replica) = host.wake(now, GroupId::METADATA) {
-        replica.log.dirty = true;
-    }
+    subrequests.submit(request, Continuation::AccessCheck);
 }

@@ -25,7 +25,7 @@ const WHY: RequestError = RequestError::Forbidden(Forbidden::Closed);
 pub(super) const REFUSED: Response = Response::Error(WHY);
 
 const CLOSING: AccessConfig =
-    AccessConfig { is_open: false, anonymous_etcd: None, has_closing_setting: true };
+    AccessConfig { is_open: false, anonymous_etcd: None, has_closing_setting: true, requires_users: false };
 pub(super) const WITHOUT_ETCD: AccessConfig =
     AccessConfig { anonymous_etcd: Some(false), ..CLOSING };
 const WITH_ETCD: AccessConfig = AccessConfig { anonymous_etcd: Some(true), ..CLOSING };
@@ -246,6 +246,44 @@ fn a_cluster_is_not_closed_by_a_start_while_it_has_keyspaces_of_etcd() {
     restart(site, 0, WITHOUT_ETCD);
     restart(site, 1, CLOSING);
     assert_eq!(site.cluster.halts, [], "it raises no level");
+}
+
+const WITH_ROOT_PASSWORD: AccessConfig = AccessConfig { requires_users: true, ..OPEN };
+
+fn change_users(site: &mut Site, change: UsersChange) {
+    let response = site.cluster.answer(0, as_administrator(Body::ChangeUsers(change)));
+    assert!(matches!(response, Response::Users(Ok(_))), "{response:?}");
+}
+
+/// The restarted node's own copy still says that authentication is enabled.
+#[test]
+fn a_node_that_requires_users_stops_if_they_were_disabled_while_it_was_down() {
+    let site = &mut Site::founded(3);
+    change_users(site, UsersChange::Begin { password: "hash".into(), secret: "secret".into() });
+    restart(site, 2, WITH_ROOT_PASSWORD);
+    assert_eq!(site.cluster.halts, []);
+    site.cluster.kill(2);
+    site.wait(Duration::from_secs(3));
+    change_users(site, UsersChange::Disable);
+    restart(site, 2, WITH_ROOT_PASSWORD);
+    assert_eq!(std::mem::take(&mut site.cluster.halts), [(2, Halt::AuthDisabled)]);
+    assert!(!site.cluster.notes.contains(&(2, Note::Ready)));
+}
+
+#[test]
+fn a_joining_node_that_requires_users_gets_no_vote_without_them() {
+    let site = &mut Site { cluster: Cluster::founded(1, site_options) };
+    site.cluster.put(0, KEY, "value");
+    change_users(site, UsersChange::AddRole("app".into()));
+    site.cluster.options =
+        |name, seed| BootOptions { access: WITH_ROOT_PASSWORD, ..site_options(name, seed) };
+    let Response::Joined { node, members } = site.cluster.answer(0, add(1, false)) else {
+        panic!()
+    };
+    let at = site.cluster.join(node, members);
+    site.wait(Duration::from_secs(3));
+    assert_eq!(metadata(&site.cluster).members().incarnation(node), None);
+    assert_eq!(std::mem::take(&mut site.cluster.halts), [(at, Halt::AuthDisabled)]);
 }
 
 /// With a vote, the refused node would take the quorum of a cluster of one.

@@ -349,10 +349,11 @@ scene_values() {
   check_values
 }
 
-# No member serves a caller without credentials more than etcd's keys. In both releases, the JSON gateway's callers have none.
+# No member serves keys or administration to a caller without credentials. In both releases, the JSON gateway's callers have none.
 check_closed() {
   local n
   for n in 1 2 3; do
+    expect ok '"code":7' curl -s "http://$host.$n:2379/v3/kv/range" -d '{"key":"YQ=="}'
     expect ok '"code":7' curl -s "http://$host.$n:2379/v3/auth/user/add" -d '{"name":"root","password":"pw"}'
     expect ok '"code":7' curl -s "http://$host.$n:2379/v3/cluster/member/add" -d '{"peerURLs":["http://stranger:2380"]}'
     expect ok "Permission denied" curl -s "http://$host.$n:8500/v1/kv/secret"
@@ -364,8 +365,11 @@ check_closed() {
 scene_closed() {
   local token
   for n in 1 2 3; do more_flags[n]="--listen-consul-urls http://$host.$n:8500"; done
-  more_flags[3]+=" --listen-zookeeper-urls tcp://$host.3:2181 --anonymous-etcd"
-  found
+  more_flags[3]+=" --listen-zookeeper-urls tcp://$host.3:2181"
+  # The writer has no user, so a closed cluster would reject it.
+  touch "$dir/acknowledged"
+  for n in 1 2 3; do start $n "$old"; done
+  healthy
   eventually true curl -s -X PUT "http://$host.1:8500/v1/kv/secret" -d kept
   token=$(curl -s -X PUT "http://$host.1:8500/v1/acl/bootstrap" | grep -oP '"SecretID": ?"\K[^"]+')
   check_closed
@@ -381,6 +385,7 @@ scene_closed() {
   for n in 1 2 3; do
     expect fails "is closed" env TRIMARAN_SOCKET=off "$new" --endpoints "$host.$n:2379" snapshot save "$dir/stolen"
   done
+  for n in 1 2 3; do stop $n; done
 }
 
 (($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore values closed

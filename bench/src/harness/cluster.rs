@@ -387,7 +387,7 @@ impl Node {
             }
         }
         // The scenarios use etcd's API beside the others. A baseline that lacks the flag ignores the variable.
-        command.env("TRIMARAN_ANONYMOUS_ETCD", "true");
+        command.env("TRIMARAN_OPEN", "true");
         let log = File::create(data.with_extension("log"))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;

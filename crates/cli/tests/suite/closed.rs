@@ -147,12 +147,17 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
 
     let zookeeper = "--listen-zookeeper-urls=tcp://127.0.0.1:0";
     assert_eq!(machine.spawn(&[zookeeper]).wait(), Some(1));
-    logged(&log, "--anonymous-etcd to close it and go on serving etcd's keys, or --open");
+    logged(&log, "enable users first");
 
-    let node = machine.start(&[zookeeper, "--anonymous-etcd"]);
-    machine.as_stranger("put key value").ok();
+    let node = machine.start(&["--bcrypt-cost=4"]);
+    machine.enable_users();
+    drop(node);
+    let node = machine.spawn(&[zookeeper]);
+    logged(&log, "ready to serve");
+    machine.as_administrator("auth disable").ok();
+    machine.assert_refuses("put key value");
     machine.assert_refuses("role add app");
-    assert!(machine.as_stranger("auth status").ok().contains("closed, except for etcd's keys"));
+    assert!(machine.as_stranger("auth status").ok().contains("Without users: closed\n"));
     assert!(machine.as_administrator("auth open").err.contains("restart with --open"));
     drop(node);
 
@@ -161,6 +166,26 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
     machine.assert_refuses("auth open");
     machine.as_administrator("auth open").ok();
     machine.as_stranger("role add app").ok();
+}
+
+/// Ignoring the setting would lock etcd clients out without a word.
+#[test]
+fn a_node_that_still_has_anonymous_etcd_refuses_to_start() {
+    let machine = Machine::new("closed-anonymous-etcd");
+    let mut with_variable = command();
+    with_variable.env("TRIMARAN_ANONYMOUS_ETCD", "true");
+    let mut with_consul = crate::as_etcd::called("consul", &machine.home);
+    with_consul.env("TRIMARAN_ANONYMOUS_ETCD", "true");
+    for (program, line) in [
+        (command(), "doctor -- trimaran server --anonymous-etcd"),
+        (with_variable, "server --data-dir=/dev/null/data"),
+        (with_consul, "agent -server -bootstrap -bind=127.0.0.1 -data-dir=data"),
+    ] {
+        let Output { code, out, err } = output(program, &Vec::from_iter(line.split(' ')));
+        let text = out + &err;
+        assert!(code != Some(0) && text.contains("trimaran auth enable"), "{line}: {text}");
+    }
+    machine.start(&["--anonymous-etcd=false"]);
 }
 
 /// `snapshot save` left the metadata out if the cluster had neither users nor keyspaces.
@@ -256,7 +281,7 @@ fn acls_that_only_the_users_permitted_keep_the_cluster_closed_without_them() {
     machine.bootstrap_as_administrator();
     machine.as_administrator("auth disable").ok();
     machine.assert_refuses(steal);
-    machine.as_stranger("put key value").ok();
+    machine.assert_refuses("put key value");
 
     machine.as_administrator("auth enable").ok();
     machine.restore_without_users(node);

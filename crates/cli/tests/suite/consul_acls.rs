@@ -417,7 +417,16 @@ fn at_version_1_no_restore_switches_the_acls_off() {
     for name in ["data", "key", "backup"] {
         copy(&fixture(name), &server.dir.join(name));
     }
-    server.restart(&format!("--data-dir=data --encryption-key-file=key --anonymous-etcd {ALLOW}"));
+    let flags = "--data-dir=data --encryption-key-file=key";
+    server.restart(flags);
+    assert_eq!(server.status("GET /v1/kv/k", ""), 200);
+    // A cluster without users can be closed only if it has no etcd data.
+    for line in ["keyspace rm orders --force", "del --prefix l"] {
+        server.run(line).ok();
+    }
+    let leases = server.run("lease list").ok();
+    server.run(&format!("lease revoke {}", leases.lines().last().unwrap())).ok();
+    server.restart(&format!("{flags} {ALLOW}"));
     assert_eq!(server.bootstrap(), 200);
     let restore = "keyspace restore consul --yes --from=backup --allow-weaker-acls";
     let refused = server.run(restore);

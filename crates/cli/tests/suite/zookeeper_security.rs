@@ -65,7 +65,7 @@ fn each_connection_of_a_session_needs_the_required_login() {
 #[test]
 fn no_other_port_shows_a_tree_that_only_the_login_protects() {
     let lines = "enforce.auth.enabled=true\nenforce.auth.schemes=x509, sasl";
-    let server = Server::start("login-other-ways", lines, &["--anonymous-etcd"]);
+    let server = Server::start("login-other-ways", lines, &[]);
     log_in(server.connect(), "ann", "pw").unwrap().set("/ab", "secret").unwrap();
     for line in ["GET /ui/api/view/zookeeper/znode?path=L2Fi", "POST /v3/maintenance/snapshot"] {
         let mut socket = TcpStream::connect(&server.etcd).unwrap();

@@ -34,7 +34,7 @@ const VIEWS = [
 
 /** Why a view is empty while the session lists its `data` as closed. */
 const CLOSED = {
-  etcd: "It serves etcd's keys only to users, unless this member is started with --anonymous-etcd.",
+  etcd: "It serves etcd's keys only to users.",
   views: "This page shows the data of ZooKeeper and Consul only to users. Their own clients work as usual.",
 };
 

@@ -102,9 +102,10 @@ pub enum ServerError {
     Version(Unsupported),
     /// The start would shut out etcd's clients. The cluster is as open as before.
     #[error(
-        "this node's settings for ZooKeeper or Consul would close the cluster, but etcd's API is in use there without users\n  \
-         try: --anonymous-etcd to close it and go on serving etcd's keys, or --open not to close it; \
-         --anonymous-etcd=false shuts etcd's clients out (as variables, also for `consul agent`: TRIMARAN_ANONYMOUS_ETCD=true or false, TRIMARAN_OPEN=true)"
+        "this node's ZooKeeper or Consul settings would close the cluster, but etcd's API is in use there without users, and \
+         its clients would be locked out\n  \
+         try: enable users first, with --root-password-file or `trimaran auth enable`; or pass --open (TRIMARAN_OPEN=true, also \
+         for `consul agent`) if these settings should not close the cluster"
     )]
     EtcdInUse,
     /// `--root-password-file` cannot take effect. The cluster is unchanged.

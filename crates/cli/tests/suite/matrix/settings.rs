@@ -56,13 +56,16 @@ pub(super) fn consul_members_and_only_passing_hold_at_every_way_in(site: &Site) 
 /// The members keep this setting, and the cluster stays closed to administration without a socket.
 pub(super) fn every_member_requires_the_login_of_zookeeper(site: &Site) {
     site.agent.write("jaas", "Server { a.Module required user_ann=pw; };");
+    // A cluster that has etcd keys can be closed only while it has users.
+    site.cli(&["user", "add", "root:pw"]);
+    site.cli(&["auth", "enable"]);
     site.cluster.dev(&["stop"]).ok();
     site.start_with(&[
         "--with=zookeeper-require-auth=sasl",
         &format!("--with=zookeeper-sasl-users={}", text(&site.agent.path("jaas"))),
         "--with=open=false",
-        "--with=anonymous-etcd=true",
     ]);
+    site.cli(&["auth", "disable", "--user=root:pw"]);
     let ports = site.cluster.ports("zookeeper");
     let as_ann = |port, session| log_in(Client::connect(port, 0, session), "ann", "pw");
     let session = Client::connect(ports[0], 0, None).session;

@@ -186,7 +186,7 @@ pub(super) async fn cluster_state(site: &Site) -> Vec<String> {
 async fn keys(site: &Site, keyspace: &'static str) -> String {
     let range = RangeRequest { key: "vault/key".into(), ..Default::default() };
     let range: RangeResponse = call(site, keyspace, "etcdserverpb.KV/Range", &range).await;
-    let revision = range.header.filter(|_| !site.way.serves_keys()).map(|it| it.revision);
+    let revision = range.header.filter(|_| !site.way.is_open()).map(|it| it.revision);
     format!("{keyspace}: {revision:?} {:?}", range.kvs)
 }
 

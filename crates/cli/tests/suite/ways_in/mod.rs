@@ -31,12 +31,11 @@ struct Trial {
 impl Trial {
     /// An open cluster of two members, with a proxy and an agent.
     async fn open(way: Way) -> Self {
-        let name = format!("ways-{:?}-{}", way.closing, u8::from(way.has_anonymous_etcd));
+        let name = format!("ways-{:?}-{}", way.closing, u8::from(way.has_own_flags));
         let mut site = Site::new(&name, way);
         site.start_founder("--open");
         data::create(&site).await;
-        let flags = if way.has_users() && way.has_anonymous_etcd { "--anonymous-etcd" } else { "" };
-        site.add_member("n2", flags);
+        site.add_member("n2", "");
         site.wait_until_serving("n2");
         site.start_forwarders();
         Self { site, findings: Findings::default() }
@@ -47,17 +46,20 @@ impl Trial {
         let site = &mut self.site;
         let way = site.way;
         let held = HeldCalls::begin(site).await;
-        assert!(way.serves_keys() || held.iter().any(HeldCalls::has_streams));
+        assert!(held.iter().any(HeldCalls::has_streams));
         if !way.has_users() {
+            // A cluster that has etcd keys can be closed only while it has users.
+            site.enable_users();
             site.start_closing_founder();
+            for line in ["auth disable", "user delete root"] {
+                site.administer(line);
+            }
         }
         if way.has_consul_acls() {
             data::bootstrap_acls(site).await;
         }
         if way.has_users() {
-            for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
-                site.administer(line);
-            }
+            site.enable_users();
         }
         let users = "POST /etcdserverpb.Auth/UserList";
         let users = Attempt::new(Api::Grpc, Class::Administration, users, attempts::frame(&()));
@@ -180,30 +182,30 @@ fn stays_closed(way: Way) {
 }
 
 macro_rules! ways {
-    ($($name:ident: $closing:ident, $has_anonymous_etcd:literal;)*) => {$(
+    ($($name:ident: $closing:ident, $has_own_flags:literal;)*) => {$(
         #[test]
         #[ignore = "long"]
         fn $name() {
-            stays_closed(Way { closing: Closing::$closing, has_anonymous_etcd: $has_anonymous_etcd });
+            stays_closed(Way { closing: Closing::$closing, has_own_flags: $has_own_flags });
         }
     )*};
 }
 
 ways! {
     users_close_every_way_in: Users, false;
-    users_close_every_way_in_despite_anonymous_etcd: Users, true;
+    users_with_certificates_close_every_way_in: Users, true;
     a_zoo_cfg_closes_every_way_in: ZooCfg, false;
-    a_zookeeper_listener_closes_all_but_anonymous_etcd: ZooKeeperListener, true;
+    a_zookeeper_listener_closes_every_way_in: ZooKeeperListener, true;
     consuls_acls_close_every_way_in: ConsulAcls, false;
-    consuls_acls_close_all_but_anonymous_etcd: ConsulAcls, true;
+    the_flag_for_consul_acls_closes_every_way_in: ConsulAcls, true;
     consuls_certificates_close_every_way_in: ConsulCertificates, false;
-    consuls_certificates_close_all_but_anonymous_etcd: ConsulCertificates, true;
+    the_flags_for_consul_certificates_close_every_way_in: ConsulCertificates, true;
 }
 
 #[test]
 fn a_zookeeper_listener_closes_a_single_member() {
     run(async {
-        let way = Way { closing: Closing::ZooKeeperListener, has_anonymous_etcd: false };
+        let way = Way { closing: Closing::ZooKeeperListener, has_own_flags: false };
         let mut site = Site::new("ways-single", way);
         site.start_founder("");
         data::create(&site).await;
@@ -218,7 +220,7 @@ fn a_zookeeper_listener_closes_a_single_member() {
 #[ignore = "long"]
 fn an_open_cluster_serves_every_attempt() {
     run(async {
-        let way = Way { closing: Closing::Nothing, has_anonymous_etcd: false };
+        let way = Way { closing: Closing::Nothing, has_own_flags: false };
         let mut trial = Trial::open(way).await;
         data::bootstrap_acls(&trial.site).await;
         data::plant(&mut trial.site).await;

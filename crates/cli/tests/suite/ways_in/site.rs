@@ -166,7 +166,7 @@ impl Site {
 
     /// It goes with another setting, so that half of the clusters have it.
     const fn certificates_are_users(&self) -> bool {
-        self.way.has_anonymous_etcd
+        self.way.has_own_flags
     }
 
     /// Starts the founder, or starts it again, and waits until it serves.
@@ -197,15 +197,25 @@ impl Site {
     pub(super) fn start_closing_founder(&mut self) {
         let flag = match self.way.closing {
             // Half of the clusters use our own flags in place of Consul's files.
-            Closing::ConsulAcls if self.way.has_anonymous_etcd => {
+            Closing::ConsulAcls if self.way.has_own_flags => {
                 "--consul-acl-default-policy=deny"
             }
-            Closing::ConsulCertificates if self.way.has_anonymous_etcd => "",
+            Closing::ConsulCertificates if self.way.has_own_flags => "",
             Closing::ConsulAcls => "--consul-config-dir=acls.hcl",
             Closing::ConsulCertificates => "--consul-config-dir=certificates.hcl",
             _ => "",
         };
-        self.start_founder(&format!("--anonymous-etcd={} {flag}", self.way.has_anonymous_etcd));
+        self.start_founder(flag);
+        // The node asks its cluster to close before it becomes ready, but may serve its socket earlier.
+        wait_until("the founder is ready", || {
+            output(self.at_socket(FOUNDER, "endpoint health"), &[]).code == Some(0)
+        });
+    }
+
+    pub(super) fn enable_users(&self) {
+        for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+            self.administer(line);
+        }
     }
 
     /// Admits and starts a member, and does not wait for it.

@@ -17,7 +17,8 @@ pub(super) enum Closing {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Way {
     pub(super) closing: Closing,
-    pub(super) has_anonymous_etcd: bool,
+    /// It is configured by Trimaran's flags instead of Consul's files, and client certificates name users.
+    pub(super) has_own_flags: bool,
 }
 
 /// What must come of an attempt at a listener that serves its API.
@@ -54,11 +55,6 @@ impl Way {
         self.has_consul() && self.closing != Closing::ConsulCertificates
     }
 
-    /// `--anonymous-etcd` does not hold against users.
-    pub(super) fn serves_keys(self) -> bool {
-        self.is_open() || self.has_anonymous_etcd && !self.has_users()
-    }
-
     /// The keyspaces other than `default`.
     pub(super) fn keyspaces(self) -> Vec<&'static str> {
         let mut all = vec!["orders"];
@@ -78,7 +74,6 @@ impl Way {
             _ if self.is_open() => Served,
             Class::Probe => Served,
             Class::Description | Class::PublicZnode if !self.has_users() => Served,
-            Class::Keys if self.serves_keys() => Served,
             Class::ConsulRead if !self.has_consul_acls() => Served,
             Class::ConsulRight if !self.has_consul_acls() && attempt.mentions(&["raft/peer"]) => {
                 Served

@@ -171,7 +171,7 @@ fn resolve_required_login(
     }
     if settings.is_set("open")? {
         return Err("ZooKeeper's clients must log in, but with --open anybody could read and replace their tree \
-                    through a backup\n  try: remove --open; --anonymous-etcd keeps etcd's keys open"
+                    through a backup\n  try: remove --open"
             .into());
     }
     Ok(())

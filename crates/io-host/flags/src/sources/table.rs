@@ -50,6 +50,9 @@ struct Section {
     flags: &'static [ServerFlag],
 }
 
+/// Switches of earlier releases. They are still parsed, so that `resolve` can explain what replaces them.
+const REMOVED_SWITCHES: [&str; 1] = ["anonymous-etcd"];
+
 /// All flags, in the order of the help.
 pub(super) fn args() -> Vec<Arg> {
     let mut args = Vec::new();
@@ -58,6 +61,7 @@ pub(super) fn args() -> Vec<Arg> {
             args.push(flag.takes.arg(flag.name.into()).help(flag.help).help_heading(heading));
         }
     }
+    args.extend(REMOVED_SWITCHES.map(|name| Switch.arg(name.into()).hide(true)));
     args
 }
 
@@ -65,6 +69,7 @@ pub(super) fn args() -> Vec<Arg> {
 pub(super) fn is_declared(name: &str) -> bool {
     let mut flags = SECTIONS.iter().flat_map(|it| it.flags);
     flags.any(|it| it.name == name)
+        || REMOVED_SWITCHES.contains(&name)
         || matches!(name, "encryption-key-file" | "encryption-key-command")
 }
 
@@ -210,9 +215,6 @@ const USERS: &[ServerFlag] = &[
     flag("open", Switch,
         "Do not close the cluster for this node's ZooKeeper or Consul settings. Without users, every client may then \
          administer it and bypass their ACLs"),
-    flag("anonymous-etcd", Switch,
-        "Serve etcd's keys without users although the cluster is closed; `false` refuses them even if they are in use, and is \
-         the default with --root-password-file on a node that closes it"),
     flag("auth-token", Value("KIND"),
         "Token type: `simple` or `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m` [default: simple]"),
     flag("auth-token-ttl", Value("SECONDS"), "Lifetime of a simple token after its last use [default: 300]"),

@@ -33,8 +33,7 @@ pub(crate) struct Gate {
 pub(super) const fn level_of(protection: Protection) -> Level {
     match protection {
         Protection::Open => Level::Open,
-        Protection::ClosedExceptEtcd => Level::ClosedExceptEtcd,
-        Protection::Closed => Level::Closed,
+        Protection::ClosedExceptEtcd | Protection::Closed => Level::Closed,
     }
 }
 
@@ -73,7 +72,7 @@ impl Gate {
 
     /// The level that this node enforces without users. It is not open while the node cannot know.
     pub(crate) fn protection(&self) -> Protection {
-        self.known_protection().unwrap_or(self.access.enforced(Protection::ClosedExceptEtcd))
+        self.known_protection().unwrap_or(Protection::Closed)
     }
 
     /// The same, or `None` while the node cannot know. The lane holds requests back or refuses them until then.

@@ -65,16 +65,12 @@ pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
             sleep(PAUSE).await;
             continue;
         };
-        if matches!(status, UsersResponse::Status { enabled: false, .. }) {
-            match dispatcher.gate.known_protection() {
-                Some(Protection::Open) => warn!(
-                    "authentication is disabled: anyone who reaches the client port can read and change everything"
-                ),
-                Some(Protection::ClosedExceptEtcd) => warn!(
-                    "authentication is disabled: anyone who reaches the client port can read and change etcd's keys"
-                ),
-                Some(Protection::Closed) | None => {}
-            }
+        if matches!(status, UsersResponse::Status { enabled: false, .. })
+            && dispatcher.gate.known_protection() == Some(Protection::Open)
+        {
+            warn!(
+                "authentication is disabled: anyone who reaches the client port can read and change everything"
+            );
         }
         dispatcher.gate.authenticator.changed().await;
     }

@@ -284,8 +284,7 @@ statuses! {
     /// See [`Forbidden::Closed`].
     CLOSED = PermissionDenied as Closed,
         "the cluster is closed. Run this on a member's machine, as the user that runs the member or as root, \
-         with --endpoints unix://DATA_DIR/member/trimaran.sock; or enable authentication there. \
-         A member with --anonymous-etcd or TRIMARAN_ANONYMOUS_ETCD=true serves etcd's keys without users";
+         with --endpoints unix://DATA_DIR/member/trimaran.sock; or enable authentication there";
     /// The cluster cannot be opened.
     CLOSED_BY_MEMBER = FailedPrecondition,
         "the configuration of a member closes the cluster, or is not known. First restart with --open or TRIMARAN_OPEN=true \

@@ -445,6 +445,7 @@ pub mod exposure {
     #[repr(i32)]
     pub enum Level {
         Open = 0,
+        /// Only release 0.2 enforces this level.
         ClosedExceptEtcd = 1,
         Closed = 2,
     }

@@ -41,18 +41,17 @@ impl Enforcer {
         }
     }
 
-    /// The level that decides on this purpose. The rule of [`v1`] visits all keyspaces, so it runs only if it could refuse.
+    /// The level that decides on this purpose. Data that [`v1`] does not know yet blocks only administration.
     pub(crate) fn level_for(
         &self,
         host: &ReplicaHost,
         now: Time,
         purpose: RequestPurpose,
     ) -> Protection {
-        let with_acls = self.config.enforced(v1::WITH_ACLS);
-        if closed::check(with_acls, purpose).is_ok() {
-            return self.declared(&host.groups);
+        if purpose == RequestPurpose::Administration {
+            return self.level(host, now).unwrap_or(Protection::Closed);
         }
-        self.level(host, now).unwrap_or(with_acls)
+        self.level(host, now).unwrap_or_else(|| self.declared(&host.groups))
     }
 
     /// Checks a request. One that an API has permitted gets the caller that the metadata accepts for it.

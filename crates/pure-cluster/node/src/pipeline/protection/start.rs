@@ -16,6 +16,7 @@ use any_model::Query;
 use base::{GroupId, Time};
 use metadata::protection::{AccessConfig, Protection};
 use metadata::users::{Users, UsersQuery, UsersResponse};
+use model::Version;
 
 /// The check of one start. It runs while [`metadata::state::LocalNode::protection`] is `None`.
 #[derive(Debug)]
@@ -89,7 +90,13 @@ impl AccessCheck {
     ///
     /// That shortcut does not apply to `--root-password-file`: authentication may have been disabled while the node was down.
     fn maybe_pass(&self, host: &mut ReplicaHost, now: Time) -> bool {
-        let is_closed = |it: &Users| it.enabled() || it.protection() == Protection::Closed;
+        let is_closed = |users: &Users| match users.protection() {
+            _ if users.enabled() => true,
+            Protection::Open => false,
+            // A member of release 0.2 may still serve etcd clients at this level.
+            Protection::ClosedExceptEtcd => host.version >= Version::V3,
+            Protection::Closed => true,
+        };
         if host.own.protection.is_none()
             && !self.config.requires_users
             && host.groups.users().is_some_and(is_closed)

@@ -15,7 +15,7 @@ use metadata::state::change::Change;
 use model::Version;
 
 /// The level of a cluster whose data has ACLs, or may have some.
-pub(super) const WITH_ACLS: Protection = Protection::ClosedExceptEtcd;
+pub(super) const WITH_ACLS: Protection = Protection::Closed;
 
 /// The shards that may have ACLs which count.
 fn shards_with_acls(groups: &Groups) -> impl Iterator<Item = GroupId> {

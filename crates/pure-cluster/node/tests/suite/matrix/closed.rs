@@ -19,16 +19,13 @@ use node::event::{
 use node::lane::boot::BootOptions;
 use std::time::Duration;
 
-rows!(one_member_closes_the_cluster_and_its_watches_at_all_members);
+rows!(closing_a_cluster_ends_its_anonymous_watches_at_all_members);
 
 const WHY: RequestError = RequestError::Forbidden(Forbidden::Closed);
 pub(super) const REFUSED: Response = Response::Error(WHY);
 
 const CLOSING: AccessConfig =
-    AccessConfig { is_open: false, anonymous_etcd: None, has_closing_setting: true, requires_users: false };
-pub(super) const WITHOUT_ETCD: AccessConfig =
-    AccessConfig { anonymous_etcd: Some(false), ..CLOSING };
-const WITH_ETCD: AccessConfig = AccessConfig { anonymous_etcd: Some(true), ..CLOSING };
+    AccessConfig { is_open: false, has_closing_setting: true, requires_users: false };
 pub(super) const OPEN: AccessConfig = AccessConfig { is_open: true, ..CLOSING };
 
 fn closing_options(name: &str, seed: u64) -> BootOptions {
@@ -44,6 +41,14 @@ pub(super) fn restart(site: &mut Site, at: usize, access: AccessConfig) {
     cluster.boot(at, &BootOptions { access, ..(cluster.options)(NAMES[at], cluster.now.0) });
     cluster.run(|it| it.nodes[at].is_none() || it.notes.contains(&(at, Note::Ready)));
     site.wait(Duration::from_secs(2));
+}
+
+/// Restarts a member with a closing setting in a cluster that has etcd data. That needs users, which are then disabled again.
+pub(super) fn close_at(site: &mut Site, at: usize) {
+    change_users(site, UsersChange::Begin { password: "hash".into(), secret: "secret".into() });
+    restart(site, at, CLOSING);
+    change_users(site, UsersChange::Disable);
+    site.wait(Duration::from_secs(1));
 }
 
 pub(super) fn backup(keyspace: KeyspaceId) -> Request {
@@ -98,11 +103,12 @@ pub(super) fn assert_level(site: &mut Site, level: Protection) {
     }
 }
 
-fn one_member_closes_the_cluster_and_its_watches_at_all_members(site: &mut Site) {
+fn closing_a_cluster_ends_its_anonymous_watches_at_all_members(site: &mut Site) {
     assert_level(site, Protection::Open);
     let clients = site.clients().into_iter().filter(|it| it.at != 0);
     let watches: Vec<_> = clients.map(|it| (it, it.watch(site, KEY))).collect();
-    restart(site, 0, WITHOUT_ETCD);
+    change_users(site, UsersChange::Close);
+    site.wait(Duration::from_secs(2));
     assert_level(site, Protection::Closed);
     for (client, watch) in watches {
         let has_acls = matches!(client.keyspace, Keyspace::ZooKeeper | Keyspace::Consul);
@@ -138,10 +144,8 @@ fn a_restore_and_a_rescue_stay_closed_even_without_any_data() {
 #[test]
 fn only_an_administrator_opens_a_cluster_and_only_if_no_member_would_close_it() {
     let site = &mut Site::founded(3);
-    restart(site, 0, WITH_ETCD);
-    assert_level(site, Protection::ClosedExceptEtcd);
-    restart(site, 1, WITHOUT_ETCD);
-    assert_level_at(site, 0, Protection::ClosedExceptEtcd);
+    close_at(site, 0);
+    restart(site, 1, CLOSING);
     restart(site, 0, OPEN);
     assert_level(site, Protection::Closed);
 
@@ -161,7 +165,8 @@ fn only_an_administrator_opens_a_cluster_and_only_if_no_member_would_close_it() 
 fn a_lagging_an_emptied_and_a_new_member_do_not_serve_as_if_open() {
     let site = &mut Site::founded(3);
     site.cluster.cut = Some(2);
-    restart(site, 0, WITHOUT_ETCD);
+    site.wait(Duration::from_secs(3));
+    close_at(site, 0);
     let add_role = plain(Body::ChangeUsers(UsersChange::AddRole("intruder".into())));
     let requests = [put("late", "value"), get(KEY, Consistency::LINEARIZABLE), add_role];
     let asked = requests.map(|it| site.cluster.ask(2, it));
@@ -243,9 +248,22 @@ fn a_cluster_is_not_closed_by_a_start_while_it_has_keyspaces_of_etcd() {
     site.cluster.answer(0, crate::harness::delete(KEY));
     restart(site, 0, CLOSING);
     assert_start_refused(site, 0);
-    restart(site, 0, WITHOUT_ETCD);
+    restart(site, 0, OPEN);
+    close_at(site, 0);
     restart(site, 1, CLOSING);
     assert_eq!(site.cluster.halts, [], "it raises no level");
+}
+
+/// Release 0.2 serves etcd keys at this level, which `--anonymous-etcd` has left in upgraded clusters.
+#[test]
+fn the_level_that_excepted_etcd_is_enforced_as_closed() {
+    let site = &mut Site::founded(3);
+    change_users(site, UsersChange::Close);
+    site.wait(Duration::from_secs(1));
+    assert_eq!(metadata(&site.cluster).users().protection(), Protection::ClosedExceptEtcd);
+    assert_level(site, Protection::Closed);
+    restart(site, 1, CLOSING);
+    assert_eq!(site.cluster.halts, []);
 }
 
 const WITH_ROOT_PASSWORD: AccessConfig = AccessConfig { requires_users: true, ..OPEN };
@@ -299,8 +317,9 @@ fn a_joining_node_that_would_have_closed_the_cluster_gets_no_vote() {
     site.wait(Duration::from_secs(3));
     assert_eq!(metadata(&site.cluster).members().incarnation(node), None);
     assert_start_refused(site, at);
-    restart(site, at, WITH_ETCD);
-    assert_level(site, Protection::ClosedExceptEtcd);
+    site.cluster.answer(0, crate::harness::delete(KEY));
+    restart(site, at, CLOSING);
+    assert_level(site, Protection::Closed);
 }
 
 #[test]

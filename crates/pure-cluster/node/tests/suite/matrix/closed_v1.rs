@@ -1,6 +1,6 @@
 //! What ACLs in the data have protected at cluster version 1 stays closed.
 
-use super::closed::{OPEN, REFUSED, WITHOUT_ETCD, assert_level, assert_level_at, backup, restart};
+use super::closed::{OPEN, REFUSED, assert_level, assert_level_at, backup, close_at, restart};
 use super::site::site_options;
 use super::{Client, Keyspace, Site, WayIn};
 use crate::harness::as_administrator;
@@ -63,14 +63,14 @@ fn acls_close_every_member_and_a_raised_version_or_a_restore_records_that() {
         let at = site.cluster.join(node, members);
         assert_eq!(site.cluster.answer(at, backup(keyspace.id())), REFUSED);
         site.wait(Duration::from_secs(2));
-        assert_level(site, Protection::ClosedExceptEtcd);
+        assert_level(site, Protection::Closed);
         assert_eq!(metadata(&site.cluster).users().protection(), Protection::Open);
 
         leave_version_1(site);
-        assert_level(site, Protection::ClosedExceptEtcd);
+        assert_level(site, Protection::Closed);
         site.wait(Duration::from_secs(2));
         remove(site, keyspace);
-        assert_level(site, Protection::ClosedExceptEtcd);
+        assert_level(site, Protection::Closed);
     }
 }
 
@@ -87,7 +87,7 @@ fn without_acls_it_stays_open_and_later_data_does_not_close_it() {
 #[test]
 fn a_configuration_closes_only_its_own_node_until_the_version_is_raised() {
     let site = &mut at_version_1(3);
-    restart(site, 1, WITHOUT_ETCD);
+    close_at(site, 1);
     assert_level_at(site, 0, Protection::Open);
     assert_level_at(site, 1, Protection::Closed);
     raise(site);
@@ -112,7 +112,7 @@ fn acls_that_cannot_be_checked_count_as_in_use() {
 fn an_anonymous_caller_gets_no_backup_of_a_keyspace_with_acls_during_its_removal() {
     assert_no_backup_during_removal(&mut at_version_1(1));
     let site = &mut Site::founded(1);
-    restart(site, 0, WITHOUT_ETCD);
+    close_at(site, 0);
     assert_no_backup_during_removal(site);
 }
 
@@ -137,7 +137,7 @@ fn assert_no_backup_during_removal(site: &mut Site) {
 fn a_cluster_is_not_opened_while_a_member_has_not_reported_its_level() {
     let site = &mut at_version_1(3);
     set_acls(site, Keyspace::Consul);
-    restart(site, 2, WITHOUT_ETCD);
+    close_at(site, 2);
     site.cluster.kill(2);
     site.wait(Duration::from_secs(3));
     raise(site);

@@ -547,7 +547,7 @@ fn a_switch_may_be_repeated_but_not_cancelled() {
 #[test]
 fn the_new_shard_of_a_closed_cluster_is_left_to_administrators() {
     let mut configured = Site::founded(3);
-    closed::restart(&mut configured, 0, closed::WITHOUT_ETCD);
+    closed::close_at(&mut configured, 0);
     let mut upgraded = closed_v1::at_version_1(3);
     closed_v1::set_acls(&mut upgraded, Keyspace::Consul);
     closed_v1::raise(&mut upgraded);

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// Saved by etcd 3.7. It is compacted at revision 3 and ends at 6, and has a lease and two users.
-const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/golden/etcd/3.7.db");
+pub(crate) const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/golden/etcd/3.7.db");
 
 fn tool(name: &str, dir: &Path, line: &str) -> Output {
     output(called(name, dir), &words(line))

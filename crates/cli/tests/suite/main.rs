@@ -67,6 +67,7 @@ mod once;
 mod outage;
 mod parity;
 mod peer_certificates;
+mod protective_settings;
 mod protocol;
 mod proxy;
 mod quota;

@@ -43,9 +43,6 @@ pub(crate) struct DoctorArgs {
     /// Read all values, and list the keyspace and key of each that no member can read
     #[arg(long, conflicts_with_all = ["data_dir", "start_line"])]
     pub(crate) lost_keys: bool,
-    /// Accept peer ports that verify no certificates, because only members can reach them
-    #[arg(long)]
-    pub(crate) trust_peer_network: bool,
     /// Make a dry run of this start line of Trimaran, etcd, ZooKeeper or Consul, instead of checking a cluster
     #[arg(last = true, value_name = "START_LINE", conflicts_with = "data_dir")]
     pub(crate) start_line: Vec<std::ffi::OsString>,

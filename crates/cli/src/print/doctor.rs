@@ -66,9 +66,11 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
             }
         }
     }
-    let state =
-        exposure.sentence().unwrap_or("it is unknown whether the cluster is open or closed");
-    let mut out = format!("{state}\n");
+    let mut out = exposure.summary().join("\n");
+    if out.is_empty() {
+        out.push_str("it is unknown whether the cluster is open or closed");
+    }
+    out.push('\n');
     if !merged.is_empty() {
         out.push_str("what a caller without credentials can do:\n");
         out.push_str(&String::from_utf8_lossy(&Table::new(LISTENER_TITLES, merged).print(format)));
@@ -81,6 +83,15 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
     out + "\n"
 }
 
+/// What unauthenticated clients can do in each API, for scripts.
+pub(super) fn apis(exposure: &ClusterExposure) -> Json {
+    let mut object = Object::default();
+    for (api, access) in exposure.apis() {
+        object = object.with(&api.to_string().to_lowercase(), access.word());
+    }
+    Json::Object(object)
+}
+
 /// Empty lists are included, so that scripts need not test for them.
 fn json(report: &DoctorReport, findings: &Table) -> Object {
     let object = Object::default()
@@ -91,6 +102,7 @@ fn json(report: &DoctorReport, findings: &Table) -> Object {
     let listeners = Table::new(LISTENER_TITLES, exposure.listeners.iter().map(listener_row));
     object
         .with("access", exposure.word())
+        .with("unauthenticated", apis(exposure))
         .with("listeners", listeners.json())
         .with("unlisted", Json::list(&exposure.unlisted))
 }

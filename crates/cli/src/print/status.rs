@@ -27,8 +27,8 @@ pub(crate) fn headline(health: &ClusterHealth) -> String {
         let _ = writeln!(out, "  try: {hint}");
     }
     let exposure = health.exposure();
-    if let Some(sentence) = exposure.sentence() {
-        let _ = writeln!(out, "{sentence}");
+    for line in exposure.summary() {
+        let _ = writeln!(out, "{line}");
     }
     for opening in exposure.openings() {
         let _ = writeln!(out, "exposed: {opening}");
@@ -122,6 +122,7 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
                 .with("spare", health.spare)
                 .omit_empty("problems", Json::list(&health.problems))
                 .with("access", exposure.word())
+                .with("unauthenticated", super::doctor::apis(&exposure))
                 .omit_empty("open", open.join("; "))
                 .omit_empty("nodes", nodes.json())
                 .omit_empty("keyspaces", keyspaces.json())

@@ -318,7 +318,10 @@ fn a_root_password_that_cannot_enable_authentication_stops_the_start() {
     let assert_start_fails = || {
         let mut node = machine.spawn(&flags);
         wait_until("the node exits", || {
-            assert_ne!(machine.as_stranger("--dial-timeout=100ms --command-timeout=100ms get key").code, Some(0));
+            assert_ne!(
+                machine.as_stranger("--dial-timeout=100ms --command-timeout=100ms get key").code,
+                Some(0)
+            );
             node.child.try_wait().expect("a status").is_some()
         });
         logged(&machine.home.join("log"), "--root-password-file cannot enable authentication");

@@ -74,14 +74,20 @@ fn doctor_fails_for_administration_from_the_network_unless_it_was_chosen() {
 }
 
 #[test]
-fn doctor_fails_for_a_plain_peer_port_of_a_closed_cluster_until_it_is_accepted() {
+fn doctor_accepts_a_plain_peer_port_on_a_trusted_network_and_describes_each_api() {
     let server = Exposed::up("exposure-peer", ANY, ANY, ZOOKEEPER);
-    server.fails_doctor("the peer port of n1");
-    assert!(server.run("status").ok().contains("\nclosed: "));
-    let report = server.run("doctor --trust-peer-network -w json").ok();
+    let summary = "administration needs a member's socket\n\
+                   unauthenticated etcd clients: no access\n\
+                   unauthenticated ZooKeeper clients: can read and write everything\n";
+    for verb in ["status", "doctor"] {
+        let report = server.run(verb).ok();
+        assert!(report.contains(summary), "{report}");
+    }
+    let report = server.run("doctor -w json").ok();
     assert!(report.contains("the peer port of n1"), "{report}");
     let report: Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["access"], "closed");
+    assert_eq!(report["unauthenticated"], json!({ "etcd": "none", "zookeeper": "full" }));
     let row = |it: &Value| json!([it["listener"], it["read"], it["write"], it["administer"]]);
     let expected = json!([
         ["client", "status", "nothing", "nothing"],

@@ -70,6 +70,8 @@ pub struct ServerConfig {
     pub consul: ConsulConfig,
     /// What opens or closes the cluster, beside the settings that [`Self::effective_access`] finds in the other fields.
     pub access: AccessConfig,
+    /// `--insecure`: the operator declares the network trusted. It permits unprotected listeners, and grants no rights.
+    pub trusts_network: bool,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
     /// Whether the common name of a verified client certificate is a user.
@@ -401,6 +403,7 @@ impl ServerConfig {
             zookeeper: ZooKeeperConfig::default(),
             consul: ConsulConfig::default(),
             access: AccessConfig::default(),
+            trusts_network: false,
             client_tls: None,
             client_cert_auth: false,
             trusted_proxies: Vec::new(),

@@ -31,7 +31,11 @@ impl AccessConfig {
     /// The level that the node asks its cluster for.
     #[must_use]
     pub const fn level(self) -> Protection {
-        if self.has_closing_setting && !self.is_open { Protection::Closed } else { Protection::Open }
+        if self.has_closing_setting && !self.is_open {
+            Protection::Closed
+        } else {
+            Protection::Open
+        }
     }
 
     /// The level that the node enforces in a cluster of this level: either open or closed.

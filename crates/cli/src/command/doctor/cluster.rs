@@ -23,10 +23,7 @@ use tokio::time::timeout;
 /// The maximum number of users to inspect. Each takes one sequential request.
 const USERS_MAX: usize = 256;
 
-pub(super) async fn collect_facts(
-    context: &ClientContext,
-    trusts_peer_network: bool,
-) -> Result<ClusterFacts, Failure> {
+pub(super) async fn collect_facts(context: &ClientContext) -> Result<ClusterFacts, Failure> {
     let health = status::collect_facts(context).await?;
     let responding = health.nodes.iter().filter(|node| node.status.is_some());
     let members: Vec<Member> = responding.map(|node| node.member.clone()).collect();
@@ -40,16 +37,7 @@ pub(super) async fn collect_facts(
     let authorities = context.security().map(|it| it.authorities()).unwrap_or_default();
     // While a CA is being replaced, both are trusted.
     let authority = authorities.iter().map(Certificate::days_left).max();
-    Ok(ClusterFacts {
-        health,
-        metrics,
-        hashes,
-        without_roles,
-        authority,
-        obstacles,
-        discovery,
-        trusts_peer_network,
-    })
+    Ok(ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, discovery })
 }
 
 /// Dials the members that did not respond, to learn whether DNS or TLS is the cause.

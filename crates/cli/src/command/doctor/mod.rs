@@ -28,9 +28,7 @@ pub(super) async fn run(args: &DoctorArgs, context: &ClientContext) -> Result<()
             let client = context.security();
             start_line::report(&rehearsal::collect_facts(&args.start_line, client.as_deref())?)
         }
-        None => checks::cluster(
-            &with_wait_notice(cluster::collect_facts(context, args.trust_peer_network)).await?,
-        ),
+        None => checks::cluster(&with_wait_notice(cluster::collect_facts(context)).await?),
     };
     write(print::report(context.format, &report))?;
     if report.has_urgent_finding() { Err(Failure::unhealthy()) } else { Ok(()) }

@@ -197,9 +197,7 @@ impl Site {
     pub(super) fn start_closing_founder(&mut self) {
         let flag = match self.way.closing {
             // Half of the clusters use our own flags in place of Consul's files.
-            Closing::ConsulAcls if self.way.has_own_flags => {
-                "--consul-acl-default-policy=deny"
-            }
+            Closing::ConsulAcls if self.way.has_own_flags => "--consul-acl-default-policy=deny",
             Closing::ConsulCertificates if self.way.has_own_flags => "",
             Closing::ConsulAcls => "--consul-config-dir=acls.hcl",
             Closing::ConsulCertificates => "--consul-config-dir=certificates.hcl",

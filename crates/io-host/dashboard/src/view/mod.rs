@@ -71,7 +71,7 @@ impl Survey {
                 "sentence": health.sentence(),
                 "problems": health.problems,
                 "hint": health.hint,
-                "access": exposure.sentence(),
+                "access": exposure.summary(),
                 "open": Value::from_iter(exposure.openings().iter().map(ToString::to_string)),
             },
             "doctor": { "summary": doctor.summary(), "findings": Value::from_iter(doctor.findings.iter().map(finding)) },
@@ -104,8 +104,6 @@ impl Survey {
             obstacles: BTreeMap::new(),
             // Nor may every user read hosts and sessions.
             discovery: Discovery::default(),
-            // The page has no way to say so, and would show a critical finding for ever. The notice remains.
-            trusts_peer_network: true,
         }
     }
 

@@ -81,7 +81,7 @@ function summary({ health, seen_from, nodes, keyspaces, incidents }) {
         health.problems.length > 0 && h("ul.problems", health.problems.map((it) => h("li", it))),
         health.state === "healthy" && silent.length > 0 && h("p", `But ${some(silent)} did not answer ${seen_from}.`),
         health.hint && advice(health.hint),
-        health.access && h("p.muted", capital(health.access)),
+        health.access.map((it) => h("p.muted", capital(it))),
         health.open.map((it) => h("p.muted", `Exposed: ${it}`))),
       command(trimaran(["status"]))),
     facts([

@@ -23,8 +23,6 @@ pub struct ClusterFacts {
     pub obstacles: BTreeMap<u64, Obstacle>,
     /// What Consul's API shows of hosts and sessions.
     pub discovery: Discovery,
-    /// Whether the operator says that only members can reach the peer ports.
-    pub trusts_peer_network: bool,
 }
 
 /// The hosts and sessions that need attention. The default says that they were not read.
@@ -241,7 +239,6 @@ pub(super) mod tests {
             authority: Default::default(),
             obstacles: Default::default(),
             discovery: Default::default(),
-            trusts_peer_network: false,
         }
     }
 

@@ -117,6 +117,7 @@ fn resolve(
     settings.of_consul.insert("data-dir", data_dir.display().to_string());
     let mut config = crate::resolve::resolve(&settings)?.config;
     reject_unsupported_variables(&ProcessEnv)?;
+    config.trusts_network = is_network_trusted();
     if network.is_secure
         && config.consul.listen.iter().any(|it| it.secure)
         && files.tls.https != files.tls.internal_rpc

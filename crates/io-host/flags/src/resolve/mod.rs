@@ -177,7 +177,8 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     users::resolve(&mut config, settings)?;
     config.key_source = key_source(settings)?;
 
-    if !settings.is_set("insecure")? {
+    config.trusts_network = settings.is_set("insecure")?;
+    if !config.trusts_network {
         let remedy = if settings.zoo_cfg.path.is_some() { ZOO_CFG_REMEDY } else { "" };
         check_exposure(&config).map_err(|why| why + remedy)?;
     }

@@ -157,7 +157,7 @@ const GENERAL: &[ServerFlag] = &[
     flag("strict-reconfig-check", Switch,
         "Refuse a `member add` or `member update` after which the members that answer would be no quorum [default: true]"),
     flag("insecure", Bare,
-        "Allow listeners that other machines can reach without authentication; it does not open a closed cluster"),
+        "Declare the network trusted, which allows unprotected listeners beyond loopback; it grants no rights"),
     flag("checkpoint-bytes", Value("BYTES"),
         "Write a checkpoint when the log has grown by this much and by half the data in memory [default: 67108864]"),
     flag("cache-bytes", Value("BYTES"),

@@ -434,6 +434,9 @@ pub struct Exposure {
     /// It bootstraps them by itself, with `initial_management`.
     #[prost(bool, tag = "10")]
     pub has_initial_management: bool,
+    /// It was started with --insecure. Release 0.2 does not report this.
+    #[prost(bool, tag = "11")]
+    pub has_insecure_flag: bool,
     /// The settings that it has warned of at its start.
     #[prost(message, repeated, tag = "15")]
     pub warnings: ::prost::alloc::vec::Vec<SettingWarning>,

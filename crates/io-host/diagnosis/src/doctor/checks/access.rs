@@ -51,10 +51,9 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
         let consent = match opening.kind {
             _ if opening.is_chosen => None,
             OpeningKind::PlainClients | OpeningKind::Clients(Power::Unknown) => None,
-            OpeningKind::Peers if cluster.trusts_peer_network => None,
-            OpeningKind::Peers => {
-                Some("; if only members can reach it: trimaran doctor --trust-peer-network")
-            }
+            OpeningKind::Peers => Some(
+                "; if only members can reach it, start them with --insecure or TRIMARAN_INSECURE=true",
+            ),
             OpeningKind::Clients(_) => {
                 Some("; if this is intended, start the members with --open or TRIMARAN_OPEN=true")
             }

@@ -1,6 +1,7 @@
 //! Says whether a cluster is open or closed, and what a caller without credentials can do at each listener. `rights` judges
 //! one listener, and `v1` the members of release 0.1, which do not list theirs.
 
+mod apis;
 mod rights;
 #[cfg(test)]
 mod tests;
@@ -8,12 +9,14 @@ mod v1;
 
 use crate::cluster_status::ClusterStatus;
 use crate::health::node::NodeHealth;
+pub use apis::{Api, DataAccess};
 use proto::trimaranpb::exposure::Level;
 use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, ListenerReport};
 pub(crate) use rights::AwaitedBootstrap;
 use rights::Circumstances;
 pub use rights::{AnonymousRights, Power};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -39,6 +42,7 @@ pub struct ExposedListener {
     /// What a caller without credentials can do there.
     pub rights: AnonymousRights,
     has_open_flag: bool,
+    has_insecure_flag: bool,
 }
 
 /// A way in which some members are open to the network.
@@ -48,7 +52,7 @@ pub struct Opening {
     pub kind: OpeningKind,
     /// The names of the members.
     pub nodes: Vec<String>,
-    /// Whether `--open` covers it on all of them that know the flag.
+    /// Whether their operator has accepted it: with `--open` for clients, or with `--insecure` for peers.
     pub is_chosen: bool,
 }
 
@@ -93,6 +97,7 @@ impl ClusterExposure {
                 report: report.clone(),
                 rights: circumstances.rights_at(report),
                 has_open_flag: member.has_open_flag,
+                has_insecure_flag: member.has_insecure_flag,
             });
         }
     }
@@ -114,17 +119,45 @@ impl ClusterExposure {
         }
     }
 
-    /// The state and what it means, if it is known.
-    pub fn sentence(&self) -> Option<&'static str> {
-        Some(if !self.is_closed()? {
+    /// For each API that a member serves, the most that an unauthenticated client can do at any of its listeners.
+    ///
+    /// Peer ports do not count. They serve no API, and [`Self::openings`] reports those that verify no certificates.
+    pub fn apis(&self) -> BTreeMap<Api, DataAccess> {
+        let mut all = BTreeMap::new();
+        let mut can_back_up = false;
+        for listener in self.listeners.iter().filter(|it| it.report.kind() != Kind::Peer) {
+            can_back_up |= listener.rights.administers == Some(Power::Everything);
+            for (api, access) in &listener.rights.apis {
+                let most = all.entry(*api).or_insert(*access);
+                *most = (*most).max(*access);
+            }
+        }
+        if can_back_up {
+            // A backup and a restore bypass the ACLs of every API.
+            all.values_mut().for_each(|it| *it = DataAccess::Full);
+        }
+        all
+    }
+
+    /// Who can administer the cluster, and then what unauthenticated clients can do in each API. It is empty if that is unknown.
+    pub fn summary(&self) -> Vec<String> {
+        let Some(is_closed) = self.is_closed() else { return Vec::new() };
+        let first = if !is_closed {
             "open: every caller that can connect has full access"
-        } else if self.has_users != Some(false) {
-            "closed: administration needs root or a member's socket"
-        } else if self.level == Some(Level::Closed) {
-            "closed: administration and etcd's keys need a member's socket"
+        } else if self.has_users == Some(false) {
+            "administration needs a member's socket"
         } else {
-            "closed: administration needs a member's socket; etcd's keys need no user"
-        })
+            "administration needs root or a member's socket"
+        };
+        let mut lines = vec![first.to_owned()];
+        let apis = self.apis();
+        // The first line of an open cluster says it all, unless its listeners require certificates.
+        if is_closed || apis.values().any(|it| *it != DataAccess::Full) {
+            lines.extend(
+                apis.iter().map(|(api, access)| format!("unauthenticated {api} clients: {access}")),
+            );
+        }
+        lines
     }
 
     /// Whether everything that the rights depend on is known.
@@ -137,9 +170,14 @@ impl ClusterExposure {
         let mut all: Vec<Opening> = Vec::new();
         for listener in self.listeners.iter().filter(|it| !it.is_local()) {
             let Some(kind) = self.opening_at(listener) else { continue };
-            // `--open` says nothing about a peer port that bypasses what has closed the cluster.
-            let is_covered = kind != OpeningKind::Peers || self.is_closed() != Some(true);
-            let is_chosen = listener.has_open_flag && is_covered;
+            let is_chosen = match kind {
+                // In an open cluster, the peer port gives a caller nothing that `--open` does not.
+                OpeningKind::Peers if self.is_closed() != Some(true) => {
+                    listener.has_insecure_flag || listener.has_open_flag
+                }
+                OpeningKind::Peers => listener.has_insecure_flag,
+                OpeningKind::Clients(_) | OpeningKind::PlainClients => listener.has_open_flag,
+            };
             let node = listener.node.clone();
             match all.iter_mut().find(|it| it.kind == kind && it.is_chosen == is_chosen) {
                 Some(known) if known.nodes.contains(&node) => {}

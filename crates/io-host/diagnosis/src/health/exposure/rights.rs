@@ -1,9 +1,11 @@
 //! Derives what a caller without credentials can do at one listener.
 
+use super::apis::{Api, DataAccess};
 use crate::cluster_status::ClusterStatus;
 use proto::access::RouteClass;
 use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, Held, ListenerReport};
+use std::collections::BTreeMap;
 
 /// What a caller without credentials can do at a listener.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -14,6 +16,8 @@ pub struct AnonymousRights {
     pub writes: Vec<&'static str>,
     /// What it can administer.
     pub administers: Option<Power>,
+    /// Its access to the data of each API that the listener serves.
+    pub(super) apis: BTreeMap<Api, DataAccess>,
 }
 
 /// A kind of administration.
@@ -44,13 +48,21 @@ impl Power {
 }
 
 impl AnonymousRights {
-    fn uniform(power: Power) -> Self {
-        Self { reads: vec![power.word()], writes: vec![power.word()], administers: Some(power) }
+    fn none_at(listener: &ListenerReport) -> Self {
+        let apis = Api::served_at(listener).map(|api| (api, DataAccess::Denied)).collect();
+        Self { apis, ..Self::default() }
     }
 
-    fn add_data(&mut self, name: &'static str) {
+    fn uniform(mut self, power: Power, access: DataAccess) -> Self {
+        self.apis.values_mut().for_each(|it| *it = access);
+        let words = vec![power.word()];
+        Self { reads: words.clone(), writes: words, administers: Some(power), apis: self.apis }
+    }
+
+    fn add_data(&mut self, name: &'static str, api: Api, access: DataAccess) {
         self.reads.push(name);
         self.writes.push(name);
+        self.apis.insert(api, access);
     }
 }
 
@@ -100,28 +112,33 @@ pub(super) struct Circumstances<'a> {
 
 impl Circumstances<'_> {
     pub(super) fn rights_at(&self, listener: &ListenerReport) -> AnonymousRights {
-        let mut rights = AnonymousRights::default();
+        let mut rights = AnonymousRights::none_at(listener);
         match listener.kind() {
             _ if listener.requires_certificate => {}
             Kind::Socket => {}
-            Kind::Peer => return AnonymousRights::uniform(Power::Everything),
+            Kind::Peer => return rights.uniform(Power::Everything, DataAccess::Full),
             Kind::Metrics => rights.reads.push("metrics"),
             Kind::Zookeeper if listener.requires_login => rights.reads.push("metrics"),
-            _ if self.has_users.is_none() => return AnonymousRights::uniform(Power::Unknown),
+            _ if self.has_users.is_none() => {
+                return rights.uniform(Power::Unknown, DataAccess::Unknown);
+            }
             Kind::Zookeeper => self.add_zookeeper(&mut rights),
             Kind::Dns => {
                 self.add_consul(&mut rights, listener);
-                return AnonymousRights { reads: rights.reads, ..AnonymousRights::default() };
+                let access =
+                    if rights.reads.is_empty() { DataAccess::Denied } else { DataAccess::Lookups };
+                let apis = [(Api::Consul, access)].into();
+                return AnonymousRights { reads: rights.reads, apis, ..AnonymousRights::default() };
             }
             Kind::Client | Kind::Http | Kind::Keyspace | Kind::Consul => {
                 let serves = |class| listener.serves_calls && self.serves(class);
                 if serves(RouteClass::Administration) {
-                    return AnonymousRights::uniform(Power::Everything);
+                    return rights.uniform(Power::Everything, DataAccess::Full);
                 }
                 let describes = serves(RouteClass::Description) || listener.serves_consul;
                 rights.reads.push(if describes { "status" } else { "metrics" });
                 if serves(RouteClass::EtcdData) {
-                    rights.add_data("etcd");
+                    rights.add_data("etcd", Api::Etcd, DataAccess::Full);
                 }
                 if listener.serves_consul {
                     self.add_consul(&mut rights, listener);
@@ -146,7 +163,11 @@ impl Circumstances<'_> {
             shard(self.status, "zookeeper")
         };
         let has_acls = shard.as_ref().is_some_and(|it| it.has_acls);
-        rights.add_data(if has_acls { "zookeeper (ACLs)" } else { "zookeeper" });
+        if has_acls {
+            rights.add_data("zookeeper (ACLs)", Api::ZooKeeper, DataAccess::ZnodeAcls);
+        } else {
+            rights.add_data("zookeeper", Api::ZooKeeper, DataAccess::Full);
+        }
         if self.member.has_reconfig {
             rights.administers = match shard {
                 Some(it) if it.anonymous_administers || self.member.skips_acls => {
@@ -161,7 +182,7 @@ impl Circumstances<'_> {
     fn add_consul(&self, rights: &mut AnonymousRights, listener: &ListenerReport) {
         let has_users = self.has_users == Some(true);
         let Some(shard) = shard(self.status, "consul") else {
-            rights.add_data("consul (unknown)");
+            rights.add_data("consul (unknown)", Api::Consul, DataAccess::Unknown);
             rights.administers = Some(Power::Unknown);
             return;
         };
@@ -172,11 +193,16 @@ impl Circumstances<'_> {
             return;
         }
         if listener.lends_token {
-            rights.add_data("consul (node's token)");
+            rights.add_data("consul (node's token)", Api::Consul, DataAccess::NodeToken);
             rights.administers = Some(Power::Unknown);
         } else {
             rights.reads.extend(shard.anonymous_reads.then_some("consul (ACLs)"));
             rights.writes.extend(shard.anonymous_writes.then_some("consul (ACLs)"));
+            if shard.anonymous_writes || shard.anonymous_administers {
+                rights.apis.insert(Api::Consul, DataAccess::AnonymousWrites);
+            } else if shard.anonymous_reads {
+                rights.apis.insert(Api::Consul, DataAccess::AnonymousReads);
+            }
         }
         if shard.anonymous_administers {
             // With users only root removes servers, but the token may be one that makes tokens.
@@ -186,10 +212,11 @@ impl Circumstances<'_> {
 
     fn add_consul_before_bootstrap(&self, rights: &mut AnonymousRights) {
         if !self.member.requires_acls {
-            rights.add_data("consul");
+            rights.add_data("consul", Api::Consul, DataAccess::Full);
             rights.administers = Some(Power::Operator);
         } else if !self.member.refuses_bootstrap {
             rights.administers = Some(Power::Bootstrap);
+            rights.apis.insert(Api::Consul, DataAccess::Bootstrap);
         }
     }
 }

@@ -104,6 +104,44 @@ fn the_open_flag_covers_a_peer_port_only_in_an_open_cluster() {
 }
 
 #[test]
+fn the_insecure_flag_covers_a_peer_port_but_not_anonymous_administration() {
+    for has_insecure_flag in [false, true] {
+        let peer = Exposure { has_insecure_flag, ..member(Level::Closed, Kind::Peer) };
+        let exposure = of_reports(vec![report(&peer, &Held::default())], Some(false));
+        assert_eq!(exposure.openings()[0].is_chosen, has_insecure_flag);
+    }
+    for (kind, is_chosen) in [(Kind::Peer, true), (Kind::Client, false)] {
+        let member = Exposure { has_insecure_flag: true, ..member(Level::Open, kind) };
+        let exposure = of_reports(vec![report(&member, &Held::default())], Some(false));
+        assert_eq!(exposure.openings()[0].is_chosen, is_chosen, "{kind:?}");
+    }
+}
+
+#[test]
+fn the_summary_has_the_widest_access_to_each_api_at_any_member() {
+    let with_acls = Held { has_acls: true, anonymous_reads: true, ..Held::default() };
+    let summary = |members: &[Exposure]| {
+        let reports = members.iter().map(|it| report(it, &with_acls)).collect();
+        of_reports(reports, Some(false)).summary()
+    };
+    let mut members = Vec::from(
+        [Kind::Client, Kind::Peer, Kind::Zookeeper, Kind::Consul]
+            .map(|it| member(Level::Closed, it)),
+    );
+    let expected = [
+        "administration needs a member's socket",
+        "unauthenticated etcd clients: no access",
+        "unauthenticated ZooKeeper clients: can read and write every znode whose ACL allows anyone",
+        "unauthenticated Consul clients: can read what the anonymous token or the default policy allows",
+    ];
+    assert_eq!(summary(&members), expected);
+    members.push(Exposure { skips_acls: true, ..member(Level::Closed, Kind::Zookeeper) });
+    assert!(summary(&members)[2].ends_with("can read and write everything"));
+    members.push(member(Level::Open, Kind::Client));
+    assert_eq!(summary(&members), ["open: every caller that can connect has full access"]);
+}
+
+#[test]
 fn a_member_of_release_0_1_is_partly_unknown_and_keeps_the_cluster_open() {
     let ports = OpenPorts { unverified_clients: true, ..OpenPorts::default() };
     let old = KeyspacesResponse { open_ports: Some(ports), ..KeyspacesResponse::default() };

@@ -37,6 +37,7 @@ impl OwnExposure {
         let configured = Exposure {
             configured: level_of(config.effective_access().level()).into(),
             has_open_flag: config.access.is_open,
+            has_insecure_flag: config.trusts_network,
             has_reconfig: config.zookeeper.settings.has_reconfig,
             skips_acls: config.zookeeper.settings.skips_acls,
             requires_acls: config.consul.acls().requires_acls(),

@@ -13,7 +13,9 @@ use model::{Forbidden, Need};
 pub(crate) fn check(level: Protection, purpose: RequestPurpose) -> Result<(), Forbidden> {
     let is_allowed = match purpose {
         RequestPurpose::Description | RequestPurpose::DataWithAcls => true,
-        RequestPurpose::DataWithoutAcls | RequestPurpose::Administration => level == Protection::Open,
+        RequestPurpose::DataWithoutAcls | RequestPurpose::Administration => {
+            level == Protection::Open
+        }
     };
     if is_allowed { Ok(()) } else { Err(Forbidden::Closed) }
 }

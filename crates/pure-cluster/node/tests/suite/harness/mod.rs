@@ -457,7 +457,9 @@ impl Cluster {
                     self.removed.push(at);
                     self.nodes[at] = None;
                 }
-                Action::Halt(why @ (Halt::EtcdInUse | Halt::AuthDisabled | Halt::LostReplica(_))) => {
+                Action::Halt(
+                    why @ (Halt::EtcdInUse | Halt::AuthDisabled | Halt::LostReplica(_)),
+                ) => {
                     self.halts.push((at, why));
                     self.kill_and_deliver(at);
                 }

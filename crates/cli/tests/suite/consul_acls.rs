@@ -2,7 +2,6 @@
 
 use crate::as_etcd::words;
 use crate::consul_link::{SECRET, write};
-use crate::golden::{copy, fixture};
 use crate::harness::agent::Agent;
 use crate::harness::consul::{self, Response, call, count_instances};
 use crate::harness::{
@@ -406,47 +405,4 @@ fn status_and_doctor_report_an_api_that_is_locked_for_lack_of_acls() {
         assert!(report.contains("lost its ACLs") && report.contains("--unix-socket"), "{report}");
     }
     assert!(before.contains("try: consul acl bootstrap"), "{before}");
-}
-
-/// The restore succeeded, and anybody could bootstrap again.
-#[test]
-#[ignore = "long"]
-fn at_version_1_no_restore_switches_the_acls_off() {
-    let mut server = Server::up("acls-v1", "");
-    assert_eq!(server.status("GET /v1/status/leader", ""), 200);
-    for name in ["data", "key", "backup"] {
-        copy(&fixture(name), &server.dir.join(name));
-    }
-    let flags = "--data-dir=data --encryption-key-file=key";
-    server.restart(flags);
-    assert_eq!(server.status("GET /v1/kv/k", ""), 200);
-    // A cluster without users can be closed only if it has no etcd data.
-    for line in ["keyspace rm orders --force", "del --prefix l"] {
-        server.run(line).ok();
-    }
-    let leases = server.run("lease list").ok();
-    server.run(&format!("lease revoke {}", leases.lines().last().unwrap())).ok();
-    server.restart(&format!("{flags} {ALLOW}"));
-    assert_eq!(server.bootstrap(), 200);
-    let restore = "keyspace restore consul --yes --from=backup --allow-weaker-acls";
-    let refused = server.run(restore);
-    assert_eq!(server.bootstrap(), 403);
-    assert!(refused.err.contains("upgrade finish"), "{refused:?}");
-    server.run("upgrade finish").ok();
-    server.run(restore).ok();
-    assert_eq!(server.bootstrap(), 403);
-}
-
-/// The upload was refused while the new shard had no leader, and the command then waited for ever.
-#[test]
-#[ignore = "long"]
-fn at_version_1_an_open_cluster_restores_its_keyspace() {
-    let mut server = Server::up("open-v1", "");
-    assert_eq!(server.status("GET /v1/status/leader", ""), 200);
-    for name in ["data", "key", "backup"] {
-        copy(&fixture(name), &server.dir.join(name));
-    }
-    server.restart("--data-dir=data --encryption-key-file=key");
-    assert!(server.run("status --wait").ok().contains("open:"));
-    server.run("keyspace restore consul --yes --from=backup").ok();
 }

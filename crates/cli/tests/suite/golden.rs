@@ -19,11 +19,6 @@ fn fixtures(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/golden/{release}/program"))
 }
 
-/// A file of release 0.1, whose cluster is at version 1.
-pub(crate) fn fixture(name: &str) -> PathBuf {
-    fixtures("0.1").join(name)
-}
-
 pub(crate) fn copy(from: &Path, to: &Path) {
     Output::from(Command::new("cp").arg("-r").args([from, to]).output().expect("cp runs")).ok();
 }
@@ -95,8 +90,18 @@ fn make(folder: &Path) {
 
 #[test]
 #[ignore = "long"]
-fn the_encrypted_directory_and_the_backup_of_release_0_1_are_readable() {
-    assert_readable("0.1");
+fn the_directory_of_release_0_1_is_refused_unchanged_and_its_backup_is_readable() {
+    let folder = &fixtures("0.1");
+    let dir = directory("golden-program-0.1");
+    fs::create_dir_all(&dir).unwrap();
+    let data = dir.join("data");
+    copy(&folder.join("data"), &data);
+    let refused = run(&["server", "--data-dir", text(&data), CONSUL, &key_flag(folder)]);
+    assert!(refused.code == Some(1) && refused.err.contains("upgrade finish"), "{refused:?}");
+    let diff =
+        Command::new("diff").args(["-r", "-x.lock"]).args([folder.join("data"), data]).output();
+    Output::from(diff.expect("diff runs")).ok();
+    assert_restorable(folder, &dir);
 }
 
 #[test]
@@ -117,7 +122,10 @@ fn assert_readable(release: &str) {
     let (_server, at) = start(folder, &dir.join("data"), &[]);
     assert!(served(&at, "GET /v1/agent/checks", "").body.contains("service:web"));
     assert_data(&at);
+    assert_restorable(folder, &dir);
+}
 
+fn assert_restorable(folder: &Path, dir: &Path) {
     let restored = dir.join("restored");
     run(&[
         "snapshot",

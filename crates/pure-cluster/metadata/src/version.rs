@@ -45,7 +45,8 @@ impl fmt::Display for Unsupported {
         } else {
             write!(
                 f,
-                "needs at least {oldest}\n  try: the release before this one, and there `trimaran upgrade finish`"
+                "needs at least {oldest}\n  try: start this member with the previous release, run `trimaran upgrade finish` \
+                 once all members run that release, and then upgrade again"
             )
         }
     }

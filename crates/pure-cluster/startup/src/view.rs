@@ -58,7 +58,7 @@ impl LaneView {
             }),
             identity: metadata.and_then(|it| it.identity()),
             protocol: lane.protocol(GroupId::METADATA).unwrap_or_default(),
-            version: metadata.map_or(Version::V1, |it| it.version()),
+            version: metadata.map_or(Version::OLDEST, |it| it.reported_version()),
             may_have_users: metadata.is_none_or(|it| it.users().enabled()),
             may_have_acls: metadata.is_none_or(|it| {
                 it.version() < Version::V2 || it.access().acls() != AclMemory::Never

@@ -278,6 +278,7 @@ impl Metadata {
 
     /// Makes this node the only member and the holder of all shards, in a new cluster.
     pub fn rescued(mut self, me: Member) -> Self {
+        self.leave_version_1();
         let version = self.version();
         self.rebuilds.forget(&mut self.keyspaces);
         self.access.rescue(&self.keyspaces, version);

@@ -98,7 +98,7 @@ impl ControlPlane {
         for duty in DUTIES {
             self.plan(host, now, out, duty);
         }
-        if let Some(change) = protection::v1::tick(host, now) {
+        if let Some(change) = protection::inherit::tick(host, now) {
             announce(host, now, [change.encode()], out);
         }
         self.membership.send_removal_notices(host);

@@ -21,6 +21,7 @@ pub(crate) mod space;
 pub(crate) mod status;
 pub(crate) mod storage;
 
+use crate::event::Unsupported;
 use crate::event::{Action, Delays, Halt, Progress, StartStatus};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
@@ -32,6 +33,7 @@ use crate::host::storage::Storage;
 use crate::peer::heartbeat::{DefaultLead, GroupHeartbeat, NodeHeartbeat};
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
+use crate::replica::log::pending_changes::pending_changes_and_gaps;
 use crate::replica::turn::{TurnContext, VoteProgress};
 use crate::request::admission::Requests;
 use crate::state::budget::TurnBudget;
@@ -282,11 +284,21 @@ impl ReplicaHost {
         self.groups.metadata()
     }
 
+    /// Fails if this build does not support the cluster version.
+    pub(crate) fn check_version(&self) -> Result<(), Unsupported> {
+        let (Some(metadata), Some(replica)) = (self.metadata(), self.groups.get(GroupId::METADATA))
+        else {
+            return Ok(());
+        };
+        let unapplied = || pending_changes_and_gaps(&replica.log, metadata.applied());
+        metadata.check_version(&self.own, replica.healing.is_none().then(unapplied))
+    }
+
     /// Takes over the cluster version and what a rebuild reserves. Halts the lane if this build does not support the version.
     pub(crate) fn follow_metadata(&mut self, now: Time) {
         let Some(metadata) = self.groups.metadata() else { return };
         self.version = metadata.version();
-        if let Err(why) = metadata.check_version(&self.own) {
+        if let Err(why) = self.check_version() {
             self.halt = Some(Halt::Version(why));
         }
         // The entry that begins a recovery also begins repairs, so its reservation cannot wait for the next tick.

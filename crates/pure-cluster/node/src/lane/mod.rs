@@ -376,7 +376,7 @@ impl Lane {
         host.requests.forget_finished();
         host.quiesce_replicas(now, out);
         self.authorizer.publish_identity(&host.groups, out);
-        self.authorizer.enforcer.publish(host, now, users_are_trusted(host), out);
+        self.authorizer.enforcer.publish(&host.groups, users_are_trusted(host), out);
         host.groups.end_turn(now);
         host.schedule_postponed_work(now);
         self.control.check_shutdown(host, now, out);

@@ -10,7 +10,7 @@
 use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
-use crate::pipeline::protection::{Enforcer, v1};
+use crate::pipeline::protection::Enforcer;
 use crate::pipeline::subrequests::{Continuation, KeyspaceSession, Subrequests};
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
@@ -124,7 +124,7 @@ impl Authorizer {
         let auth_revision = match request.auth_revision {
             Some(auth_revision) => auth_revision,
             None if !users.enabled() => {
-                self.enforcer.check(host, now, &mut request)?;
+                self.enforcer.check(&host.groups, &mut request)?;
                 users.revision()
             }
             None => {
@@ -170,9 +170,8 @@ impl Authorizer {
     ) -> bool {
         let mut resumed = false;
         let is_ready = |host: &ReplicaHost, enforcer: &Enforcer, it: &WaitingRequest| {
-            let awaits_data =
-                enforcer.depends_on_data(&host.groups, &it.request) && v1::is_pending(host, now);
-            !awaits_data && confirmed(&host.groups) >= Some(it.since)
+            !enforcer.awaits_level(&host.groups, &it.request)
+                && confirmed(&host.groups) >= Some(it.since)
         };
         while self.waiting.front().is_some_and(|it| is_ready(host, &self.enforcer, it))
             && let Some(WaitingRequest { id, request, .. }) = self.waiting.pop_front()
@@ -368,7 +367,7 @@ pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
                 {
                     return false;
                 }
-                // A new node has yet to learn that the rule of `v1` holds.
+                // A new node has yet to learn that the cluster may inherit a level from version 1.
                 Change::Publish { supported, .. }
                     if supported.newest == Version::V1 && registered.is_none() =>
                 {
@@ -410,12 +409,7 @@ fn required_confirmation(
         Body::MoveLeader(_) if host.groups.leads(GroupId::DEFAULT) => Some(now),
         // Nothing checks this one again either, and it must reach the shards that the keyspace has now.
         Body::AllowLocks(_) => Some(now),
-        // An old copy may lack a keyspace with ACLs.
-        _ if enforcer.depends_on_data(&host.groups, request)
-            && v1::needs_current_metadata(host, now, request) =>
-        {
-            Some(now)
-        }
+        _ if enforcer.awaits_level(&host.groups, request) => Some(Time::ZERO),
         _ => (!users_are_trusted(host)).then_some(Time::ZERO),
     }
 }

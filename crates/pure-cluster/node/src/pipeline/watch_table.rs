@@ -110,7 +110,7 @@ impl WatchTable {
         } else if closed::is_administrator(&open.caller) {
             request = Some(Box::new(open.clone()));
         } else {
-            let level = authorizer.enforcer.level_for(host, now, purpose);
+            let level = authorizer.enforcer.level_for(&host.groups, purpose);
             closed::check(level, purpose)?;
             self.checked_level = self.checked_level.min(level);
         }
@@ -433,7 +433,8 @@ impl WatchTable {
     ) -> Vec<(WatchKey, RequestError)> {
         let mut unauthorized = Vec::new();
         let Some(users) = host.groups.users().filter(|users| users.enabled()) else {
-            let level = authorizer.enforcer.level_for(host, now, RequestPurpose::DataWithoutAcls);
+            let level =
+                authorizer.enforcer.level_for(&host.groups, RequestPurpose::DataWithoutAcls);
             return self.find_shut_out(level);
         };
         self.checked_level = Protection::Open;

@@ -1,19 +1,25 @@
-//! The data directories of every release open in every later build. Those from before the first release are refused
+//! The data directories of every release open in every later build, once an upgrade has raised them to a supported
+//! version. Those from before the first release are refused
 //! untouched. See [`crate::harness::fixtures`] for how they are made.
 //!
 //! Each release has three nodes' directories with several terms. They hold data of etcd under Raft, of ZooKeeper under
 //! Zab and of Consul under Multi-Paxos: the older keys in checkpoints, and the newest in the log.
 
 use crate::harness::fixtures::{self, folder, releases};
-use crate::harness::{Cluster, about, options, plain, put, revision};
+use crate::harness::{Cluster, about, as_administrator, options, plain, put, revision};
+use crate::keyspaces::rescued;
+use crate::scaling::add;
 use base::{GroupId, KeyspaceId, Time};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use model::contract::Response as _;
-use node::event::{Body, Request, Response, ServiceResponse, Version};
-use node::lane::boot::{BootOptions, ProtocolKind, boot};
+use node::event::{
+    Body, Forbidden, MemberChange, Request, Response, ServiceResponse, StateQuery, Supported,
+    Unsupported, Version,
+};
+use node::lane::boot::{BootError, BootOptions, ProtocolKind, boot};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -164,8 +170,114 @@ fn one_of_each_kind(frames: &[Bytes]) -> Vec<Vec<u8>> {
 }
 
 /// The directories name their protocol.
+fn stored_options(name: &str, seed: u64) -> BootOptions {
+    BootOptions { protocol: None, ..options(name, seed) }
+}
+
 fn open(disks: Vec<MemoryDisk>) -> Cluster {
-    Cluster::with(disks, |name, seed| BootOptions { protocol: None, ..options(name, seed) })
+    Cluster::with(disks, stored_options)
+}
+
+fn load_all(release: &str) -> Vec<MemoryDisk> {
+    NODES.map(|name| load(&folder(release).join(name))).into()
+}
+
+fn wait(cluster: &mut Cluster) {
+    let end = cluster.now + Duration::from_secs(3);
+    cluster.run(|it| it.now >= end);
+}
+
+/// Runs the directories of release 0.1 with the versions that release 0.2 supports.
+fn at_version_1() -> Cluster {
+    let mut cluster = Cluster::with(load_all("0.1"), |name, seed| BootOptions {
+        supported: Supported { oldest: Version::V1, newest: Version::V2 },
+        ..stored_options(name, seed)
+    });
+    wait(&mut cluster);
+    cluster
+}
+
+/// Raises the version, and restarts the nodes with this build. Their checkpoints of the metadata are still of version 1.
+fn finish_upgrade(mut cluster: Cluster) -> Cluster {
+    let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
+    assert!(matches!(cluster.answer(0, as_administrator(raise)), Response::Members(_)));
+    wait(&mut cluster);
+    open(cluster.disks)
+}
+
+fn bootstrap_acls(cluster: &mut Cluster) {
+    let token = Box::new(consul::Token { accessor: consul::Uuid(7), ..Default::default() });
+    let action = consul::Action::Bootstrap { token, default_policy: consul::DefaultPolicy::Deny };
+    let write = Body::Write(consul::Command::from(action).into());
+    ask(cluster, 0, about(KeyspaceId::named("consul"), write));
+}
+
+fn assert_closed(cluster: &mut Cluster, is_closed: bool) {
+    for at in 0..cluster.nodes.len() {
+        let backup = Body::Read(StateQuery::Snapshot { partial: true });
+        let response = cluster.answer(at, about(KeyspaceId::METADATA, backup));
+        match response {
+            Response::Error(why) => {
+                assert!(is_closed && why == Forbidden::Closed.into(), "{why:?}")
+            }
+            _ => assert!(!is_closed, "node {at} has served a backup"),
+        }
+    }
+}
+
+#[test]
+fn a_directory_at_version_1_is_refused_and_left_as_it_is() {
+    let contents = |disk: &MemoryDisk| {
+        Vec::from_iter(disk.contents().map(|(name, it)| (name.to_string(), it.to_vec())))
+    };
+    for (mut disk, name) in load_all("0.1").into_iter().zip(NODES) {
+        let before = contents(&disk);
+        let error = boot(&mut disk, &stored_options(name, 1), Time::ZERO).err();
+        let why = Unsupported { cluster: Version::V1, supported: Supported::BUILD };
+        assert_eq!(error, Some(BootError::Version(why)));
+        assert!(contents(&disk) == before, "the directory of {name} has changed");
+    }
+}
+
+#[test]
+fn a_node_that_joins_a_cluster_at_version_1_stops() {
+    let mut cluster = at_version_1();
+    let add = Request { caller: node::event::Caller::Administrator, ..add(3, true) };
+    let Response::Joined { node, members } = cluster.answer(0, add) else { panic!() };
+    cluster.releases.insert(3, Supported::BUILD);
+    cluster.join(node, members);
+    cluster.run(|it| !it.unsupported.is_empty());
+    assert_eq!(cluster.unsupported[0].1.cluster, Version::V1);
+}
+
+/// The repair begins at a checkpoint of version 1, without the entry that has raised the version.
+#[test]
+fn a_node_of_an_upgraded_cluster_repairs_its_log() {
+    let mut cluster = finish_upgrade(at_version_1());
+    wait(&mut cluster);
+    cluster.kill(2);
+    crate::healing::damage_log(&mut cluster.disks[2]);
+    cluster.start(2);
+    assert!(cluster.nodes[2].as_ref().unwrap().lane.is_healing());
+    cluster.run(|it| it.nodes[2].as_ref().is_none_or(|it| !it.lane.is_healing()));
+    wait(&mut cluster);
+    assert_eq!(cluster.unsupported, []);
+    assert_eq!(cluster.status(2).version.cluster, Version::V2);
+}
+
+#[test]
+fn acls_from_version_1_close_an_upgraded_and_a_recovered_cluster() {
+    for has_acls in [false, true] {
+        let mut old = at_version_1();
+        if has_acls {
+            bootstrap_acls(&mut old);
+        }
+        let (mut recovered, _) = rescued(&mut old, &[0, 1]);
+        assert_closed(&mut recovered, has_acls);
+        assert_eq!(recovered.status(0).version.cluster, Version::V2);
+        let mut upgraded = finish_upgrade(old);
+        assert_closed(&mut upgraded, has_acls);
+    }
 }
 
 #[test]
@@ -174,7 +286,8 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
         make(&folder);
     }
     for release in releases() {
-        let mut cluster = open(NODES.map(|name| load(&folder(release).join(name))).into());
+        let mut cluster =
+            if release == "0.1" { finish_upgrade(at_version_1()) } else { open(load_all(release)) };
         for node in cluster.nodes.iter().flatten() {
             for group in (0..4).map(GroupId) {
                 let report = &node.report;
@@ -187,8 +300,9 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
         }
         assert_eq!(revision(&cluster.put(1, "after", "4")).0, KEYS.len() as u64 + 2);
         let version = cluster.status(0).version.cluster;
-        assert_eq!(version == Version::V1, release == "0.1", "a directory keeps its version");
-        assert_eq!(cluster.status(0).identity.is_none(), release == "0.1");
+        let is_upgraded = matches!(release, "0.1" | "0.2");
+        assert_eq!(version == Version::V2, is_upgraded, "a directory keeps its version");
+        assert!(cluster.status(0).identity.is_some());
     }
 }
 

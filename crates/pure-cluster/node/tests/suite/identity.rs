@@ -1,10 +1,9 @@
 //! Each cluster has one random identity for life.
 
 use crate::backup_all::{backups, restored, sharded};
-use crate::harness::{Cluster, options, plain};
+use crate::harness::{Cluster, options};
 use crate::keyspaces::rescued;
 use base::ClusterIdentity;
-use node::event::{Body, MemberChange, Response, Supported, Version};
 use node::lane::boot::BootOptions;
 use std::time::Duration;
 
@@ -46,22 +45,4 @@ fn a_restore_and_a_rescue_get_new_identities() {
     assert_ne!(identity(&mut new).unwrap(), first);
     let (mut alone, _) = rescued(&mut old, &[0, 1]);
     assert_ne!(identity(&mut alone).unwrap(), first);
-}
-
-#[test]
-fn a_cluster_gets_its_identity_as_soon_as_it_rises_to_version_2() {
-    let mut cluster = Cluster::started(|name, seed| BootOptions {
-        supported: Supported { oldest: Version::V1, newest: Version::V1 },
-        ..options(name, seed)
-    });
-    assert_eq!(identity(&mut cluster), None);
-    cluster.options = options;
-    restart_all(&mut cluster);
-    assert_eq!(identity(&mut cluster), None);
-    let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
-    assert!(matches!(cluster.answer(0, plain(raise)), Response::Members(_)));
-    let end = cluster.now + Duration::from_millis(100);
-    cluster.run(|it| it.now >= end);
-    let raised = cluster.status(0).identity.unwrap();
-    assert_eq!(identity(&mut cluster), Some(raised));
 }

@@ -2,7 +2,7 @@
 //! what follows is what docs/reference/disk-failures.md says.
 
 use crate::harness;
-use model::{BadRequest, Unavailable, UnknownOutcome, Version};
+use model::{BadRequest, Unavailable, UnknownOutcome};
 
 use base::check::Mark;
 use base::{GroupId, Index, NodeId};
@@ -12,7 +12,7 @@ use journal::checkpoint::{self, FoundCheckpoint};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use node::event::{Body, Consistency, Halt, Request, RequestError, Response, ServiceResponse};
-use node::lane::boot::{BootOptions, Booted, Supported};
+use node::lane::boot::{BootOptions, Booted};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -235,24 +235,18 @@ fn recorded_installs(cluster: &mut Cluster, at: usize) -> Vec<Option<Index>> {
 
 #[test]
 #[ignore = "long"]
-fn manifests_record_and_inherit_the_last_install_from_version_2_on() {
-    let old = Cluster::started(|name, seed| BootOptions {
-        supported: Supported { oldest: Version::V1, newest: Version::V1 },
-        ..options(name, seed)
-    });
-    for (mut cluster, records) in [(old, false), (settled(), true)] {
-        cluster.put(0, "a", "first");
-        let node = fall_behind(&mut cluster, LogAtInstall::Short);
-        kill_after_an_install(&mut cluster, node);
-        let installed = recorded_installs(&mut cluster, node)[0];
-        assert_eq!(installed.map(|it| it > Index::ZERO), records.then_some(true));
-        cluster.start(node);
-        cluster.run(in_step);
-        fill(&mut cluster, node, 500);
-        assert_eq!(recorded_installs(&mut cluster, node), [installed; 2]);
-        let local = records.then_some(Index::ZERO);
-        assert_eq!(recorded_installs(&mut cluster, (node + 1) % 3), [local; 2]);
-    }
+fn manifests_record_and_inherit_the_last_install() {
+    let mut cluster = settled();
+    cluster.put(0, "a", "first");
+    let node = fall_behind(&mut cluster, LogAtInstall::Short);
+    kill_after_an_install(&mut cluster, node);
+    let installed = recorded_installs(&mut cluster, node)[0];
+    assert!(installed > Some(Index::ZERO));
+    cluster.start(node);
+    cluster.run(in_step);
+    fill(&mut cluster, node, 500);
+    assert_eq!(recorded_installs(&mut cluster, node), [installed; 2]);
+    assert_eq!(recorded_installs(&mut cluster, (node + 1) % 3), [Some(Index::ZERO); 2]);
 }
 
 /// The log of a node when it installs a checkpoint.

@@ -260,7 +260,7 @@ fn a_release_cannot_be_skipped() {
     restart(&mut cluster, 2, AFTER_NEW);
     let why = Unsupported { cluster: OLD.newest, supported: AFTER_NEW };
     assert_eq!(cluster.unsupported, [(2, why)]);
-    assert!(why.to_string().contains("try: the release before this one"));
+    assert!(why.to_string().contains("try: start this member with the previous release"));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! nodes that still hold shards, because they may yet get entries.
 
 use crate::member::MemberError;
+use crate::state::change::Change;
 use crate::state::{LocalNode, Metadata};
 use crate::version::{NodeVersions, Supported, Unsupported, Version, VersionReport};
 use alloc::string::String;
@@ -16,6 +17,12 @@ impl Metadata {
         self.versions.cluster.unwrap_or(Version::V1)
     }
 
+    /// The version to tell operators and joining nodes. This build stops in a cluster below [`Version::OLDEST`], so a lower
+    /// [`Self::version`] only means that the cluster is new or that the log is being replayed.
+    pub fn reported_version(&self) -> Version {
+        self.version().max(Version::OLDEST)
+    }
+
     /// The cluster version, and what each node supports.
     pub fn version_report(&self) -> VersionReport {
         let node = |id| NodeVersions {
@@ -23,7 +30,10 @@ impl Metadata {
             name: self.members.get(id).map_or_else(String::new, |it| it.name.clone()),
             supported: self.versions.supported_by(id),
         };
-        VersionReport { cluster: self.version(), nodes: self.readers().map(node).collect() }
+        VersionReport {
+            cluster: self.reported_version(),
+            nodes: self.readers().map(node).collect(),
+        }
     }
 
     /// How many nodes keep the cluster from rising to this version.
@@ -34,11 +44,39 @@ impl Metadata {
     }
 
     /// Fails if this node must stop, because its build does not support the cluster version.
-    pub fn check_version(&self, own: &LocalNode) -> Result<(), Unsupported> {
-        // A new node applies the log from its start, through versions that the cluster has long left.
-        let is_registered = || self.members.incarnation(own.me) == Some(own.owner.incarnation);
-        match self.versions.cluster {
-            Some(version) if version > own.supported.newest || is_registered() => {
+    ///
+    /// A version that is too old is judged only as of the end of the log, because a checkpoint of an upgraded cluster can be
+    /// older than the upgrade. `unapplied` yields the changes after the applied ones, with `None` for a gap. It is `None`
+    /// itself if the log has lost entries.
+    pub fn check_version(
+        &self,
+        own: &LocalNode,
+        unapplied: Option<impl Iterator<Item = Option<Change>>>,
+    ) -> Result<(), Unsupported> {
+        let mut version = self.versions.cluster;
+        if let Some(version) = version.filter(|it| *it >= own.supported.oldest) {
+            return own.supported.check(version);
+        }
+        let Some(unapplied) = unapplied else { return Ok(()) };
+        // A new node replays versions that the cluster has long left. Only the entry that registers its disk shows that it
+        // has caught up, and only if no entry before that is missing.
+        let mut registered = self.members.incarnation(own.me);
+        let mut has_gap = false;
+        for change in unapplied {
+            match change {
+                None => has_gap = true,
+                Some(Change::Publish { supported, .. }) => {
+                    version = version.or(Some(supported.newest));
+                }
+                Some(Change::RaiseVersion(raised)) => version = version.max(Some(raised)),
+                Some(Change::Incarnation { node, incarnation }) if node == own.me && !has_gap => {
+                    registered = registered.or(Some(incarnation));
+                }
+                Some(_) => {}
+            }
+        }
+        match version.filter(|it| *it < own.supported.oldest) {
+            Some(version) if registered == Some(own.owner.incarnation) => {
                 own.supported.check(version)
             }
             _ => Ok(()),
@@ -65,6 +103,14 @@ impl Metadata {
             self.versions.cluster = Some(version);
         }
         Ok(())
+    }
+
+    /// Raises version 1 in a recovered cluster, which could not start otherwise. Its only member supports version 2.
+    pub(in crate::state) fn leave_version_1(&mut self) {
+        if self.versions.cluster == Some(Version::V1) {
+            self.access.inherits_protection = self.is_protected_by_data();
+            self.versions.cluster = Some(Version::V2);
+        }
     }
 
     /// The nodes that get entries, now or when they return.

@@ -9,8 +9,8 @@ use base::Index;
 use bytes::Bytes;
 
 impl Metadata {
-    /// Whether ACLs in the data close the cluster: at version 1, and afterwards until a node has recorded what it found.
-    pub fn has_v1_protection(&self) -> bool {
+    /// Whether the level depends on ACLs in data from version 1, and no applied entry has recorded it yet.
+    pub fn inherits_protection(&self) -> bool {
         self.versions.cluster == Some(Version::V1)
             || self.access.inherits_protection
             || self.is_restored_by_v1()
@@ -27,7 +27,7 @@ impl Metadata {
 
     /// Whether ACLs in the data close the cluster, and some keyspace may have ACLs.
     pub(super) fn is_protected_by_data(&self) -> bool {
-        self.has_v1_protection() && self.keyspaces.all().any(|it| it.service.has_acls())
+        self.inherits_protection() && self.keyspaces.all().any(|it| it.service.has_acls())
     }
 
     /// This metadata of a backup as the commands of release 0.1 read it. It has the users, but neither the level nor the
@@ -82,9 +82,9 @@ mod tests {
         let current = old.refounded(bootstrap, false);
         let of_v1 = Metadata { versions: Default::default(), ..current.clone() };
         for (mut metadata, counts_acls) in [(current, false), (of_v1, true)] {
-            assert_eq!(metadata.has_v1_protection(), counts_acls);
+            assert_eq!(metadata.inherits_protection(), counts_acls);
             metadata.on_supported(node, Supported::BUILD);
-            assert_eq!(metadata.has_v1_protection(), counts_acls);
+            assert_eq!(metadata.inherits_protection(), counts_acls);
         }
     }
 

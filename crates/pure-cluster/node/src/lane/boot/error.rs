@@ -14,6 +14,7 @@ use journal::identity::IdentityError;
 use journal::keys::KeysError;
 use journal::recover::RecoverError;
 use metadata::bootstrap::BootstrapError;
+use metadata::version::Unsupported;
 
 /// Why a node does not start. Nothing was changed, except that a torn end of
 /// the log may have been cut.
@@ -33,6 +34,8 @@ pub enum BootError {
     Checkpoint(CheckpointError),
     /// A checkpoint is intact, and this build cannot decode it. The text names the file and the field.
     NewerCheckpoint(String),
+    /// This build does not support the cluster version of the data directory.
+    Version(Unsupported),
     /// The data directory was made for another protocol.
     Protocol {
         /// The name of the protocol that it was made for, or its number if this
@@ -114,6 +117,7 @@ impl BootError {
             Self::Recover(error) => error.fmt(f),
             Self::Disk(error) => error.fmt(f),
             Self::Checkpoint(error) => error.fmt(f),
+            Self::Version(error) => error.fmt(f),
             Self::NewerCheckpoint(why) => write!(
                 f,
                 "a checkpoint is intact, but this release of Trimaran cannot read it ({why}); nothing was \

@@ -257,6 +257,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
     let repair = Repair::new(eligibility, log.healing.clone(), divergence);
     let mut lane = assemble(log, states, keys, repair, bootstrap, options, now)?;
+    // The lane has not run, so the release that supports the directory finds it as it was.
+    lane.host.check_version().map_err(BootError::Version)?;
     lane.host.groups.quarantined = quarantined;
     find_missing_values(disk, &mut lane.host)?;
     measure_disk(disk, &mut lane.host, now);

@@ -1,16 +1,14 @@
 //! Finds the level of protection that this node enforces without users, and applies it to requests and watches.
 
+pub(crate) mod inherit;
 pub(crate) mod start;
-pub(crate) mod v1;
 
 use crate::event::Action;
-use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
 use crate::request::Request;
 use crate::request::rights::closed;
 use alloc::vec::Vec;
 use any_model::purpose::RequestPurpose;
-use base::Time;
 use metadata::protection::{AccessConfig, Protection};
 use metadata::users::{Caller, Users};
 use model::Forbidden;
@@ -33,34 +31,25 @@ impl Enforcer {
         self.config.enforced(groups.users().map_or(Protection::Closed, Users::protection))
     }
 
-    /// The level that this node enforces; `None` if that depends on data which it does not know.
-    fn level(&self, host: &ReplicaHost, now: Time) -> Option<Protection> {
-        match self.declared(&host.groups) {
-            Protection::Open => v1::level(host, now).map(|it| self.config.enforced(it)),
-            closed => Some(closed),
-        }
+    /// The level that this node enforces; `None` until [`inherit`] has recorded the level of data from version 1.
+    fn level(&self, groups: &Groups) -> Option<Protection> {
+        let level = self.declared(groups);
+        let may_rise = groups.metadata().is_some_and(|it| it.inherits_protection());
+        (level == Protection::Closed || !may_rise).then_some(level)
     }
 
-    /// The level that decides on this purpose. Data that [`v1`] does not know yet blocks only administration.
-    pub(crate) fn level_for(
-        &self,
-        host: &ReplicaHost,
-        now: Time,
-        purpose: RequestPurpose,
-    ) -> Protection {
+    /// The level that decides on this purpose. Version 1 protected only administration, so only that is refused while the
+    /// inherited level is unknown.
+    pub(crate) fn level_for(&self, groups: &Groups, purpose: RequestPurpose) -> Protection {
         if purpose == RequestPurpose::Administration {
-            return self.level(host, now).unwrap_or(Protection::Closed);
+            self.level(groups).unwrap_or(Protection::Closed)
+        } else {
+            self.declared(groups)
         }
-        self.level(host, now).unwrap_or_else(|| self.declared(&host.groups))
     }
 
     /// Checks a request. One that an API has permitted gets the caller that the metadata accepts for it.
-    pub(super) fn check(
-        &self,
-        host: &ReplicaHost,
-        now: Time,
-        request: &mut Request,
-    ) -> Result<(), Forbidden> {
+    pub(super) fn check(&self, groups: &Groups, request: &mut Request) -> Result<(), Forbidden> {
         if closed::is_administrator(&request.caller) {
             return Ok(());
         }
@@ -68,20 +57,14 @@ impl Enforcer {
             request.caller = Caller::PERMITTED_BY_API;
             return Ok(());
         }
-        if self.depends_on_data(&host.groups, request)
-            && (v1::is_orphan(&host.groups, request.group())
-                || v1::names_staging(&host.groups, request))
-        {
-            return Err(Forbidden::Closed);
-        }
         let purpose = closed::purpose_of(&request.body);
-        closed::check(self.level_for(host, now, purpose), purpose)
+        closed::check(self.level_for(groups, purpose), purpose)
     }
 
-    /// Whether only the rule of [`v1`] can refuse a request.
-    pub(super) fn depends_on_data(&self, groups: &Groups, request: &Request) -> bool {
-        groups.metadata().is_some_and(|it| it.has_v1_protection() && !it.users().enabled())
-            && self.declared(groups) == Protection::Open
+    /// Whether a request must wait for the inherited level, which decides whether it is allowed.
+    pub(super) fn awaits_level(&self, groups: &Groups, request: &Request) -> bool {
+        self.level(groups).is_none()
+            && groups.users().is_some_and(|it| !it.enabled())
             && closed::purpose_of(&request.body) == RequestPurpose::Administration
             && !closed::is_administrator(&request.caller)
             && !closed::is_permitted_by_api(request)
@@ -90,13 +73,12 @@ impl Enforcer {
     /// Passes a changed level to the driver.
     pub(crate) fn publish(
         &mut self,
-        host: &ReplicaHost,
-        now: Time,
+        groups: &Groups,
         are_users_trusted: bool,
         out: &mut Vec<Action>,
     ) {
         // The front end refuses by a known level. It must not refuse the users of which a restarted node has yet to learn.
-        let level = if are_users_trusted { self.level(host, now) } else { None };
+        let level = if are_users_trusted { self.level(groups) } else { None };
         if self.published != level {
             self.published = level;
             out.push(Action::Protection(level));

@@ -19,11 +19,23 @@ use metadata::state::change::Change;
 
 /// The changes after the applied index, oldest first.
 pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Iterator<Item = Change> {
+    pending_changes_and_gaps(log, applied).flatten()
+}
+
+/// Like [`pending_changes`], with `None` for each index at which the log has no entry. Only Multi-Paxos leaves such gaps.
+pub(crate) fn pending_changes_and_gaps(
+    log: &ReplicatedLog,
+    applied: Index,
+) -> impl Iterator<Item = Option<Change>> {
     let protocol = log.protocol();
     let indexes = applied.0 + 1..=protocol.status().last.0;
-    let entries = indexes.filter_map(|index| protocol.entry(Index(index)));
-    let commands = entries.filter(|entry| entry.kind == EntryKind::Command);
-    commands.filter_map(|entry| Change::decode(&entry.body).ok())
+    indexes.filter_map(|index| match protocol.entry(Index(index)) {
+        None => Some(None),
+        Some(entry) if entry.kind == EntryKind::Command => {
+            Change::decode(&entry.body).ok().map(Some)
+        }
+        Some(_) => None,
+    })
 }
 
 impl VoteProgress {

@@ -313,7 +313,12 @@ impl Cluster {
     pub(crate) fn boot(&mut self, at: usize, options: &BootOptions) {
         let supported = self.releases.get(&at).copied().unwrap_or(options.supported);
         let options = BootOptions { supported, ..options.clone() };
-        let booted = boot(&mut self.disks[at], &options, self.now).unwrap();
+        let booted = match boot(&mut self.disks[at], &options, self.now) {
+            Err(node::lane::boot::BootError::Version(why)) => {
+                return self.unsupported.push((at, why));
+            }
+            booted => booted.unwrap(),
+        };
         self.peers[at] = booted.peers.iter().map(|peer| peer.id).collect();
         let peer = booted.me;
         self.nodes[at] = Some(booted);

@@ -7,14 +7,15 @@ use super::{Client, History, Keyspace, Site, WayIn, rows};
 use crate::emptied::{empty, is_ready};
 use crate::harness::{Cluster, NAMES, about, as_administrator, get, plain, put};
 use crate::keyspaces::rescued;
-use crate::scaling::{add, grow, metadata};
+use crate::scaling::{add, grow, lane, metadata};
 use base::{KeyspaceId, NodeId};
+use journal::disk::DiskOp;
 use journal::memory::MemoryDisk;
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::{UsersChange, UsersError, UsersQuery};
 use node::event::{
     AccessConfig, Body, Caller, Consistency, Forbidden, Halt, MemberChange, Note, Protection,
-    Request, RequestError, Response, StateQuery, Supported, Version, WatchEvent,
+    Request, RequestError, Response, StateQuery, WatchEvent,
 };
 use node::lane::boot::BootOptions;
 use std::time::Duration;
@@ -26,13 +27,13 @@ pub(super) const REFUSED: Response = Response::Error(WHY);
 
 const CLOSING: AccessConfig =
     AccessConfig { is_open: false, has_closing_setting: true, requires_users: false };
-pub(super) const OPEN: AccessConfig = AccessConfig { is_open: true, ..CLOSING };
+const OPEN: AccessConfig = AccessConfig { is_open: true, ..CLOSING };
 
 fn closing_options(name: &str, seed: u64) -> BootOptions {
     BootOptions { access: CLOSING, ..site_options(name, seed) }
 }
 
-pub(super) fn restart(site: &mut Site, at: usize, access: AccessConfig) {
+fn restart(site: &mut Site, at: usize, access: AccessConfig) {
     let cluster = &mut site.cluster;
     if cluster.nodes[at].is_some() {
         cluster.kill(at);
@@ -73,7 +74,7 @@ fn administration() -> Vec<Request> {
 }
 
 #[track_caller]
-pub(super) fn assert_level_at(site: &mut Site, at: usize, level: Protection) {
+fn assert_level_at(site: &mut Site, at: usize, level: Protection) {
     for request in administration() {
         // Without users, the name `root` proves nothing.
         for caller in [Caller::Anonymous, Caller::ROOT_BY_CERTIFICATE, Caller::Administrator] {
@@ -96,7 +97,7 @@ pub(super) fn assert_level_at(site: &mut Site, at: usize, level: Protection) {
 }
 
 #[track_caller]
-pub(super) fn assert_level(site: &mut Site, level: Protection) {
+fn assert_level(site: &mut Site, level: Protection) {
     metadata(&site.cluster).validate();
     for at in site.running() {
         assert_level_at(site, at, level);
@@ -220,6 +221,27 @@ fn in_a_closed_cluster_an_api_permits_only_its_own_calls_and_only_without_users(
     assert_level_at(site, 0, Protection::Closed);
 }
 
+/// A replica outlasts its keyspace while it writes a checkpoint.
+#[test]
+fn an_anonymous_caller_gets_no_backup_of_a_keyspace_during_its_removal() {
+    let site = &mut Site::founded(1);
+    close_at(site, 0);
+    let group = site.group(Keyspace::Consul);
+    let client = site.client(Keyspace::Consul, WayIn::Leader).unwrap();
+    site.cluster.pauses_job_at =
+        Some(|op| matches!(op, DiskOp::Replace { file, .. } if file.starts_with("state-")));
+    while site.cluster.pauses_job_at.is_some() {
+        client.write(site, "key", &"secret".repeat(100)).unwrap();
+    }
+    let removal = Body::ChangeKeyspaces(KeyspaceChange::Remove(Keyspace::Consul.id()));
+    assert!(matches!(site.cluster.answer(0, as_administrator(removal)), Response::Keyspaces(_)));
+    for keyspace in [KeyspaceId(group.0), Keyspace::Consul.id()] {
+        let response = site.cluster.answer(0, backup(keyspace));
+        assert!(matches!(response, Response::Error(_)), "it has got the backup of {keyspace:?}");
+    }
+    assert!(lane(&site.cluster, 0).applied(group).is_some(), "the replica was gone too early");
+}
+
 fn assert_start_refused(site: &mut Site, at: usize) {
     assert_eq!(std::mem::take(&mut site.cluster.halts), [(at, Halt::EtcdInUse)]);
     assert!(!site.cluster.notes.contains(&(at, Note::Ready)));
@@ -335,19 +357,13 @@ fn a_closed_cluster_grows_and_replaces_an_emptied_member() {
     assert_level(site, Protection::Closed);
 }
 
-/// Open clusters of both versions, in which every further start must make the closing check.
-fn about_to_close(members: usize) -> [Site; 2] {
-    let of_version_1 = |name: &str, seed| BootOptions {
-        supported: Supported { oldest: Version::V1, newest: Version::V1 },
-        ..site_options(name, seed)
-    };
-    [of_version_1, site_options].map(|options| {
-        let mut site = Site { cluster: Cluster::founded(members, options) };
-        site.cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
-        site.settle();
-        site.cluster.options = closing_options;
-        site
-    })
+/// An open cluster in which every further start must make the closing check.
+fn about_to_close(members: usize) -> Site {
+    let mut site = Site { cluster: Cluster::founded(members, site_options) };
+    site.cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
+    site.settle();
+    site.cluster.options = closing_options;
+    site
 }
 
 fn start_again(site: &mut Site, at: usize) {
@@ -365,10 +381,9 @@ fn await_closed(site: &mut Site, at: usize) {
 fn the_closing_check_ends_at_joining_members() {
     for members in 1..=3 {
         for (more, is_learner) in [(1, false), (2, false), (1, true)] {
-            for site in &mut about_to_close(members) {
-                grow(&mut site.cluster, members + more, is_learner);
-                await_closed(site, members);
-            }
+            let site = &mut about_to_close(members);
+            grow(&mut site.cluster, members + more, is_learner);
+            await_closed(site, members);
         }
     }
 }
@@ -378,54 +393,49 @@ fn the_closing_check_ends_at_joining_members() {
 fn the_closing_check_ends_at_emptied_members() {
     let start: fn(&mut Cluster, usize) = Cluster::start;
     for (members, start) in [(1, start), (3, start), (3, Cluster::start_at_own_url)] {
-        for site in &mut about_to_close(members) {
-            for at in 0..members {
-                empty(&mut site.cluster, at);
-                start(&mut site.cluster, at);
-                await_closed(site, at);
-            }
+        let site = &mut about_to_close(members);
+        for at in 0..members {
+            empty(&mut site.cluster, at);
+            start(&mut site.cluster, at);
+            await_closed(site, at);
         }
     }
-    for site in &mut about_to_close(1) {
-        grow(&mut site.cluster, 2, true);
-        empty(&mut site.cluster, 1);
-        site.cluster.start_at_own_url(1);
-        await_closed(site, 1);
-    }
+    let site = &mut about_to_close(1);
+    grow(&mut site.cluster, 2, true);
+    empty(&mut site.cluster, 1);
+    site.cluster.start_at_own_url(1);
+    await_closed(site, 1);
 }
 
 #[test]
 fn the_closing_check_ends_when_the_quorum_returns() {
     for members in 1..=3 {
-        for site in &mut about_to_close(members) {
-            let Response::Joined { node, members: list } =
-                site.cluster.answer(0, add(members, false))
-            else {
-                panic!()
-            };
-            site.cluster.join(node, list);
-            (0..members).for_each(|at| site.cluster.kill(at));
-            for at in 0..members {
-                // The reads of those that run time out meanwhile.
-                site.wait(Duration::from_secs(9));
-                start_again(site, at);
-            }
-            (0..=members).for_each(|at| await_closed(site, at));
+        let site = &mut about_to_close(members);
+        let Response::Joined { node, members: list } = site.cluster.answer(0, add(members, false))
+        else {
+            panic!()
+        };
+        site.cluster.join(node, list);
+        (0..members).for_each(|at| site.cluster.kill(at));
+        for at in 0..members {
+            // The reads of those that run time out meanwhile.
+            site.wait(Duration::from_secs(9));
+            start_again(site, at);
         }
+        (0..=members).for_each(|at| await_closed(site, at));
     }
 }
 
 #[test]
 fn the_closing_check_ends_on_full_disks() {
     for members in 1..=3 {
-        for site in &mut about_to_close(members) {
-            enlarge_all(site);
-            fill(site, &site.running());
-            for at in 0..members {
-                site.cluster.kill(at);
-                start_again(site, at);
-                await_closed(site, at);
-            }
+        let site = &mut about_to_close(members);
+        enlarge_all(site);
+        fill(site, &site.running());
+        for at in 0..members {
+            site.cluster.kill(at);
+            start_again(site, at);
+            await_closed(site, at);
         }
     }
 }

@@ -15,7 +15,7 @@ use journal::disk::{Disk, DiskOp};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::member::Role;
 use metadata::rebuild::{LostShard, RebuildKind, RebuildPlan, RebuildStage};
-use node::event::{Body, Consistency, Halt, Response, Supported, Version};
+use node::event::{Body, Consistency, Halt, Response};
 use node::lane::boot::{BootOptions, ProtocolKind, RepairPolicy};
 use recovery::rescue;
 use std::time::Duration;
@@ -327,11 +327,7 @@ fn without_replacements(name: &str, seed: u64) -> BootOptions {
 
 /// Five members, and one shard with a key on the first three.
 fn cluster_with_one_shard() -> Cluster {
-    cluster_with_one_shard_and(without_replacements)
-}
-
-fn cluster_with_one_shard_and(options: fn(&str, u64) -> BootOptions) -> Cluster {
-    let mut cluster = Cluster::started(options);
+    let mut cluster = Cluster::started(without_replacements);
     cluster.run(Cluster::led);
     grow(&mut cluster, 5, false);
     create(&mut cluster, 0, 1, 3);
@@ -376,20 +372,7 @@ fn lose_and_repair_log(cluster: &mut Cluster, at: usize) {
 /// Its log was taken for that of an earlier replica, so the replica started empty and voted.
 #[test]
 fn a_node_stops_if_it_repairs_its_log_and_loses_a_shards_checkpoints_during_one_move() {
-    assert_stops_after_both_losses_in_one_move(&mut cluster_with_one_shard());
-}
-
-#[test]
-fn a_node_stops_after_both_losses_in_one_move_also_at_cluster_version_1() {
-    let cluster = &mut cluster_with_one_shard_and(|name, seed| BootOptions {
-        supported: Supported { oldest: Version::V1, newest: Version::V1 },
-        ..without_replacements(name, seed)
-    });
-    assert_eq!(metadata(cluster).version(), Version::V1);
-    assert_stops_after_both_losses_in_one_move(cluster);
-}
-
-fn assert_stops_after_both_losses_in_one_move(cluster: &mut Cluster) {
+    let cluster = &mut cluster_with_one_shard();
     outgrow_log_of_shard(cluster);
     place(cluster, [0, 3, 4]);
     cluster.kill(4);

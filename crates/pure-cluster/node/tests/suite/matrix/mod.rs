@@ -4,7 +4,6 @@
 //! run in one thread with simulated time; the matrix of `cli` adds the proxy, the wire protocols and real processes.
 
 mod closed;
-mod closed_v1;
 mod damaged_disk;
 mod driver;
 mod encryption;

@@ -5,9 +5,9 @@
     reason = "the tests match on the response that refused a change"
 )]
 
+use super::closed;
 use super::driver::KEY;
 use super::{Client, History, Keyspace, Site, WayIn, rows};
-use super::{closed, closed_v1};
 use crate::backup_all::backup;
 use crate::harness::{pair, plain, protocol};
 use crate::scaling::{id, metadata};
@@ -546,22 +546,15 @@ fn a_switch_may_be_repeated_but_not_cancelled() {
 
 #[test]
 fn the_new_shard_of_a_closed_cluster_is_left_to_administrators() {
-    let mut configured = Site::founded(3);
-    closed::close_at(&mut configured, 0);
-    let mut upgraded = closed_v1::at_version_1(3);
-    closed_v1::set_acls(&mut upgraded, Keyspace::Consul);
-    closed_v1::raise(&mut upgraded);
-    // At version 1 the upload may bring the first ACLs.
-    for site in [&mut configured, &mut upgraded, &mut closed_v1::at_version_1(3)] {
-        try_begin(site, Keyspace::Consul, restore_plan(site, Keyspace::Consul)).unwrap();
-        site.wait(Duration::from_secs(2));
-        let keyspace = metadata(&site.cluster).rebuilds().newest().unwrap().target();
-        let set_quota =
-            Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota: Some(1) });
-        for at in site.running() {
-            for request in [plain(set_quota.clone()), closed::backup(keyspace)] {
-                assert_eq!(site.cluster.answer(at, request), closed::REFUSED);
-            }
+    let site = &mut Site::founded(3);
+    closed::close_at(site, 0);
+    try_begin(site, Keyspace::Consul, restore_plan(site, Keyspace::Consul)).unwrap();
+    site.wait(Duration::from_secs(2));
+    let keyspace = metadata(&site.cluster).rebuilds().newest().unwrap().target();
+    let set_quota = Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota: Some(1) });
+    for at in site.running() {
+        for request in [plain(set_quota.clone()), closed::backup(keyspace)] {
+            assert_eq!(site.cluster.answer(at, request), closed::REFUSED);
         }
     }
 }

@@ -77,8 +77,10 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
     }
     if !exposure.unlisted.is_empty() {
         let names = exposure.unlisted.join(", ");
-        let _ =
-            writeln!(out, "the listeners of {names} are not all known: no answer, or release 0.1");
+        let _ = writeln!(
+            out,
+            "the listeners of {names} are unknown, because they have not reported them"
+        );
     }
     out + "\n"
 }

@@ -4,8 +4,7 @@ use base::{NodeId, mutant};
 use placement::tolerance::{Group, VoterSet};
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::{
-    EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, OpenPorts, Rebuild,
-    Shard,
+    EncryptionState, Exposure, Held, Keyspace, KeyspacesResponse, Load, LogEnd, Rebuild, Shard,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,8 +49,6 @@ pub struct ClusterStatus {
     pub drained: Vec<u64>,
     /// The level and the listeners of each member that has reported them.
     pub exposures: BTreeMap<u64, Exposure>,
-    /// How each member of release 0.1 listens beyond loopback.
-    pub open_ports: BTreeMap<u64, OpenPorts>,
     /// The encryption of each member that has reported.
     pub encryption: BTreeMap<u64, EncryptionState>,
     /// The room of each member that has reported it.
@@ -170,7 +167,6 @@ impl ClusterStatus {
         self.spare.extend(report.spare.map(|spare| (member, spare)));
         self.joining.extend(report.joining.then_some(member));
         self.exposures.extend(report.exposure.map(|it| (member, it)));
-        self.open_ports.extend(report.open_ports.map(|open| (member, open)));
     }
 
     /// Whether a member has reported.

@@ -130,16 +130,6 @@ async fn check_acls(
         );
     }
     let Some(old) = old else { return Ok(None) };
-    if old.name == "consul"
-        && !survey.has_acls()
-        && status.shards_of(old).any(|it| it.has_acls)
-        && context.client.send(UpgradeStatusRequest {}).await?.cluster_version < 2
-    {
-        return Err(Failure::error(
-            "nothing was changed: the backup has no ACLs, and at cluster version 1 anybody could bootstrap them again\n  \
-             try: a later backup, or first: trimaran upgrade finish",
-        ));
-    }
     let allows = survey.allows_by_default() && allows_by_default(context).await;
     if !status.shards_of(old).any(|shard| survey.weakens(shard, allows)) {
         return Ok(None);

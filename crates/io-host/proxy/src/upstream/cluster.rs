@@ -7,7 +7,7 @@ use crate::config::{Config, ConfigError};
 use crate::metrics::Metrics;
 use client::driver::SharedMembers;
 use client_core::{IdentitySurvey, Link, Profile};
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::hash::RandomState;
 use std::sync::Arc;
@@ -24,7 +24,6 @@ pub(crate) struct Cluster {
     pub(crate) followed: Arc<Followed>,
     /// Hashes auth tokens, so that the proxy keeps none.
     pub(super) hasher: RandomState,
-    configured: Vec<Arc<Member>>,
     /// The certificates, if it is reached with TLS.
     pub(crate) security: Option<Arc<Security>>,
 }
@@ -38,14 +37,12 @@ impl Cluster {
         };
         let endpoints = config.endpoints.iter().map(member).collect::<Result<Vec<_>, _>>()?;
         let members = SharedMembers::new(endpoints, Profile::Proxy, config.policy);
-        let configured = members.lock().links().cloned().collect();
         let hasher = RandomState::new();
         let cluster = Arc::new(Self {
             members,
             metrics: Metrics::default(),
             followed,
             hasher,
-            configured,
             security: config.upstream_tls.clone(),
         });
         _ = cluster.followed.cluster.set(Arc::<Self>::downgrade(&cluster));
@@ -94,13 +91,6 @@ async fn survey(cluster: &Cluster) {
         }
     }
     let next = survey.successor();
-    if next.is_none() && former.is_some() {
-        let asked = cluster.configured.iter().map(|it| it.serves_without_identity());
-        let serves = FuturesUnordered::from_iter(asked).any(ready);
-        if timeout(DIAL_TIMEOUT, serves).await != Ok(true) {
-            return;
-        }
-    }
     if next != former {
         if let Some(former) = former {
             warn!(%former, ?next, "another cluster has taken the place of the servers; following it");

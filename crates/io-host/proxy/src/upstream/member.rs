@@ -150,15 +150,6 @@ impl Member {
         Err("it belongs to another cluster".into())
     }
 
-    /// Whether its cluster is at version 1. An emptied server shows no identity either, but it is not ready.
-    pub(super) async fn serves_without_identity(&self) -> bool {
-        let Ok(connection) = self.pooled(Traffic::Own).await else { return false };
-        let status = connection.fetch(self.uri(PathAndQuery::from_static("/readyz"))).await;
-        status.is_some_and(|it| !it.is_server_error())
-            && connection.ask_identity().await
-            && connection.identity.get().is_none()
-    }
-
     /// A connection with room for a call, to whichever server has the address.
     pub(super) async fn pooled(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
         let (pool, window) = match traffic {

@@ -82,8 +82,7 @@ pub(crate) async fn warn_when_closed(dispatcher: Dispatcher) {
     let is_closed = |level: &Option<Protection>| *level > Some(Protection::Open);
     if dispatcher.gate.access.is_open && changes.wait_for(is_closed).await.is_ok() {
         warn!(
-            "--open does not open a cluster that is closed; run `trimaran auth open` on a member's machine \
-             (at cluster version 1, after `trimaran upgrade finish`)"
+            "--open does not open a cluster that is closed; run `trimaran auth open` on a member's machine"
         );
     }
 }

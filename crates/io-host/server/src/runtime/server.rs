@@ -348,10 +348,6 @@ impl Server {
         Box::pin(async move {
             let Some(probe) = &self.probe else { return };
             self.starter.machine().on_confirmed();
-            // At version 1 nothing keeps servers that get a signal together above `kept`.
-            if !probe.node_status().await.is_ok_and(|it| it.version.cluster >= model::Version::V2) {
-                return info!("this server stays a member until `trimaran upgrade finish`");
-            }
             match ConsulKeyspace::new(probe.dispatcher.clone()).leave(kept).await {
                 Ok(_) => {
                     info!(kept, "this server stays a member, because the cluster cannot spare it")

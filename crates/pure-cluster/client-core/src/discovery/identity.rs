@@ -11,7 +11,7 @@ use base::ClusterIdentity;
 /// Collects the identities that all addresses show, after a connection has shown an unexpected one, or to confirm a choice.
 #[derive(Debug, Default)]
 pub struct IdentitySurvey {
-    /// A cluster at version 1 has none.
+    /// `None` until a server has shown one.
     former: Option<ClusterIdentity>,
     /// Whether any address shows the identity that is followed.
     has_former: bool,
@@ -61,7 +61,7 @@ impl IdentitySurvey {
         self.configured_count >= Self::VOTING_ADDRESSES_MIN
     }
 
-    /// The identity to follow from now on. `None` counts only if a configured server without an identity is ready.
+    /// The identity to follow from now on. A server without one is new or wiped, and displaces no cluster.
     #[must_use]
     pub fn successor(&self) -> Option<ClusterIdentity> {
         let former = self.former;
@@ -76,21 +76,13 @@ impl IdentitySurvey {
             return Some(*identity);
         }
         // Any machine may inherit one address. A cluster that has most of them was restored or founded there.
-        if let Some(identity) = majority(&self.discovered, self.discovered.len()) {
-            return Some(identity);
-        }
-        // A configured server without an identity may be of a cluster at version 1.
-        former.filter(|_| self.configured.is_empty())
+        majority(&self.discovered, self.discovered.len()).or(former)
     }
 
     /// Whether a later survey could overrule [`Self::successor`], because no identity has most of the configured addresses.
     #[must_use]
     pub fn is_undecided(&self) -> bool {
-        let without_identity = self.configured.iter().filter(|it| it.is_none()).count();
-        let is_at_version_1 = self.former.is_none() && 2 * without_identity > self.configured_count;
-        self.has_vote()
-            && !is_at_version_1
-            && majority(&self.configured, self.configured_count).is_none()
+        self.has_vote() && majority(&self.configured, self.configured_count).is_none()
     }
 }
 
@@ -125,10 +117,10 @@ mod tests {
         assert_eq!(next(&[], &[new, new, None]), new);
         assert_eq!(next(&[], &[new]), old);
         assert_eq!(next(&[], &[new, new, None, None]), old);
-        assert_eq!(next(&[None], &[new]), None);
+        assert_eq!(next(&[None], &[new]), old);
     }
 
-    /// A proxy that had followed another cluster at version 1 never asked again.
+    /// A proxy whose first server had no identity never asked again.
     #[test]
     fn a_cluster_without_an_identity_is_provisional_until_most_addresses_agree() {
         let home = Some(ClusterIdentity(1));
@@ -138,7 +130,7 @@ mod tests {
             ..IdentitySurvey::default()
         };
         assert!(survey(&[None]).is_undecided());
-        assert!(!survey(&[None, None]).is_undecided());
+        assert!(survey(&[None, None]).is_undecided());
         assert_eq!(survey(&[None, home]).successor(), None);
         assert_eq!(survey(&[None, home, home]).successor(), home);
     }

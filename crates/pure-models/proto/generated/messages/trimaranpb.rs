@@ -10,7 +10,7 @@ pub struct SaveRequest {
     /// Send what etcd's `Snapshot` sends, which unlike that call does not count as a stored backup. The other fields are ignored.
     #[prost(bool, tag = "3")]
     pub etcd_format: bool,
-    /// The newest cluster version whose metadata the caller reads. Release 0.1 sends none, and gets the format of version 1.
+    /// The newest cluster version whose metadata the caller reads. Without it, release 0.2 sends the format of version 1.
     #[prost(uint32, tag = "4")]
     pub cluster_version: u32,
 }
@@ -369,9 +369,6 @@ pub struct KeyspacesResponse {
     /// Members that are to hold no shards.
     #[prost(uint64, repeated, tag = "3")]
     pub drained: ::prost::alloc::vec::Vec<u64>,
-    /// Only release 0.1 tells this, in place of `exposure`.
-    #[prost(message, optional, tag = "4")]
-    pub open_ports: ::core::option::Option<OpenPorts>,
     /// Of the node that answers.
     #[prost(message, optional, tag = "20")]
     pub exposure: ::core::option::Option<Exposure>,
@@ -557,19 +554,6 @@ pub mod listener_report {
             }
         }
     }
-}
-/// How a member of release 0.1 listens beyond loopback.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OpenPorts {
-    /// For clients that show no certificate.
-    #[prost(bool, tag = "1")]
-    pub unverified_clients: bool,
-    /// For clients, without TLS.
-    #[prost(bool, tag = "2")]
-    pub plain_clients: bool,
-    /// For other members, without TLS.
-    #[prost(bool, tag = "3")]
-    pub plain_peers: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Keyspace {

@@ -1,11 +1,10 @@
 //! Says whether a cluster is open or closed, and what a caller without credentials can do at each listener. `rights` judges
-//! one listener, and `v1` the members of release 0.1, which do not list theirs.
+//! one listener, and `apis` names what that means for each API.
 
 mod apis;
 mod rights;
 #[cfg(test)]
 mod tests;
-mod v1;
 
 use crate::cluster_status::ClusterStatus;
 use crate::health::node::NodeHealth;
@@ -28,7 +27,7 @@ pub struct ClusterExposure {
     level: Option<Level>,
     /// The listeners, member by member.
     pub listeners: Vec<ExposedListener>,
-    /// The members that have not listed their listeners. Those of release 0.1 never do.
+    /// The members that have not listed their listeners.
     pub unlisted: Vec<String>,
 }
 
@@ -76,13 +75,9 @@ impl ClusterExposure {
         let mut all = Self { has_users, level: None, listeners: Vec::new(), unlisted: Vec::new() };
         let Some(status) = status else { return all };
         for node in nodes {
-            if let Some(reported) = status.exposures.get(&node.member.id) {
-                all.add(node, reported, status);
-                continue;
-            }
-            all.unlisted.push(node.name());
-            if let Some(ports) = status.open_ports.get(&node.member.id) {
-                all.add(node, &v1::exposure(*ports, status), status);
+            match status.exposures.get(&node.member.id) {
+                Some(reported) => all.add(node, reported, status),
+                None => all.unlisted.push(node.name()),
             }
         }
         all
@@ -202,11 +197,9 @@ impl ClusterExposure {
 impl ExposedListener {
     /// Whether only the member's machine can reach it.
     pub fn is_local(&self) -> bool {
-        let address = &self.report.address;
-        match address.parse::<SocketAddr>() {
-            Ok(address) => address.ip().to_canonical().is_loopback(),
-            Err(_) => address != v1::ADDRESS,
-        }
+        // Only a Unix socket has another kind of address.
+        let address = self.report.address.parse::<SocketAddr>().ok();
+        address.is_none_or(|it| it.ip().to_canonical().is_loopback())
     }
 
     /// Its TLS in a word. With `mutual` it requires a certificate.
@@ -215,8 +208,6 @@ impl ExposedListener {
             "mutual"
         } else if self.report.has_tls {
             "yes"
-        } else if self.report.address == v1::ADDRESS && self.report.kind() == Kind::Peer {
-            "unknown"
         } else {
             "no"
         }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster_status::Liveness;
 use proto::etcdserverpb::Member;
-use proto::trimaranpb::{Held, Keyspace, KeyspacesResponse, OpenPorts, Shard};
+use proto::trimaranpb::{Held, Keyspace, KeyspacesResponse, Shard};
 
 fn member(level: Level, kind: Kind) -> Exposure {
     let listener = ListenerReport {
@@ -142,13 +142,12 @@ fn the_summary_has_the_widest_access_to_each_api_at_any_member() {
 }
 
 #[test]
-fn a_member_of_release_0_1_is_partly_unknown_and_keeps_the_cluster_open() {
-    let ports = OpenPorts { unverified_clients: true, ..OpenPorts::default() };
-    let old = KeyspacesResponse { open_ports: Some(ports), ..KeyspacesResponse::default() };
-    let reports = vec![report(&member(Level::Closed, Kind::Client), &Held::default()), old];
+fn one_open_member_keeps_the_cluster_open_and_a_silent_one_is_unlisted() {
+    let at = |level| report(&member(level, Kind::Client), &Held::default());
+    let reports = vec![at(Level::Closed), at(Level::Open), KeyspacesResponse::default()];
     let exposure = of_reports(reports.clone(), Some(false));
     assert_eq!(exposure.word(), "open");
-    assert_eq!(exposure.unlisted, ["n2"]);
+    assert_eq!(exposure.unlisted, ["n3"]);
     assert_eq!(exposure.openings()[0].to_string(), "anyone who can reach n2 has full access");
     assert_eq!(of_reports(reports, None).word(), "unknown");
 }

@@ -232,10 +232,7 @@ pub(crate) async fn close_for_acls(
     }
     let request = call.about(KeyspaceId::DEFAULT).request(Body::ChangeUsers(UsersChange::Close));
     match dispatcher.try_request(request, 0).await {
-        // At cluster version 1 the ACLs in the data close it.
-        Ok((Response::Users(Ok(_)), _)) | Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => {
-            Ok(())
-        }
+        Ok((Response::Users(Ok(_)), _)) => Ok(()),
         Ok(_) => Err(Unavailable::RightsChanged.into()),
         Err(why) => Err(without_effect(why)),
     }
@@ -333,8 +330,7 @@ async fn write(dispatcher: &Dispatcher, action: Action) -> Result<bool, RequestE
 async fn remember(dispatcher: &Dispatcher, seen: SeenAcls) -> Result<(), RequestError> {
     let change = Body::ChangeKeyspaces(KeyspaceChange::RememberAcls(seen));
     match ask(dispatcher, KeyspaceId::DEFAULT, change, Consistency::LINEARIZABLE).await {
-        // Cluster version 1 remembers nothing.
-        Ok(Response::Keyspaces(_)) | Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => Ok(()),
+        Ok(Response::Keyspaces(_)) => Ok(()),
         Ok(_) => Err(Unavailable::Rebuilding.into()),
         Err(why) => Err(why),
     }
@@ -342,5 +338,11 @@ async fn remember(dispatcher: &Dispatcher, seen: SeenAcls) -> Result<(), Request
 
 /// The error for a client whose own request has not been submitted.
 fn without_effect(why: RequestError) -> RequestError {
-    if matches!(why, RequestError::Unknown(_)) { Unavailable::NoLeader.into() } else { why }
+    match why {
+        // A new cluster has no version in its first moments.
+        RequestError::Unknown(_) | RequestError::Bad(BadRequest::NeedsUpgrade) => {
+            Unavailable::NoLeader.into()
+        }
+        other => other,
+    }
 }

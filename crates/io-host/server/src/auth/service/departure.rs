@@ -5,7 +5,6 @@ use crate::auth::call::Call;
 use crate::auth::status::member_status;
 use api::consul::{Departure, NamedServer, Reply};
 use base::{KeyspaceId, NodeId};
-use model::BadRequest;
 use node::event::{BlockedChange, Body, MemberChange, MemberError, RequestError, Response};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -30,7 +29,7 @@ impl ConsulKeyspace {
         self.dispatcher.node_view().starter.machine().on_confirmed();
         let mut blocked = None;
         let retire = async {
-            let mut change = MemberChange::Retire { node, kept: kept as u64 };
+            let change = MemberChange::Retire { node, kept: kept as u64 };
             match self.change(&call, &change, &mut blocked).await {
                 // Others have left meanwhile, and more may be about to stop. A stop could take the quorum.
                 Ok(Response::Unchanged(MemberError::TooFewStarted)) => {
@@ -38,11 +37,6 @@ impl ConsulKeyspace {
                         500,
                         "The server stays a member, because too few others vote; SIGTERM stops it",
                     ));
-                }
-                // Cluster version 1 has only the check above.
-                Err(RequestError::Bad(BadRequest::NeedsUpgrade)) => {
-                    change = MemberChange::Remove(node);
-                    check(self.change(&call, &change, &mut blocked).await)?;
                 }
                 outcome => check(outcome)?,
             }

@@ -15,7 +15,7 @@ use metadata::users::Users;
 use metadata::users::UsersQuery;
 use model::{Need, Unavailable};
 use node::event::{RequestError, Response, StateQuery};
-use node::request::snapshot::{Snapshot, Source};
+use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use proto::trimaranpb::{ConfirmBackupRequest, ConfirmBackupResponse, SaveRequest};
 use recovery::backup::DIRECTORY;
@@ -45,7 +45,7 @@ pub(crate) async fn save(
     call: &Call,
     request: SaveRequest,
 ) -> Result<mpsc::Receiver<BlobResult>, Status> {
-    let SaveRequest { group, partial, etcd_format, cluster_version } = request;
+    let SaveRequest { group, partial, etcd_format, .. } = request;
     if etcd_format {
         return export(dispatcher, call, Receipt::Confirmed).await;
     }
@@ -53,10 +53,7 @@ pub(crate) async fn save(
     if call.listener() != KeyspaceId::DEFAULT {
         return Err(Status::SNAPSHOT_OF_SHARDS);
     }
-    let mut snapshot = take(dispatcher, &call, partial).await?;
-    if call.keyspace == DIRECTORY && cluster_version < 2 {
-        snapshot.source = Source::Metadata(Some(metadata_in(&mut snapshot)?.encode_for_v1()));
-    }
+    let snapshot = take(dispatcher, &call, partial).await?;
     let writing = Writing::new(dispatcher.header().cluster_id, call.keyspace, snapshot);
     Ok(stream(dispatcher, permit(dispatcher)?, &call, Box::new(writing), Receipt::Confirmed))
 }

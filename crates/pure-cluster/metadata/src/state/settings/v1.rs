@@ -6,7 +6,6 @@
 use crate::state::Metadata;
 use crate::version::Version;
 use base::Index;
-use bytes::Bytes;
 
 impl Metadata {
     /// Whether the level depends on ACLs in data from version 1, and no applied entry has recorded it yet.
@@ -30,13 +29,6 @@ impl Metadata {
         self.inherits_protection() && self.keyspaces.all().any(|it| it.service.has_acls())
     }
 
-    /// This metadata of a backup as the commands of release 0.1 read it. It has the users, but neither the level nor the
-    /// memory of Consul's ACLs. So ACLs in the data close a cluster that is restored from it, as with any backup of 0.1.
-    pub fn encode_for_v1(mut self) -> Bytes {
-        self.versions.cluster = self.versions.cluster.min(Some(Version::V1));
-        self.encode()
-    }
-
     /// Gives a restored cluster the protection of the one that was backed up.
     pub(in crate::state) fn keep_protection_of(&mut self, old: &Self) {
         self.access.users.protection = old.users().protection;
@@ -54,9 +46,7 @@ mod tests {
     use super::*;
     use crate::bootstrap::{Bootstrap, MemberSpec};
     use crate::keyspace::{Keyspace, ServiceKind, Shard};
-    use crate::protection::Protection;
     use crate::state::change::Change;
-    use crate::users::UsersChange;
     use crate::version::Supported;
     use base::KeyspaceId;
 
@@ -86,19 +76,5 @@ mod tests {
             metadata.on_supported(node, Supported::BUILD);
             assert_eq!(metadata.inherits_protection(), counts_acls);
         }
-    }
-
-    /// After `upgrade finish`, `snapshot save` of 0.1 called every backup damaged.
-    #[test]
-    fn the_backup_for_a_command_of_version_1_has_that_format_and_the_users() {
-        let mut metadata = Metadata::default();
-        let add = UsersChange::AddUser { name: "root".into(), password: None };
-        metadata.apply(Index(1), Some(Change::Users(add)));
-        metadata.access.users.close(Protection::Closed);
-        metadata.versions.cluster = Some(Version::V1);
-        let of_v1 = metadata.encode();
-        metadata.versions.cluster = Some(Version::V2);
-        assert_ne!(metadata.encode(), of_v1);
-        assert_eq!(metadata.encode_for_v1(), of_v1);
     }
 }

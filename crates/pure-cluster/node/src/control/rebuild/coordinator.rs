@@ -24,7 +24,7 @@ use metadata::rebuild::{CancelReason, Rebuild, RebuildKind, RebuildStage, Rebuil
 use metadata::users::Users;
 use model::machine::rebuild::{Conclusion, RebuildAction, RebuildStep, ShardPhase, ShardReport};
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
-use model::{BadRequest, RequestError, Unavailable, Version};
+use model::{BadRequest, RequestError, Unavailable};
 
 /// The most bytes of a page. A page is read and written in one turn each, which other keyspaces wait for.
 const PAGE_BYTES_MAX: u64 = 256 << 10;
@@ -198,7 +198,7 @@ impl Coordinator {
                     Prepare
                 }
                 Prepare => {
-                    self.step_old(&seal_action(host));
+                    self.step_old(&RebuildAction::SealAndDetach);
                     Seal
                 }
                 Seal => {
@@ -335,14 +335,6 @@ impl Coordinator {
         let change = KeyspaceChange::UpdateRebuild(self.rebuild.id, update);
         let request = Request::of_node(GroupId::METADATA, Body::ChangeKeyspaces(change));
         self.unsent.push(CoordinatorCall { shard: None, request });
-    }
-}
-
-fn seal_action(host: &ReplicaHost) -> RebuildAction {
-    if host.version >= Version::V2 {
-        RebuildAction::SealAndDetach
-    } else {
-        RebuildAction::Enter(ShardPhase::Sealed)
     }
 }
 

@@ -22,7 +22,6 @@ use coordinator::{Coordinator, step_request};
 use core::time::Duration;
 use metadata::rebuild::{Rebuild, RebuildStage};
 use metadata::state::Metadata;
-use model::Version;
 use model::machine::rebuild::{RebuildAction, RebuildState, ShardPhase};
 
 /// The log records what is left of a delay of locks after so many election timeouts. A restart repeats no more than that.
@@ -140,7 +139,7 @@ fn lock_delay_step(host: &ReplicaHost, logged: Duration, left: Duration) -> Opti
     }
     let is_due = logged.saturating_sub(left) >= host.election_timeout() * LOCK_DELAY_LOG_TIMEOUTS;
     let left_ms = u64::try_from(left.as_millis() + 1).unwrap_or(u64::MAX);
-    (is_due && host.version >= Version::V2).then_some(RebuildAction::ShortenLockDelay(left_ms))
+    is_due.then_some(RebuildAction::ShortenLockDelay(left_ms))
 }
 
 /// Whether a rebuild has ended, and has left this group in a keyspace: it is new and was switched to, or it is old and the

@@ -362,7 +362,6 @@ mod tests {
     use base::Incarnation;
     use base::limits::{GONE_MAX, MEMBERS_MAX};
     use consensus::kind::ProtocolKind;
-    use consensus::quorum::Voters;
 
     fn own() -> LocalNode {
         let spec = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:1".into()] };

@@ -8,7 +8,6 @@
 use crate::harness::fixtures::{self, folder, releases};
 use crate::harness::{Cluster, about, as_administrator, options, plain, put, revision};
 use crate::keyspaces::rescued;
-use crate::scaling::add;
 use base::{GroupId, KeyspaceId, Time};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskOp};
@@ -188,7 +187,7 @@ fn wait(cluster: &mut Cluster) {
 }
 
 /// Runs the directories of release 0.1 with the versions that release 0.2 supports.
-fn at_version_1() -> Cluster {
+pub(crate) fn at_version_1() -> Cluster {
     let mut cluster = Cluster::with(load_all("0.1"), |name, seed| BootOptions {
         supported: Supported { oldest: Version::V1, newest: Version::V2 },
         ..stored_options(name, seed)
@@ -198,7 +197,7 @@ fn at_version_1() -> Cluster {
 }
 
 /// Raises the version, and restarts the nodes with this build. Their checkpoints of the metadata are still of version 1.
-fn finish_upgrade(mut cluster: Cluster) -> Cluster {
+pub(crate) fn finish_upgrade(mut cluster: Cluster) -> Cluster {
     let raise = Body::ChangeMembers(MemberChange::RaiseVersion(Version::V2));
     assert!(matches!(cluster.answer(0, as_administrator(raise)), Response::Members(_)));
     wait(&mut cluster);
@@ -242,27 +241,13 @@ fn a_directory_at_version_1_is_refused_and_left_as_it_is() {
 #[test]
 fn a_node_that_joins_a_cluster_at_version_1_stops() {
     let mut cluster = at_version_1();
-    let add = Request { caller: node::event::Caller::Administrator, ..add(3, true) };
+    let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
+    let add = as_administrator(Body::ChangeMembers(add));
     let Response::Joined { node, members } = cluster.answer(0, add) else { panic!() };
     cluster.releases.insert(3, Supported::BUILD);
     cluster.join(node, members);
     cluster.run(|it| !it.unsupported.is_empty());
     assert_eq!(cluster.unsupported[0].1.cluster, Version::V1);
-}
-
-/// The repair begins at a checkpoint of version 1, without the entry that has raised the version.
-#[test]
-fn a_node_of_an_upgraded_cluster_repairs_its_log() {
-    let mut cluster = finish_upgrade(at_version_1());
-    wait(&mut cluster);
-    cluster.kill(2);
-    crate::healing::damage_log(&mut cluster.disks[2]);
-    cluster.start(2);
-    assert!(cluster.nodes[2].as_ref().unwrap().lane.is_healing());
-    cluster.run(|it| it.nodes[2].as_ref().is_none_or(|it| !it.lane.is_healing()));
-    wait(&mut cluster);
-    assert_eq!(cluster.unsupported, []);
-    assert_eq!(cluster.status(2).version.cluster, Version::V2);
 }
 
 #[test]

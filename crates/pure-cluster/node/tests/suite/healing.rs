@@ -338,3 +338,18 @@ fn assert_refuses_damaged_log(mut cluster: Cluster) {
         assert_eq!(traces(disk), [""; 0]);
     }
 }
+
+/// The repair begins at a checkpoint of version 1, without the entry that has raised the version.
+#[test]
+fn a_node_of_an_upgraded_cluster_repairs_its_log() {
+    let mut cluster = crate::golden::finish_upgrade(crate::golden::at_version_1());
+    crate::scaling::wait(&mut cluster, core::time::Duration::from_secs(3));
+    cluster.kill(2);
+    damage_log(&mut cluster.disks[2]);
+    cluster.start(2);
+    assert!(cluster.nodes[2].as_ref().unwrap().lane.is_healing());
+    cluster.run(|it| it.nodes[2].as_ref().is_none_or(|it| !it.lane.is_healing()));
+    crate::scaling::wait(&mut cluster, core::time::Duration::from_secs(3));
+    assert_eq!(cluster.unsupported, []);
+    assert_eq!(cluster.status(2).version.cluster, model::Version::V2);
+}

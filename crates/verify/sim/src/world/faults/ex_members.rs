@@ -7,7 +7,7 @@ use crate::record::{Violation, name};
 use base::{GroupId, KeyspaceId, NodeId, Time};
 use bytes::Bytes;
 use etcd::{KeyRange, Query, RangeQuery};
-use node::event::{Body, Event, Request};
+use node::event::{Body, Caller, Event, Request};
 use node::lane::Lane;
 use node::peer::forge;
 use std::collections::BTreeMap;
@@ -58,7 +58,8 @@ impl ExMembers {
             for from in senders.iter().copied() {
                 self.requests += 1;
                 let query = Query::Range(RangeQuery::of(KeyRange::From(Bytes::from_static(b"0"))));
-                let read = Request::new(KeyspaceId::DEFAULT, Body::Read(query.into()));
+                let read =
+                    Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, Body::Read(query.into()));
                 let announcement = forge::announcement(ALIAS, "http://alias:2380".into());
                 let all = [Some(announcement), forge::request(&read, MARKER, self.requests)];
                 frames.extend(all.into_iter().flatten().map(|frame| Event::Frame { from, frame }));

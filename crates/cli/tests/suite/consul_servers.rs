@@ -125,6 +125,9 @@ fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() 
     }
     assert!(consul(&first, &operator, &force_leave).err.contains("is alive"));
 
+    // The management token would admit a server that comes back.
+    let file = std::fs::read_to_string(site.dir.join("server.hcl")).unwrap();
+    write(&site.dir, "server.hcl", &file.replace(&format!(r#"master = "{SECRET}""#), ""));
     drop(third);
     consul(&agent, &operator, &force_leave).ok();
     wait_for_voters(&first, 2);

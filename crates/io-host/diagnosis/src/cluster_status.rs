@@ -470,8 +470,7 @@ pub(crate) fn voter_sets(held: &Held) -> Vec<VoterSet> {
     if !held.joint.is_empty() {
         return held.joint.iter().map(|it| set(&it.members)).collect();
     }
-    // A cluster of release 0.2 may have flexible quorums, for which majorities would give the wrong answer.
-    if held.voters.is_empty() || held.quorums.is_some() {
+    if held.voters.is_empty() {
         return Vec::new();
     }
     vec![set(&held.voters)]

@@ -105,7 +105,7 @@ pub enum ServerError {
         "this node's ZooKeeper or Consul settings would close the cluster, but etcd's API is in use there without users, and \
          its clients would be locked out\n  \
          try: enable users first, with --root-password-file or `trimaran auth enable`; or pass --open (TRIMARAN_OPEN=true, also \
-         for `consul agent`) if these settings should not close the cluster"
+         for `consul agent`) if these settings should not close the cluster; or delete the unused etcd keys, leases and keyspaces"
     )]
     EtcdInUse,
     /// `--root-password-file` cannot take effect. The cluster is unchanged.

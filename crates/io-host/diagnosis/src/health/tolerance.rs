@@ -20,6 +20,10 @@ impl Tolerance {
         let Some((status, newest)) = status.and_then(|it| Some((it, it.of(group)?))) else {
             return Self { known: Group::default(), at_best };
         };
+        // A cluster of release 0.2 may have flexible quorums, for which majorities would give the wrong answer.
+        if newest.quorums.is_some() {
+            return Self { known: Group::default(), at_best };
+        }
         // A voter learns of its own faults before its leader does.
         at_best.available.retain(|voter| {
             let own = status.replica(voter.0, group);

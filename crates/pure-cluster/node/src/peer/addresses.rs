@@ -133,7 +133,8 @@ mod tests {
         peers.on_member_address(NodeId(2), peer(2).1.urls);
         assert!(!peers.has(NodeId(2)));
         assert_eq!(peers.replace([peer(1)].into(), Trust::Announced).map(|all| all.len()), Some(2));
-        assert_eq!(peers.replace([peer(1), peer(2)].into(), Trust::Announced), None);
+        peers.replace([peer(1), peer(2)].into(), Trust::Announced);
+        assert_eq!(peers.get(NodeId(2)).map(|it| it.trust), Some(Trust::Member));
         assert_eq!(peers.replace([peer(1)].into(), Trust::Announced).map(|all| all.len()), Some(1));
     }
 

@@ -168,7 +168,9 @@ fn has_credentials(cx: &StartContext, view: &LaneView, token: AclProof) -> bool 
         AdmittedPeers::Servers => true,
         AdmittedPeers::Hosts => !view.may_have_acls,
     };
-    !view.may_have_users && (is_certified || token == AclProof::Management)
+    // A token gives access only to Consul's data, and a cluster that is not made of Consul servers is likely to have more.
+    let has_token = token == AclProof::Management && cx.config.policy.permission.collects();
+    !view.may_have_users && (is_certified || has_token)
 }
 
 /// Says how an administrator admits the node at these peer URLs.

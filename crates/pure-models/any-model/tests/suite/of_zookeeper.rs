@@ -144,6 +144,15 @@ fn check(prng: &mut Prng, rows: u64) {
         Command::Renew { new_leader: true, ids },
         Command::Clean,
         Command::Configure { text: "server.1".into(), after: 0 },
+        Command::WriteQuotas {
+            session,
+            credentials: [].into(),
+            time_ms: 0,
+            transactions: vec![vec![Op::Delete {
+                path: "/zookeeper/quota/wide".into(),
+                version: -1,
+            }]],
+        },
     ];
     let superuser = Identity { scheme: Scheme::Super, id: "".into() };
     let callers: [Credentials; 3] = [[].into(), (127..143).map(user).collect(), [superuser].into()];

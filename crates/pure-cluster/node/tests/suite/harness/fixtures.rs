@@ -41,8 +41,9 @@ pub(crate) fn write(folder: &Path, name: &str, samples: &[impl AsRef<[u8]>]) {
     std::fs::write(folder.join(format!("{name}.hex")), lines.join("\n") + "\n").unwrap();
 }
 
-/// Messages that only clusters with flexible quorums sent. Such a cluster cannot be upgraded.
-const RETIRED: [&str; 2] = [
+/// Two messages and a response that only clusters with flexible quorums sent. Such a cluster cannot be upgraded.
+const RETIRED: [&str; 3] = [
+    "0004",
     "04000e1c000000ac020105000000000000004d00000000000000040000000000000007",
     "04002d0c000000ac0201050000000000000002",
 ];

@@ -204,14 +204,16 @@ fn a_removed_consul_server_with_a_revoked_certificate_stays_out() {
 #[test]
 fn a_protective_variable_that_the_consul_symlink_cannot_honor_stops_the_start() {
     let dir = directory("tls-consul-variables");
-    for (variable, why) in [
-        ("TRIMARAN_PEER_CRL_FILE", "needs TLS"),
-        ("TRIMARAN_ROOT_PASSWORD_FILE", "has no effect"),
-        ("TRIMARAN_AUDIT_LOG", "has no effect"),
+    let server = "-server -bootstrap";
+    for (flags, variable, why) in [
+        (server, "TRIMARAN_PEER_CRL_FILE", "needs TLS"),
+        ("", "TRIMARAN_PEER_CRL_FILE", "only servers"),
+        (server, "TRIMARAN_ROOT_PASSWORD_FILE", "has no effect"),
+        (server, "TRIMARAN_AUDIT_LOG", "has no effect"),
     ] {
         let mut command = called("consul", &dir);
         command.env(variable, "file");
-        let mut host = Host::start_with(command, &dir, "127.77.22.1", "-server -bootstrap");
+        let mut host = Host::start_with(command, &dir, "127.77.22.1", flags);
         let log = || std::fs::read_to_string(&host.log).unwrap();
         wait_until("it starts or fails", || {
             log().contains(why) || log().contains("ready to serve")

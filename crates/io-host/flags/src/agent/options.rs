@@ -2,6 +2,7 @@
 
 use super::args::AgentArgs;
 use super::outputs::dns_settings;
+use crate::env::{Environment, ProcessEnv};
 use crate::proxy::{TlsArgs, raise_file_limit};
 use crate::resolve::consul::{dns_address, is_label, read_token};
 use crate::sources::urls;
@@ -64,6 +65,14 @@ pub struct HttpListen {
 impl Options {
     /// Reads the files. A flag wins over a setting in a file.
     pub fn resolve(mut args: AgentArgs, sources: Sources) -> Result<Self, String> {
+        for variable in ["TRIMARAN_PEER_CRL_FILE", "TRIMARAN_CLIENT_CRL_FILE"] {
+            if ProcessEnv.get(variable).is_some() {
+                return Err(format!(
+                    "{variable} is set, but only servers can load a revocation list\n  \
+                     try: unset it here, and protect this agent's ports with ACLs or keep them on loopback"
+                ));
+            }
+        }
         let files = Files::new(sources, args.enable_local_script_checks);
         let config = files.load()?;
         files.check(&config, raise_file_limit())?;

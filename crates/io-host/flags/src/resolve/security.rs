@@ -41,6 +41,19 @@ pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
             "--peer-auto-tls verifies no certificate, so it cannot enforce allowed names".into()
         );
     }
+    if config.client_tls.is_none() && settings.of("client-crl-file").is_some() {
+        return Err("--client-crl-file has no effect without TLS\n  \
+                    try: add --cert-file, --key-file and --trusted-ca-file, or remove the flag"
+            .into());
+    }
+    for flag in ["peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"] {
+        if config.peer_tls.is_none() && settings.of(flag).is_some() {
+            return Err(format!(
+                "--{flag} has no effect without TLS between the members\n  \
+                 try: add --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or remove the flag"
+            ));
+        }
+    }
     Ok(())
 }
 

@@ -132,7 +132,8 @@ async fn explain_wait(server: &Server, data_dir: &Path) {
         if server.knows_of_cluster() {
             tracing::warn!(
                 "this member has a new data directory, and does not vote yet. It needs a quorum of the other members to \
-                 register its disk: see `trimaran status` and `trimaran events`"
+                 register its disk: see `trimaran status` and `trimaran events`. If the cluster has never formed, because most of \
+                 its members were started with --initial-cluster-state=existing, empty their directories and start them with `new`"
             );
         } else {
             tracing::warn!(

@@ -4,13 +4,16 @@ use crate::as_etcd::{called, etcd, words};
 use crate::certificates::authority;
 use crate::consul_link::write;
 use crate::harness::{Output, directory, listing, lives, output, ports, spawn, wait_until};
-use crate::tls::logged;
+use crate::tls::{certs, logged};
 use std::fs::{self, File};
 use std::path::Path;
 
 const READY: &str = "ready to serve client requests";
 const NODE: &str = "--data-dir data --segment-bytes 65536 --listen-client-urls http://127.0.0.1:0 \
     --listen-peer-urls http://127.0.0.1:0";
+
+const HTTPS: &str = "--listen-client-urls https://127.0.0.1:0";
+const N1: &str = "--cert-file n1.crt --key-file n1.key --trusted-ca-file ca.crt";
 
 fn doctor(dir: &Path, line: &str) -> Output {
     output(called("trimaran", dir), &words(&format!("doctor {line}")))
@@ -56,6 +59,8 @@ fn assert_both_refuse(dir: &Path, line: &str, cause: &str) {
 #[ignore = "long"]
 fn the_dry_run_refuses_what_the_start_refuses() {
     let dir = authority("dry-run-broken", &["app"]);
+    fs::create_dir(dir.join("other")).unwrap();
+    certs(&dir.join("other"), &["init"]).ok();
     write(&dir, "junk", "{");
     write(&dir, "empty", "");
     write(&dir.join("old.etcd/member/snap"), "db", "");
@@ -70,8 +75,21 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         ["--wal-dir w", "--wal-dir is refused"],
         ["--config-file absent", "absent"],
         ["--cert-file n1.crt --key-file app.key", "app.key"],
-        ["--auto-tls --trusted-ca-file absent", "absent"],
-        ["--auto-tls --trusted-ca-file ca.crt --client-crl-file absent", "absent"],
+        [&format!("{HTTPS} --auto-tls --trusted-ca-file absent"), "absent"],
+        [
+            &format!("{HTTPS} --auto-tls --trusted-ca-file ca.crt --client-crl-file absent"),
+            "absent",
+        ],
+        [&format!("{HTTPS} {N1} --client-crl-file other/crl.pem"), "no trusted CA issued it"],
+        ["--trusted-ca-file ca.crt", "has no effect without TLS"],
+        [&format!("{N1} --client-cert-auth"), "has no effect without TLS"],
+        ["--peer-trusted-ca-file ca.crt", "has no effect without TLS"],
+        [
+            "--peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt",
+            "has no effect without TLS",
+        ],
+        ["--quorums 2/2", "was removed"],
+        ["--votes n1=2", "was removed"],
         ["--client-crl-file absent", "has no effect without TLS"],
         ["--peer-crl-file absent", "has no effect without TLS"],
         ["--peer-cert-allowed-cn n1", "has no effect without TLS"],
@@ -105,6 +123,10 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         ["trimaran proxy --listen 0.0.0.0:0", "--insecure"],
         ["trimaran proxy --listen nonsense", "cannot listen on"],
         ["trimaran proxy --cacert absent", "absent"],
+        [
+            &format!("trimaran proxy {N1} --client-crl-file other/crl.pem"),
+            "no trusted CA issued it",
+        ],
         ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy itself"],
         ["trimaran proxy --log-level loud", "--log-level"],
     ] {

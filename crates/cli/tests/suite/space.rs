@@ -423,7 +423,7 @@ fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
     }
     assert!(disks.put("o", 0..350));
     wait_until("it is not ready", || disks.page(LONE, "/readyz").contains("[-]disk_space failed"));
-    assert!(disks.page(LONE, "/health").contains("no disk space to keep up"));
+    wait_until("it says why", || disks.page(LONE, "/health").contains("no disk space to keep up"));
     let lone = disks.cluster.node(LONE).endpoint;
     SmallDisks::cli_at(&lone, "--keyspace o put k v").ok();
 

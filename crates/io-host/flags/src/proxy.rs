@@ -82,6 +82,9 @@ pub(super) struct TlsArgs {
     /// Private key of --cert
     #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
     pub(super) key: Option<String>,
+    /// Revocation list for the certificates of members. Only `consul agent` sets it.
+    #[arg(skip)]
+    pub(super) server_crl_file: Option<PathBuf>,
 }
 
 impl TlsArgs {
@@ -107,7 +110,9 @@ impl TlsArgs {
         if is_secure && endpoints.is_empty()
             || config.endpoints.iter().any(|url| url.starts_with("https://"))
         {
-            let files = Files { own, authorities: self.cacert.clone(), ..Files::default() };
+            let authorities = self.cacert.clone();
+            let revoked = self.server_crl_file.clone();
+            let files = Files { own, authorities, revoked, ..Files::default() };
             config.upstream_tls = Some(load(files, Role::Client { verify: true }, to_members)?);
         }
         let own = pair(
@@ -124,6 +129,8 @@ impl TlsArgs {
                 for_clients,
             )?);
         }
+        let contexts = config.client_tls.iter().chain(&config.upstream_tls);
+        tls::check_revocation_lists(contexts).map_err(|why| why.to_string())?;
         let files = raise_file_limit().saturating_sub(FILES_RESERVED);
         config.connections_max =
             config.connections_max.min(usize::try_from(files).unwrap_or(usize::MAX));

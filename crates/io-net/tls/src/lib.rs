@@ -17,7 +17,9 @@ pub use config::rules::Rules;
 pub use connection::one_way::{Receiving, Sending};
 pub use connection::plaintext::needs_tls;
 pub use connection::rehearsal::{Refused, Rehearsed, rehearse};
-pub use connection::security::{Security, accept, dial, dial_target, secure};
+pub use connection::security::{
+    Security, accept, check_revocation_lists, dial, dial_target, secure,
+};
 pub use connection::stream::{Peer, Stream};
 pub use connection::target::{DnsFailure, Target};
 pub use connection::unix;

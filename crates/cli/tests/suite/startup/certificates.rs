@@ -201,13 +201,44 @@ fn a_removed_consul_server_with_a_revoked_certificate_stays_out() {
     first.wait_for_count("/v1/status/peers", 1);
 }
 
+/// A removed server could keep posing as a server to client agents, and collect the tokens of their callers.
+#[test]
+#[ignore = "long"]
+fn a_consul_client_agent_rejects_a_server_with_a_revoked_certificate() {
+    let dir = directory("tls-consul-agent-revoked");
+    certs(&dir, &["init"]).ok();
+    certs(&dir, &["node", "one", SERVER_NAME]).ok();
+    write(&dir, "client.hcl", r#"ca_file = "ca.crt" verify_outgoing = true"#);
+    write(&dir, "server.hcl", r#"cert_file = "one.crt" key_file = "one.key""#);
+    let flags = "-server -bootstrap -config-file client.hcl -config-file server.hcl";
+    let server = Host::start(&dir, "127.77.23.1", flags);
+    server.wait_for_status("PUT /v1/kv/k", 200);
+    let start_agent = || {
+        let mut command = called("consul", &dir);
+        command.env("TRIMARAN_PEER_CRL_FILE", "crl.pem");
+        let flags = "-config-file client.hcl -retry-join 127.77.23.1";
+        Host::start_with(command, &dir, "127.77.23.2", flags)
+    };
+    let agent = start_agent();
+    agent.wait_for_status("GET /v1/kv/k", 200);
+    agent.stop(Signal::INT);
+
+    certs(&dir, &["revoke", "one"]).ok();
+    let agent = start_agent();
+    let is_served = || agent.call("GET /v1/kv/k", "").is_some_and(|it| it.status == 200);
+    let log = || std::fs::read_to_string(&agent.log).unwrap();
+    wait_until("the agent has tried the server", || log().contains("revoked") || is_served());
+    assert!(!is_served(), "{}", log());
+}
+
 #[test]
 fn a_protective_variable_that_the_consul_symlink_cannot_honor_stops_the_start() {
     let dir = directory("tls-consul-variables");
     let server = "-server -bootstrap";
     for (flags, variable, why) in [
         (server, "TRIMARAN_PEER_CRL_FILE", "needs TLS"),
-        ("", "TRIMARAN_PEER_CRL_FILE", "only servers"),
+        ("", "TRIMARAN_PEER_CRL_FILE", "needs TLS"),
+        ("", "TRIMARAN_CLIENT_CRL_FILE", "has no effect"),
         (server, "TRIMARAN_ROOT_PASSWORD_FILE", "has no effect"),
         (server, "TRIMARAN_AUDIT_LOG", "has no effect"),
     ] {

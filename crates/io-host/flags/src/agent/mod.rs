@@ -7,6 +7,7 @@ mod network;
 mod options;
 mod outputs;
 mod server;
+mod variables;
 
 pub use args::AgentArgs;
 pub use embedded::Embedded;

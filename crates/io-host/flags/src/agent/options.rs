@@ -2,7 +2,8 @@
 
 use super::args::AgentArgs;
 use super::outputs::dns_settings;
-use crate::env::{Environment, ProcessEnv};
+use super::variables;
+use crate::env::ProcessEnv;
 use crate::proxy::{TlsArgs, raise_file_limit};
 use crate::resolve::consul::{dns_address, is_label, read_token};
 use crate::sources::urls;
@@ -65,14 +66,6 @@ pub struct HttpListen {
 impl Options {
     /// Reads the files. A flag wins over a setting in a file.
     pub fn resolve(mut args: AgentArgs, sources: Sources) -> Result<Self, String> {
-        for variable in ["TRIMARAN_PEER_CRL_FILE", "TRIMARAN_CLIENT_CRL_FILE"] {
-            if ProcessEnv.get(variable).is_some() {
-                return Err(format!(
-                    "{variable} is set, but only servers can load a revocation list\n  \
-                     try: unset it here, and protect this agent's ports with ACLs or keep them on loopback"
-                ));
-            }
-        }
         let files = Files::new(sources, args.enable_local_script_checks);
         let config = files.load()?;
         files.check(&config, raise_file_limit())?;
@@ -92,6 +85,13 @@ impl Options {
         let join: Vec<String> = join.iter().map(|it| with_port(it, port)).collect();
         complete_tls(&mut args.tls, &config)?;
         let is_verified = config.tls.verify_outgoing == Some(true);
+        if args.is_consul {
+            variables::reject_unsupported(&ProcessEnv)?;
+            args.tls.server_crl_file = variables::revocation_list(&ProcessEnv, is_verified)?;
+            if args.tls.trusted_ca_file.is_some() {
+                args.tls.client_crl_file.clone_from(&args.tls.server_crl_file);
+            }
+        }
         let is_plain = |it: &&String| {
             it.split_once("://").is_some_and(|(scheme, _)| !["https", "unixs"].contains(&scheme))
         };

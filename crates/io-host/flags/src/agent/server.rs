@@ -3,6 +3,7 @@
 use super::embedded::Embedded;
 use super::network::{Network, https_options};
 use super::options::server_name;
+use super::variables;
 use crate::env::{Environment, FixedEnv, ProcessEnv};
 use crate::keys::KeyArgs;
 use crate::resolve::JoinAddresses;
@@ -20,14 +21,6 @@ use std::path::Path;
 const DIRECTORY: &str = "trimaran";
 /// Where the data of a removed member is kept.
 const REMOVED: &str = "trimaran.removed";
-
-const REVOCATION_LIST: &str = "TRIMARAN_PEER_CRL_FILE";
-
-/// The protective flags of `trimaran server` whose variables the symlink does not read.
-const UNSUPPORTED_PROTECTIONS: &str = "cert-file key-file trusted-ca-file client-cert-auth client-crl-file auto-tls \
-    peer-cert-file peer-key-file peer-client-cert-file peer-client-key-file peer-trusted-ca-file peer-client-cert-auth \
-    peer-cert-allowed-cn peer-cert-allowed-hostname peer-auto-tls tls-min-version cipher-suites root-password-file \
-    audit-log host-whitelist consul-acl-default-policy dns-token-file";
 
 /// A server that leaves is removed only if so many others run, or `bootstrap_expect` or `min_quorum` if that is more.
 const SERVERS_KEPT_MIN: usize = 3;
@@ -116,7 +109,7 @@ fn resolve(
     settings.of_consul.extend(network.values(files)?);
     settings.of_consul.insert("data-dir", data_dir.display().to_string());
     let mut config = crate::resolve::resolve(&settings)?.config;
-    reject_unsupported_variables(&ProcessEnv)?;
+    variables::reject_unsupported(&ProcessEnv)?;
     config.trusts_network = is_network_trusted();
     if network.is_secure
         && config.consul.listen.iter().any(|it| it.secure)
@@ -124,46 +117,14 @@ fn resolve(
     {
         config.consul.tls = Some(https_options(&files.tls.https)?);
     }
-    add_revocation_list(&mut config, &ProcessEnv)?;
+    let revoked = variables::revocation_list(&ProcessEnv, config.peer_tls.is_some())?;
+    let ports = [&mut config.peer_tls, &mut config.client_tls, &mut config.consul.tls];
+    for options in ports.into_iter().flatten().filter(|it| it.files.authorities.is_some()) {
+        options.files.revoked.clone_from(&revoked);
+    }
     embedded.complete(&mut config)?;
     check_peer_port(files, network)?;
     Ok((config, embedded))
-}
-
-/// Consul's files have no setting for a revocation list, so it comes from the environment. It applies to every port that verifies
-/// certificates, because a removed server could otherwise use its certificate as a client.
-fn add_revocation_list(config: &mut ServerConfig, env: &impl Environment) -> Result<(), String> {
-    if env.is_blank(REVOCATION_LIST) {
-        return Err(format!(
-            "{REVOCATION_LIST} is empty\n  try: the path of a revocation list, or unset it"
-        ));
-    }
-    let Some(file) = env.get(REVOCATION_LIST) else { return Ok(()) };
-    if config.peer_tls.is_none() {
-        return Err(format!(
-            "{REVOCATION_LIST} needs TLS between the servers\n  try: verify_outgoing = true with ca_file, cert_file and key_file"
-        ));
-    }
-    let ports = [&mut config.peer_tls, &mut config.client_tls, &mut config.consul.tls];
-    for options in ports.into_iter().flatten().filter(|it| it.files.authorities.is_some()) {
-        options.files.revoked = Some(file.clone().into());
-    }
-    Ok(())
-}
-
-/// Consul's files decide how a server is secured. An operator who sets one of these variables expects protection that it would
-/// not get.
-fn reject_unsupported_variables(env: &impl Environment) -> Result<(), String> {
-    for flag in UNSUPPORTED_PROTECTIONS.split_whitespace() {
-        let variable = format!("TRIMARAN_{}", flag.to_uppercase().replace('-', "_"));
-        if env.get(&variable).is_some() {
-            return Err(format!(
-                "{variable} has no effect under the `consul` symlink\n  try: unset it and use Consul's own settings, \
-                 with {REVOCATION_LIST} for a revocation list; or start the node with `trimaran server`"
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Consul's certificates for servers name no address, only [`server_name`]. If this server has such a one, all servers need one.

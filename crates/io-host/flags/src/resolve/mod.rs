@@ -60,6 +60,7 @@ pub struct Resolved {
 
 /// Checks all settings of a node. It reads the data directory, and changes nothing.
 pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
+    crate::sources::removed::reject(settings)?;
     let mut config = config(settings)?;
     let join = settings.of("join");
     let validity = security::validity(settings)?;

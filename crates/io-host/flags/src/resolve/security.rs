@@ -41,20 +41,49 @@ pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
             "--peer-auto-tls verifies no certificate, so it cannot enforce allowed names".into()
         );
     }
-    if config.client_tls.is_none() && settings.of("client-crl-file").is_some() {
-        return Err("--client-crl-file has no effect without TLS\n  \
-                    try: add --cert-file, --key-file and --trusted-ca-file, or remove the flag"
-            .into());
-    }
-    for flag in ["peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"] {
-        if config.peer_tls.is_none() && settings.of(flag).is_some() {
+    require_tls_listeners(config, settings)
+}
+
+/// Rejects the settings that restrict who may connect if no listener can enforce them. etcd ignores them, and serves anyone.
+///
+/// One TLS listener is enough: plain listeners on loopback, or during a migration to TLS, are common.
+fn require_tls_listeners(config: &ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+    if !client_listeners(config).any(|(_, it)| it.secure) {
+        let files = ["trusted-ca-file", "client-crl-file"];
+        if let Some(flag) = first_given(settings, "client-cert-auth", &files)? {
             return Err(format!(
-                "--{flag} has no effect without TLS between the members\n  \
-                 try: add --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or remove the flag"
+                "--{flag} has no effect without TLS, and no client listener uses TLS\n  \
+                 try: add an https:// URL to --listen-client-urls, with --cert-file and --key-file, or remove the flag"
+            ));
+        }
+    }
+    if !config.listen_peer.iter().any(|it| it.secure) {
+        let values = [
+            "peer-crl-file",
+            "peer-cert-allowed-cn",
+            "peer-cert-allowed-hostname",
+            "peer-trusted-ca-file",
+        ];
+        if let Some(flag) = first_given(settings, "peer-client-cert-auth", &values)? {
+            return Err(format!(
+                "--{flag} has no effect without TLS, and no peer listener uses TLS\n  \
+                 try: add an https:// URL to --listen-peer-urls, with --peer-cert-file and --peer-key-file, or remove the flag"
             ));
         }
     }
     Ok(())
+}
+
+/// `switch` if it is on, or else the first of `flags` that has a value.
+fn first_given(
+    settings: &Settings<'_>,
+    switch: &'static str,
+    flags: &[&'static str],
+) -> Result<Option<&'static str>, String> {
+    if settings.is_set(switch)? {
+        return Ok(Some(switch));
+    }
+    Ok(flags.iter().copied().find(|flag| settings.of(flag).is_some()))
 }
 
 /// Refuses an empty value where the default protects less. It is usually a variable of a script that was not set.

@@ -9,18 +9,9 @@ use std::time::Duration;
 /// The costs that bcrypt supports.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
-/// Ignoring the flag would lock out the etcd clients that depend on it.
-const ANONYMOUS_ETCD_REMOVED: &str = "--anonymous-etcd (TRIMARAN_ANONYMOUS_ETCD) was removed, because anonymous writes could \
-    block the other APIs. A closed cluster now serves etcd keys only to users\n  \
-    try: before you upgrade, give the etcd clients users and run `trimaran auth enable`; then remove this setting \
-    (docs/guides/users.md)";
-
 pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
     config.root_password = settings.of("root-password-file").map(PathBuf::from);
     config.access.is_open = settings.is_set("open")?;
-    if settings.is_set("anonymous-etcd")? {
-        return Err(ANONYMOUS_ETCD_REMOVED.into());
-    }
     let seconds = settings.text("auth-token-ttl", "300");
     let ttl = seconds.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs);
     let ttl = ttl

@@ -7,6 +7,7 @@ mod file;
 pub(crate) mod jaas;
 #[cfg(test)]
 mod reference;
+pub(crate) mod removed;
 pub(crate) mod settings;
 mod table;
 pub(crate) mod urls;

@@ -1,6 +1,7 @@
 //! Declares the flags of `server` that have an effect, with their help. Their values stay text until `resolve` reads
 //! them by name, because a variable or a file may supply each of them too.
 
+use super::removed::REMOVED;
 use Takes::{Bare, Repeated, Signed, Switch, Value};
 use clap::{Arg, ArgAction};
 
@@ -50,9 +51,6 @@ struct Section {
     flags: &'static [ServerFlag],
 }
 
-/// Switches of earlier releases. They are still parsed, so that `resolve` can explain what replaces them.
-const REMOVED_SWITCHES: [&str; 1] = ["anonymous-etcd"];
-
 /// All flags, in the order of the help.
 pub(super) fn args() -> Vec<Arg> {
     let mut args = Vec::new();
@@ -61,7 +59,7 @@ pub(super) fn args() -> Vec<Arg> {
             args.push(flag.takes.arg(flag.name.into()).help(flag.help).help_heading(heading));
         }
     }
-    args.extend(REMOVED_SWITCHES.map(|name| Switch.arg(name.into()).hide(true)));
+    args.extend(REMOVED.map(|it| it.takes.arg(it.name.into()).hide(true)));
     args
 }
 
@@ -69,7 +67,7 @@ pub(super) fn args() -> Vec<Arg> {
 pub(super) fn is_declared(name: &str) -> bool {
     let mut flags = SECTIONS.iter().flat_map(|it| it.flags);
     flags.any(|it| it.name == name)
-        || REMOVED_SWITCHES.contains(&name)
+        || REMOVED.iter().any(|it| it.name == name)
         || matches!(name, "encryption-key-file" | "encryption-key-command")
 }
 

@@ -52,9 +52,12 @@ impl TlsContexts {
             names: config.peer_names.clone(),
             clients: client.clone().filter(|it| !it.authorities().is_empty()),
         };
+        let consul = read("Consul's clients", config.consul.tls.clone())?;
+        tls::check_revocation_lists([&client, &consul, &peer.security].into_iter().flatten())
+            .map_err(|why| ServerError::Tls { whom: "this node", why })?;
         Ok(Self {
             client,
-            consul: read("Consul's clients", config.consul.tls.clone())?,
+            consul,
             metrics: read("metrics", metrics.map(|options| Options { role, ..options }))?,
             peer,
         })

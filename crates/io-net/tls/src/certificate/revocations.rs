@@ -67,6 +67,15 @@ impl RevocationLists {
         serials.is_some_and(|serials| serials.contains(&parsed.serial.to_bytes_be()))
     }
 
+    /// Whether a list comes from this certificate or from its issuer.
+    pub(crate) fn is_related_to(&self, certificate: &CertificateDer<'_>) -> bool {
+        X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
+            [parsed.subject(), parsed.issuer()]
+                .iter()
+                .any(|it| self.0.contains_key(&it.to_string()))
+        })
+    }
+
     /// Whether both are of the same issuers.
     pub(crate) fn has_issuers_of(&self, other: &Self) -> bool {
         self.0.keys().eq(other.0.keys())

@@ -75,6 +75,8 @@ pub(crate) struct Loaded {
     pub(crate) closes_unchecked: bool,
     /// Whether it dials with [`Unverified`].
     pub(crate) is_unverified: bool,
+    /// Whether a revocation list comes from a trusted CA, or from a CA of this side's own chain.
+    pub(crate) knows_list_issuer: bool,
 }
 
 impl Options {
@@ -90,6 +92,10 @@ impl Options {
             (None, _) => Vec::new(),
         };
         let revocations = self.files.revoked(contents)?;
+        let own = self.files.own(contents)?;
+        let mut known = authorities.iter().chain(own.iter().flat_map(|own| &own.chain));
+        let knows_list_issuer =
+            self.files.revoked.is_some() && known.any(|it| revocations.is_related_to(it));
         let trust = Arc::new(Trust::new(authorities, revocations, is_list_unusable));
         let accepts = match self.role {
             Role::Server { client_certificates: false } | Role::UnverifiedPeer => {
@@ -112,7 +118,6 @@ impl Options {
                 Some(self.verifier(&trust, why)? as Arc<dyn ServerCertVerifier>)
             }
         };
-        let own = self.files.own(contents)?;
         let own = own.as_ref().inspect(|own| warn_of_chain(own));
         let own_chain = own.iter().flat_map(|own| &own.chain);
         Ok(Loaded {
@@ -122,6 +127,7 @@ impl Options {
             own_chain: own_chain.filter_map(|it| Certificate::read(it)).collect(),
             closes_unchecked: self.role != Role::Peer,
             is_unverified,
+            knows_list_issuer,
         })
     }
 

@@ -127,6 +127,28 @@ pub async fn secure(
     Ok(Stream::secure(TlsStream::Client(stream), receiver))
 }
 
+/// Fails if a revocation list could revoke nothing, because it comes from a CA that is unknown to every context that loads it.
+///
+/// The contexts are judged together because one file may serve ports with different CAs.
+pub fn check_revocation_lists<'a>(
+    contexts: impl IntoIterator<Item = &'a Arc<Security>>,
+) -> Result<(), Error> {
+    let mut is_effective = BTreeMap::<_, bool>::new();
+    for security in contexts {
+        if let Some(path) = &security.options.files.revoked {
+            *is_effective.entry(path).or_default() |= security.loaded.borrow().knows_list_issuer;
+        }
+    }
+    match is_effective.into_iter().find(|(_, it)| !it) {
+        Some((path, _)) => Err(Error::content(
+            path,
+            "this revocation list has no effect, because no trusted CA issued it\n  \
+             try: use the list of a trusted CA; if an intermediate CA issued this one, add that CA's certificate to the trusted file",
+        )),
+        None => Ok(()),
+    }
+}
+
 impl Security {
     /// Loads all files, so that errors surface now instead of at the first connection.
     pub fn new(options: Options) -> Result<Arc<Self>, Error> {

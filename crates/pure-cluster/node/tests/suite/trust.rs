@@ -67,6 +67,7 @@ fn can_write(cluster: &mut Cluster, from: NodeId) -> bool {
 #[test]
 fn a_removed_member_that_keeps_its_link_cannot_write() {
     let mut cluster = Cluster::new();
+    cluster.put(0, "secret", "value");
     let leader = cluster.leader();
     let follower = cluster.nodes[(leader + 1) % 3].as_ref().unwrap().me;
     assert!(can_write(&mut cluster, follower), "a member may forward writes");

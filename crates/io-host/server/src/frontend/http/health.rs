@@ -171,10 +171,11 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
-    check_vote(&status)?;
+    // A full replica may give up its vote to free space, so the lack of space is the more useful reason.
     if status.lacks_space && !excluded(word(AlarmKind::NoSpace)) {
         return Err(LACKS_SPACE.into());
     }
+    check_vote(&status)?;
     in_time(probe, until, probe.read()).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
     for check in [HealthCheck::RevocationList, HealthCheck::ZooKeeper, HealthCheck::Consul] {
         if check.applies(probe) && !excluded(check.name()) {

@@ -133,7 +133,9 @@ def start(lab: Lab, cluster: Cluster) -> Prometheus:
     targets = {member: f"127.0.0.1:{free_port()}" for member in cluster.members}
     for member, target in targets.items():
         member.flags += [f"--listen-metrics-urls=https://{target}", f"--cert-file={certificate}", f"--key-file={key}"]
-        member.flags += [f"--trusted-ca-file={certificate}"]
+        # The metric of a CA's expiry needs a listener that verifies its clients.
+        verifying = f"--listen-keyspace-urls=unused=https://127.0.0.1:{free_port()}"
+        member.flags += [verifying, f"--trusted-ca-file={certificate}"]
     cluster.start()
     prometheus = Prometheus(lab, targets, certificate)
     wait_for("three targets", lambda: prometheus.values("up") == [1, 1, 1])

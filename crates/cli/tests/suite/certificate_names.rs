@@ -153,9 +153,10 @@ fn the_handshakes_of_peers_are_reported_once() {
         ("peer-client-key-file", "n1.key"),
         ("peer-trusted-ca-file", "ca.crt"),
     ];
-    let [port] = ports();
+    let [port, peer_port] = ports();
     let mut flags = files(&dir, &[&N1[..], &peer].concat());
     flags.push(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
+    flags.push(format!("--listen-peer-urls=https://127.0.0.1:{peer_port}"));
     let _server = serving("names-pools-data", &flags);
     let metrics = call(port, "GET /metrics", "", PATIENCE).unwrap().body;
     assert_eq!(metrics.matches("trimaran_tls_handshakes_waiting{").count(), 2);

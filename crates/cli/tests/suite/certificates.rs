@@ -187,12 +187,16 @@ fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
 #[test]
 #[ignore = "long"]
 fn doctor_reports_a_revocation_list_for_peers_that_cannot_be_loaded() {
-    let list = authority("peer-list-other", &[]).join("crl.pem");
+    // The cluster's CA does not exist yet, and its own list must stay intact for the clients.
+    let other = authority("peer-list-other", &[]);
+    let list = other.join("link.pem");
+    std::os::unix::fs::symlink("../peer-list/certs/crl.pem", &list).unwrap();
     let flag = format!("peer-crl-file={}", text(&list));
     let cluster = Cluster::up_with("peer-list", 3, &["--secure", "--with", &flag]);
     let dir = cluster.dir.join("certs");
     let at = format!("https://{}", cluster.leader().endpoint);
-    fs::write(&list, "garbage").expect("room for a file");
+    // Loading the list of another CA would undo every revocation.
+    fs::rename(other.join("crl.pem"), &list).unwrap();
     logged(&cluster.dir.join("n1.log"), "cannot load a changed");
     let doctor = call(&dir, "root", &at, &["doctor"]);
     assert!(doctor.out.contains("n1 cannot load its revocation list for peers"), "{doctor:?}");

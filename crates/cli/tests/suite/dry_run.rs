@@ -61,6 +61,9 @@ fn the_dry_run_refuses_what_the_start_refuses() {
     let dir = authority("dry-run-broken", &["app"]);
     fs::create_dir(dir.join("other")).unwrap();
     certs(&dir.join("other"), &["init"]).ok();
+    write(&dir, "plain.yml", "data-dir: /dev/null/x");
+    write(&dir, "need.cfg", "dataDir=need\nclientPort=0\nssl.clientAuth=need");
+    write(&dir, "deny.hcl", r#"acl { default_policy = "deny" }"#);
     write(&dir, "junk", "{");
     write(&dir, "empty", "");
     write(&dir.join("old.etcd/member/snap"), "db", "");
@@ -81,6 +84,10 @@ fn the_dry_run_refuses_what_the_start_refuses() {
             "absent",
         ],
         [&format!("{HTTPS} {N1} --client-crl-file other/crl.pem"), "no trusted CA issued it"],
+        [
+            &format!("{HTTPS} {N1} --trusted-ca-file other/ca.crt --client-crl-file crl.pem"),
+            "no trusted CA issued it",
+        ],
         ["--trusted-ca-file ca.crt", "has no effect without TLS"],
         [&format!("{N1} --client-cert-auth"), "has no effect without TLS"],
         ["--peer-trusted-ca-file ca.crt", "has no effect without TLS"],
@@ -88,6 +95,8 @@ fn the_dry_run_refuses_what_the_start_refuses() {
             "--peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt",
             "has no effect without TLS",
         ],
+        ["--config-file plain.yml --client-crl-file crl.pem", "--client-crl-file is refused"],
+        ["--zookeeper-config need.cfg", "ssl.clientAuth=need has no effect"],
         ["--quorums 2/2", "was removed"],
         ["--votes n1=2", "was removed"],
         ["--client-crl-file absent", "has no effect without TLS"],
@@ -121,7 +130,12 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         ["zkServer.sh start-foreground", "`java` wrapper"],
         ["consul agent -dev -config-file acl.hcl", "prot"],
         ["trimaran proxy --listen 0.0.0.0:0", "--insecure"],
+        ["consul agent -dev -config-file deny.hcl", "protects nothing"],
         ["trimaran proxy --listen nonsense", "cannot listen on"],
+        [
+            &format!("trimaran agent --join 127.0.0.1:1 --data-dir a {N1}"),
+            "has no effect without TLS",
+        ],
         ["trimaran proxy --cacert absent", "absent"],
         [
             &format!("trimaran proxy {N1} --client-crl-file other/crl.pem"),
@@ -141,7 +155,9 @@ fn the_dry_run_accepts_what_the_start_accepts() {
     write(&dir, "key", &"ab12".repeat(16));
     write(&dir, "zoo.cfg", "dataDir=zk\nclientPort=0\nclientPortAddress=127.0.0.1");
     for flags in [
-        "--auto-tls --trusted-ca-file ca.crt --peer-auto-tls --audit-log ./data/audit.log",
+        &format!(
+            "{HTTPS} --auto-tls --trusted-ca-file ca.crt --peer-auto-tls --audit-log ./data/audit.log"
+        ),
         "--cert-file n1.crt --key-file n1.key --log-outputs stderr,node.log --enable-log-rotation",
         "--discovery https://discovery.example --force --listen-client-urls unix://socket:0",
         "--data-dir fresh --auto-tls --listen-client-urls https://127.0.0.1:0,unix://fresh/socket",
@@ -151,6 +167,11 @@ fn the_dry_run_accepts_what_the_start_accepts() {
         assert_both_accept(&dir, &format!("trimaran server {NODE} {flags}"));
     }
     assert_both_accept(&dir, "trimaran proxy --listen 127.0.0.1:0 --endpoints 127.0.0.1:1");
+    let standalone = "dataDir=alone\nclientPort=0\nclientPortAddress=127.0.0.1\nsslQuorum=true\n\
+        ssl.quorum.keyStore.location=n1.pem\nssl.quorum.trustStore.location=ca.crt\nssl.quorum.trustStore.type=PEM";
+    write(&dir, "alone.cfg", standalone);
+    let alone = "--data-dir alone/trimaran --zookeeper-config alone.cfg";
+    assert_both_accept(&dir, &format!("trimaran server {NODE} {alone}"));
     // These contradict the directories that exist now.
     assert_both_refuse(&dir, &format!("etcd {NODE} --protocol zab"), "was made for raft");
     assert_both_refuse(&dir, &format!("etcd {NODE} --data-dir new/deep/data"), "encrypted");

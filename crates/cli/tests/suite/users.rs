@@ -1,7 +1,7 @@
 //! Users in a cluster of real processes, of which one forgets them.
 
 use crate::harness::http::page;
-use crate::harness::{Cluster, Output, run, send, wait_until};
+use crate::harness::{Cluster, Output, PATIENCE, consul, run, send, wait_until};
 use rustix::process::Signal;
 use std::{fs, thread};
 
@@ -41,4 +41,25 @@ fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     wait_until("authentication is still enabled", || {
         call(&empty.endpoint, "--user root:pw auth status").out.contains("Status: true")
     });
+}
+
+/// The signing key is on every member's disk, so the disk of a removed member could sign tokens for `root` forever.
+#[test]
+fn removing_a_member_replaces_the_key_that_signs_tokens() {
+    let cluster = Cluster::up("removed-signer", 3);
+    let endpoint = cluster.node("n1").endpoint;
+    call(&endpoint, "user add root:pw").ok();
+    call(&endpoint, "auth enable").ok();
+    let port = endpoint.rsplit(':').next().unwrap().parse().unwrap();
+    let login = r#"{"name":"root","password":"pw"}"#;
+    let response =
+        consul::call(port, "POST /v3/auth/authenticate", login, PATIENCE).unwrap().json();
+    let read = format!("--auth-jwt-token {} get k", response["token"].as_str().unwrap());
+    call(&endpoint, &read).ok();
+
+    call(&endpoint, "--user root:pw member remove n3").ok();
+    wait_until("the old token is rejected", || {
+        call(&endpoint, &read).err.contains("invalid auth token")
+    });
+    call(&endpoint, "--user root:pw put k v").ok();
 }

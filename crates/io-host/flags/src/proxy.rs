@@ -1,5 +1,6 @@
 //! The flags of `proxy`, and the certificates of a proxy or an agent.
 
+use crate::env::{Environment, ProcessEnv, variable};
 use crate::resolve::security::{FileFlag, pair};
 use clap::{Args, Parser};
 use client::{Consistency, Policy};
@@ -82,12 +83,29 @@ pub(super) struct TlsArgs {
     /// Private key of --cert
     #[arg(long, value_name = "FILE", help_heading = "TLS to members")]
     pub(super) key: Option<String>,
-    /// Revocation list for the certificates of members. Only `consul agent` sets it.
+    /// Revocation list for the certificates of members. Only an agent sets it, from the environment.
     #[arg(skip)]
     pub(super) server_crl_file: Option<PathBuf>,
 }
 
 impl TlsArgs {
+    /// Only `server` reads its flags from variables. An operator who sets one of these instead of the flag expects protection.
+    fn reject_variables(&self) -> Result<(), String> {
+        for (flag, is_given) in [
+            ("cert-file", self.cert_file.is_some()),
+            ("trusted-ca-file", self.trusted_ca_file.is_some()),
+            ("client-crl-file", self.client_crl_file.is_some()),
+        ] {
+            let variable = variable("TRIMARAN_", flag);
+            if !is_given && ProcessEnv.get(&variable).is_some() {
+                return Err(format!(
+                    "{variable} has no effect, because only a server reads it\n  try: --{flag}, or unset the variable"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// The settings for these members, with the certificates loaded. An agent may get its first member later.
     pub(super) fn config(
         &self,
@@ -95,6 +113,7 @@ impl TlsArgs {
         to_members: Rules,
         for_clients: Rules,
     ) -> Result<Config, String> {
+        self.reject_variables()?;
         let load = |files, role, rules| {
             Security::new(Options { files, rules, role }).map_err(|why| why.to_string())
         };

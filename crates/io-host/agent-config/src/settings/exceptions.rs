@@ -26,6 +26,8 @@ const USE_FLAGS: &str = "give the flag, or start the server with `consul agent`"
 
 #[rustfmt::skip]
 static REFUSED: &[Rule] = &[
+    refuse("acl.default_policy", "it protects nothing while ACLs are disabled", "set `acl.enabled` to true or false")
+        .only(Scope::SERVER_WITH_ACLS_UNSET).unless(&["allow"]),
     refuse("recursors", "DNS does not resolve other domains", "let your resolver forward only the Consul domain to the agent")
         .only(Scope::DNS),
     refuse("alt_domain", "DNS serves one domain", "`domain`").only(Scope::DNS),

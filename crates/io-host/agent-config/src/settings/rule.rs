@@ -43,6 +43,10 @@ impl Scope {
     pub(super) const ACLS: Self = Self { text: "with `acl.enabled`", holds: Draft::has_acls };
     pub(super) const NO_ACLS: Self =
         Self { text: "without `acl.enabled`", holds: |it| !it.has_acls() };
+    pub(super) const SERVER_WITH_ACLS_UNSET: Self = Self {
+        text: "on a server that does not set `acl.enabled`",
+        holds: |it| !it.is_embedded && it.runs_server() && it.acl.enabled.is_none(),
+    };
     pub(super) const ACL_SERVER: Self = Self {
         text: "on a server that can have ACLs",
         holds: |it| it.is_embedded || it.runs_server() && it.has_acls(),

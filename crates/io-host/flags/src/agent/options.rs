@@ -87,10 +87,14 @@ impl Options {
         let is_verified = config.tls.verify_outgoing == Some(true);
         if args.is_consul {
             variables::reject_unsupported(&ProcessEnv)?;
-            args.tls.server_crl_file = variables::revocation_list(&ProcessEnv, is_verified)?;
-            if args.tls.trusted_ca_file.is_some() {
-                args.tls.client_crl_file.clone_from(&args.tls.server_crl_file);
-            }
+        }
+        let has_tls = is_verified
+            || args.tls.cacert.is_some()
+            || args.tls.cert.is_some()
+            || join.iter().any(|it| it.starts_with("https://"));
+        args.tls.server_crl_file = variables::revocation_list(&ProcessEnv, has_tls)?;
+        if args.tls.trusted_ca_file.is_some() && args.tls.client_crl_file.is_none() {
+            args.tls.client_crl_file.clone_from(&args.tls.server_crl_file);
         }
         let is_plain = |it: &&String| {
             it.split_once("://").is_some_and(|(scheme, _)| !["https", "unixs"].contains(&scheme))
@@ -184,6 +188,13 @@ impl Options {
         if self.upstream.client_tls.is_none() && self.http.iter().any(|it| it.is_secure) {
             return Err(
                 "an https listener needs a certificate\n  try: --cert-file and --key-file".into()
+            );
+        }
+        if self.args.tls.trusted_ca_file.is_some() && !self.http.iter().any(|it| it.is_secure) {
+            return Err(
+                "--trusted-ca-file has no effect without TLS, and no listener uses TLS\n  \
+                        try: add an https:// URL to --listen-consul-urls, or remove the flag"
+                    .into(),
             );
         }
         match self.open_listeners().next().filter(|_| !self.args.insecure) {

@@ -1,4 +1,4 @@
-//! The security variables that `consul agent` reads or rejects, on servers and on client agents.
+//! The security variables that agents and Consul servers read or reject.
 
 use crate::env::{Environment, variable};
 use std::path::PathBuf;

@@ -177,6 +177,10 @@ fn config(settings: &Settings<'_>) -> Result<ServerConfig, String> {
     security::refuse_empty(&config, settings)?;
     users::resolve(&mut config, settings)?;
     config.key_source = key_source(settings)?;
+    // A restore may see the server's variables, but it has no listeners.
+    if !settings.is_offline {
+        security::require_tls_listeners(&config, settings)?;
+    }
 
     config.trusts_network = settings.is_set("insecure")?;
     if !config.trusts_network {

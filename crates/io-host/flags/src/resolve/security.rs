@@ -41,13 +41,16 @@ pub(crate) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
             "--peer-auto-tls verifies no certificate, so it cannot enforce allowed names".into()
         );
     }
-    require_tls_listeners(config, settings)
+    Ok(())
 }
 
 /// Rejects the settings that restrict who may connect if no listener can enforce them. etcd ignores them, and serves anyone.
 ///
 /// One TLS listener is enough: plain listeners on loopback, or during a migration to TLS, are common.
-fn require_tls_listeners(config: &ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
+pub(super) fn require_tls_listeners(
+    config: &ServerConfig,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
     if !client_listeners(config).any(|(_, it)| it.secure) {
         let files = ["trusted-ca-file", "client-crl-file"];
         if let Some(flag) = first_given(settings, "client-cert-auth", &files)? {

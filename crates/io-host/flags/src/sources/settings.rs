@@ -18,6 +18,19 @@ use std::str::FromStr;
 use std::time::Duration;
 use treatment::{Notices, Treatment};
 
+/// The flags of etcd that restrict who may connect.
+const RESTRICTIONS: [&str; 9] = [
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-crl-file",
+    "peer-trusted-ca-file",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+    "host-whitelist",
+];
+
 /// Listen URLs and their socket addresses.
 pub(crate) struct Listening {
     pub(crate) urls: Vec<String>,
@@ -64,6 +77,8 @@ impl Listening {
 pub struct Settings<'a> {
     /// The name of the program selects some defaults.
     pub program: Program,
+    /// Whether the command only creates a data directory.
+    pub(crate) is_offline: bool,
     environment: &'a dyn Environment,
     pub(crate) args: &'a ServerArgs,
     file: Option<file::ConfigFile>,
@@ -106,6 +121,7 @@ impl<'a> Settings<'a> {
     ) -> Self {
         Self {
             program,
+            is_offline: false,
             environment,
             args,
             file: None,
@@ -114,7 +130,6 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// `is_offline` is for a command that makes a data directory.
     pub(crate) fn read(
         program: Program,
         args: &'a ServerArgs,
@@ -123,7 +138,7 @@ impl<'a> Settings<'a> {
     ) -> Result<Self, String> {
         let plain = Self::without_files(program, args, environment);
         let file = plain.of("config-file").map(|path| file::read(&path)).transpose()?;
-        let mut settings = Self { file, ..plain };
+        let mut settings = Self { file, is_offline, ..plain };
         if let Some(path) = settings.of("zookeeper-config") {
             let mut given = GivenFlags {
                 tls: TLS_FLAGS.into_iter().filter(|it| settings.of(it).is_some()).collect(),
@@ -207,7 +222,12 @@ impl<'a> Settings<'a> {
                 origin.take_if(|_| self.file.is_some()).filter(|_| name != "config-file")
             {
                 let why = "--config-file replaces etcd's flags and variables";
-                notices.warn(origin, why, "move it into the file, or remove it");
+                let remedy = "move it into the file, or remove it";
+                if self.loses_protection(name) {
+                    notices.refuse(origin, why, remedy);
+                } else {
+                    notices.warn(origin, why, remedy);
+                }
             }
             let origin = origin.unwrap_or_else(|| format!("{name} in --config-file"));
             if let Some(value) = self.find(name).filter(|it| !it.is_empty()) {
@@ -216,6 +236,15 @@ impl<'a> Settings<'a> {
         }
         self.note_unknown_variables(&names, &mut notices);
         notices
+    }
+
+    /// Whether a flag or variable restricts who may connect, and the file that replaces it leaves that restriction out.
+    fn loses_protection(&self, name: &str) -> bool {
+        let is_on = |value: String| !value.is_empty() && boolean(&value) != Some(false);
+        let flag = self.args.given.0.get(name).map(String::as_str);
+        RESTRICTIONS.contains(&name)
+            && resolve_option(flag, name, "ETCD_", self.environment).is_some_and(is_on)
+            && !self.find(name).is_some_and(is_on)
     }
 
     /// Images and Kubernetes set many variables with these prefixes, so only one that resembles a flag gets a warning.

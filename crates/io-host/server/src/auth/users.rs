@@ -154,7 +154,7 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     granted
 }
 
-/// Ensures that the cluster has a signing secret. The first login after a restore creates it.
+/// Ensures that the cluster has a signing secret. The first login after a restore or a removal creates it.
 async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
     for _ in 0..PAUSES_MAX {
         if !dispatcher.gate.authenticator.lacks_secret() {

@@ -67,13 +67,21 @@ impl RevocationLists {
         serials.is_some_and(|serials| serials.contains(&parsed.serial.to_bytes_be()))
     }
 
-    /// Whether a list comes from this certificate or from its issuer.
-    pub(crate) fn is_related_to(&self, certificate: &CertificateDer<'_>) -> bool {
-        X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
-            [parsed.subject(), parsed.issuer()]
-                .iter()
-                .any(|it| self.0.contains_key(&it.to_string()))
-        })
+    /// Whether a list could revoke a certificate that these CAs would accept.
+    ///
+    /// Its issuer must be one of the CAs, the issuer of one, or an intermediate CA under them. The only intermediates that are
+    /// known in advance are those of this side's `own_chain`.
+    pub(crate) fn applies_to(
+        &self,
+        authorities: &[CertificateDer<'_>],
+        own_chain: &[CertificateDer<'_>],
+    ) -> bool {
+        let mut known = names_in(authorities);
+        let own = names_in(own_chain);
+        if !own.is_disjoint(&known) {
+            known.extend(own);
+        }
+        self.0.keys().any(|issuer| known.contains(issuer))
     }
 
     /// Whether both are of the same issuers.
@@ -85,4 +93,15 @@ impl RevocationLists {
     pub(crate) fn serials(self) -> Vec<Vec<u8>> {
         self.0.into_values().flatten().collect()
     }
+}
+
+/// The subjects and issuers of the certificates.
+fn names_in(certificates: &[CertificateDer<'_>]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for certificate in certificates {
+        if let Ok((_, parsed)) = X509Certificate::from_der(certificate) {
+            names.extend([parsed.subject().to_string(), parsed.issuer().to_string()]);
+        }
+    }
+    names
 }

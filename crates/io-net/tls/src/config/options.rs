@@ -75,7 +75,7 @@ pub(crate) struct Loaded {
     pub(crate) closes_unchecked: bool,
     /// Whether it dials with [`Unverified`].
     pub(crate) is_unverified: bool,
-    /// Whether a revocation list comes from a trusted CA, or from a CA of this side's own chain.
+    /// Whether a revocation list comes from a CA that this side trusts, directly or as an intermediate.
     pub(crate) knows_list_issuer: bool,
 }
 
@@ -93,9 +93,9 @@ impl Options {
         };
         let revocations = self.files.revoked(contents)?;
         let own = self.files.own(contents)?;
-        let mut known = authorities.iter().chain(own.iter().flat_map(|own| &own.chain));
+        let chain = own.as_ref().map_or(&[][..], |own| &own.chain);
         let knows_list_issuer =
-            self.files.revoked.is_some() && known.any(|it| revocations.is_related_to(it));
+            self.files.revoked.is_some() && revocations.applies_to(&authorities, chain);
         let trust = Arc::new(Trust::new(authorities, revocations, is_list_unusable));
         let accepts = match self.role {
             Role::Server { client_certificates: false } | Role::UnverifiedPeer => {

@@ -28,6 +28,9 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// being copied is complete before that.
 const LIST_FAILURES_MAX: u32 = 3;
 
+const UNKNOWN_ISSUER: &str = "this revocation list has no effect, because no trusted CA issued it\n  \
+    try: use the list of a trusted CA; if an intermediate CA issued this one, add that CA's certificate to the trusted file";
+
 /// The active TLS configuration.
 #[derive(Debug)]
 pub struct Security {
@@ -140,11 +143,7 @@ pub fn check_revocation_lists<'a>(
         }
     }
     match is_effective.into_iter().find(|(_, it)| !it) {
-        Some((path, _)) => Err(Error::content(
-            path,
-            "this revocation list has no effect, because no trusted CA issued it\n  \
-             try: use the list of a trusted CA; if an intermediate CA issued this one, add that CA's certificate to the trusted file",
-        )),
+        Some((path, _)) => Err(Error::content(path, UNKNOWN_ISSUER)),
         None => Ok(()),
     }
 }
@@ -227,6 +226,28 @@ impl Security {
         }
     }
 
+    /// Loads `contents`, in which `part` has changed. The list of an unrelated CA must not replace a working one, because that
+    /// would undo every revocation.
+    fn load_changed(&self, part: FilePart, contents: &FileContents) -> Result<Loaded, Error> {
+        let loaded = self.options.load(contents, false)?;
+        let was_known = self.loaded.borrow().knows_list_issuer;
+        if part == FilePart::Revocations
+            && was_known
+            && !loaded.knows_list_issuer
+            && let Some(path) = &self.options.files.revoked
+            && !self.matches_new_authorities(contents)
+        {
+            return Err(Error::content(path, UNKNOWN_ISSUER));
+        }
+        Ok(loaded)
+    }
+
+    /// Whether the list fits the CA file on disk, which is reloaded after it and may have been replaced at the same time.
+    fn matches_new_authorities(&self, contents: &FileContents) -> bool {
+        let both = self.options.files.read_part(FilePart::Authorities, contents.clone());
+        both.and_then(|it| self.options.load(&it, false)).is_ok_and(|it| it.knows_list_issuer)
+    }
+
     /// Reloads each part by itself. An unusable one keeps its previous contents, so it does not hold back a
     /// revocation. No lock is held while a file is read.
     fn refresh(&self) {
@@ -241,7 +262,7 @@ impl Security {
         for part in FilePart::ALL {
             let reloaded = self.options.files.read_part(part, contents.clone()).and_then(|next| {
                 if next != contents {
-                    loaded = Some(self.options.load(&next, false)?);
+                    loaded = Some(self.load_changed(part, &next)?);
                     contents = next;
                 }
                 Ok(())

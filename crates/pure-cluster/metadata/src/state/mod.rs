@@ -15,6 +15,7 @@ mod rebuilds;
 mod replicas;
 mod risks;
 mod settings;
+mod signing_secret;
 
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::{Keyspace, KeyspaceError};
@@ -160,7 +161,9 @@ impl Metadata {
         let servers = change.may_change_servers().then(|| self.members.servers(self.version()));
         let version = self.versions.cluster();
         let identity = self.identity;
+        let secret_holders = self.secret_holders();
         let outcome = self.apply_if_safe(change);
+        self.discard_exposed_secret(secret_holders);
         invariant!(I237, self.versions.cluster() >= version);
         invariant!(I237, identity.is_none() || self.identity == identity);
         if let Some(before) = servers {

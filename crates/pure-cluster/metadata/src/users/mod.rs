@@ -65,8 +65,8 @@ pub struct Users {
     changes: u64,
     /// The last revision that revoked a permission. At most `revision` (I240).
     restricted: u64,
-    /// The token signing key, replaced whenever authentication is enabled. Backups omit it, so after a restore it is
-    /// empty until the first login.
+    /// The token signing key, replaced whenever authentication is enabled. After a restore or the removal of a member, it
+    /// is empty until the next login.
     secret: Bytes,
     /// The users, by name. Each of their roles exists, or is `root` (I240).
     pub users: BTreeMap<Bytes, User>,
@@ -452,6 +452,16 @@ impl Users {
         }
     }
 
+    pub(crate) const fn has_secret(&self) -> bool {
+        !self.secret.is_empty()
+    }
+
+    /// Invalidates all tokens. The next login creates a new signing key.
+    pub(crate) fn discard_secret(&mut self) {
+        self.forget_secret();
+        self.revision += 1;
+    }
+
     /// Removes the token signing key. A backup must not contain it, because it allows logging in as any user.
     pub fn forget_secret(&mut self) {
         self.secret = Bytes::new();
@@ -459,7 +469,7 @@ impl Users {
 
     fn enable(&mut self, secret: Bytes) -> Result<Effect, UsersError> {
         if self.enabled {
-            // Only users that were restored from a backup have none.
+            // There is none after a restore, or after the removal of a member.
             let restored = self.secret.is_empty();
             if restored {
                 self.secret = secret;

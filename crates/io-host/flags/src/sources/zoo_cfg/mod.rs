@@ -135,7 +135,8 @@ fn translate(
     let is_standalone_enabled =
         keys.remove("standaloneEnabled").is_none_or(|it| it.eq_ignore_ascii_case("true"));
     cfg.is_ensemble = servers.len() > 1 || !servers.is_empty() && !is_standalone_enabled;
-    let mut refusals = cfg.add_tls(&mut keys, has_quorum_tls, given);
+    // Without `server.N` lines there is no peer port to protect, and ZooKeeper ignores `sslQuorum` too.
+    let mut refusals = cfg.add_tls(&mut keys, has_quorum_tls && !servers.is_empty(), given);
     cfg.add_peers(&mut keys, servers, number, given)?;
     cfg.add_listeners(&mut keys, given)?;
     cfg.add_timeouts(&mut keys)?;

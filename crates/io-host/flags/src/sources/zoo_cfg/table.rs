@@ -50,7 +50,7 @@ const RULES: &[Rule] = &[
         Obeyed("SASL is DIGEST-MD5; a JAAS file with Kerberos is refused")),
     rule("sslQuorum ssl.keyStore.* ssl.trustStore.* ssl.clientAuth ssl.protocol ssl.enabledProtocols ssl.ciphersuites \
           ssl.quorum.keyStore.* ssl.quorum.trustStore.* ssl.quorum.clientAuth ssl.quorum.protocol \
-          ssl.quorum.enabledProtocols ssl.quorum.ciphersuites", Obeyed("stores are in PEM or PKCS12; `ssl.clientAuth=want` is refused")),
+          ssl.quorum.enabledProtocols ssl.quorum.ciphersuites", Obeyed("stores are in PEM or PKCS12; `ssl.clientAuth=want` is refused, and so is `need` without `secureClientPort`")),
     rule("audit.enable", Obeyed("the audit log has our format, and goes to stderr")),
     rule("metricsProvider.httpHost metricsProvider.httpPort", Obeyed("most metrics have our names")),
     when("metricsProvider.className", "PrometheusMetricsProvider", Obeyed("")),

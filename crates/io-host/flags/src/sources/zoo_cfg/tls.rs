@@ -119,6 +119,14 @@ impl ZooCfg {
                 Err(why) => refusals.push(why),
             }
         } else {
+            let needs_certificates =
+                keys.get("ssl.clientAuth").is_some_and(|it| it.eq_ignore_ascii_case("need"));
+            if needs_certificates && !given.is_offline {
+                refusals.push(
+                    "ssl.clientAuth=need has no effect without secureClientPort\n  try: add that port, or remove the setting"
+                        .into(),
+                );
+            }
             keys.retain(|key, _| !key.starts_with(CLIENTS.prefix) || key.starts_with(PEERS.prefix));
         }
         refusals

@@ -20,7 +20,7 @@ export TRIMARAN_ENDPOINTS
 TIMEFORMAT='backup: %R s'
 time "$program" --endpoints "${TRIMARAN_ENDPOINTS%%,*}" --keyspace large snapshot save backup.snap > /dev/null 2>&1
 TIMEFORMAT='offline restore: %R s'
-time "$program" snapshot restore backup.snap --data-dir restored > /dev/null 2>&1
+time "$program" recover cluster --bump-revision=0 backup.snap --data-dir restored > /dev/null 2>&1
 
 echo "default, before:"
 "$program" bench put --rate 200 --seconds "$seconds" | grep -i latency

@@ -188,7 +188,7 @@ restore() {
   local n
   for n in "${!pids[@]}"; do destroy "$n"; done
   for n in 1 2 3; do
-    expect ok "" "$1" snapshot restore "$dir/backup" --name "n$n" --data-dir "$dir/n$n" --initial-cluster "$(members)" \
+    expect ok "" "$1" ctl snapshot restore "$dir/backup" --name "n$n" --data-dir "$dir/n$n" --initial-cluster "$(members)" \
       --initial-advertise-peer-urls "http://$host.$n:2380"
   done
 }
@@ -388,7 +388,33 @@ scene_closed() {
   for n in 1 2 3; do stop $n; done
 }
 
-(($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore values closed
+# The number of shards of a keyspace that have keys.
+used_shards() { "$new" shard list "$1" -w json | grep -o '"keys":"[1-9]' | wc -l; }
+
+# fill KEYSPACE: writes keys that start with the delimiter, using the old release's client.
+fill() { for n in $(seq 24); do expect ok OK "$old" --keyspace "$1" put "/$n/total" kept; done; }
+
+# A keyspace keeps the hashing that it was created with, and the old client works with both rules.
+scene_hashing() {
+  found
+  for n in 1 2 3; do restart $n "$new"; done
+  expect ok "" "$new" keyspace create before --shards 2 --partition /
+  go_back 1
+  fill before
+  restart 1 "$new"
+  expect ok "cluster version 3" "$new" upgrade finish
+  expect ok "" "$old" keyspace create after --shards 2 --partition /
+  fill after
+  expect ok "" "$new" keyspace set before --shards 3 --partition /
+  expect ok "" "$old" keyspace set after --shards 3
+  expect ok "" "$new" snapshot save "$dir/backup"
+  expect ok "" "$new" recover keyspace before --from "$dir/backup" --as copy
+  [ "$(used_shards before) $(used_shards copy) $(used_shards after)" = "1 1 3" ] || fail "the hashing has changed"
+  for n in $(seq 24); do expect ok kept "$old" --keyspace after get "/$n/total"; done
+  expect fails "" "$old" snapshot save "$dir/unreadable"
+}
+
+(($#)) || set -- rolling old_leads new_leads emptied moved mixed_founders restore values closed hashing
 for scene in "$@"; do
   dir=$home/$scene
   peer_ports=() more_flags=()

@@ -79,7 +79,7 @@ groups:
           summary: "{{ $labels.job }} has an alarm and refuses writes that need space."
           action: >-
             Run `trimaran status`. If disks are full, free space. If the quota is reached, delete keys and compact, then run
-            `trimaran alarm disarm`.
+            `trimaran ctl alarm disarm`.
           guide: docs/guides/troubleshooting.md
       - alert: TrimaranKeyspaceFull
         expr: sum by (job, keyspace) (trimaran_keyspace_alarms{keyspace!="default"}) > 0

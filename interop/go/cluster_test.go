@@ -41,7 +41,7 @@ func up(t *testing.T, nodes string) *cluster {
 
 // members are the endpoints of all nodes.
 func (c *cluster) members() (endpoints []string) {
-	for _, line := range strings.Split(strings.TrimSpace(c.dev("ps")), "\n")[1:] {
+	for _, line := range strings.Split(strings.TrimSpace(c.dev("list")), "\n")[1:] {
 		endpoints = append(endpoints, strings.Fields(line)[3])
 	}
 	return endpoints
@@ -105,7 +105,7 @@ func must(t *testing.T, err error) {
 // leader is the name of the node that leads.
 func (c *cluster) leader() string {
 	for {
-		for _, line := range strings.Split(strings.TrimSpace(c.dev("ps")), "\n")[1:] {
+		for _, line := range strings.Split(strings.TrimSpace(c.dev("list")), "\n")[1:] {
 			if words := strings.Fields(line); strings.Contains(line, " term ") {
 				return words[0]
 			}

@@ -334,7 +334,10 @@ impl Cluster {
                 .filter(|(flag, _)| FLAGS.iter().any(|it| flag == it))
                 .flat_map(<[_; 2]>::from);
             shell::capture(
-                Command::new(&self.trimaran).args(["snapshot", "restore"]).arg(backup).args(own),
+                Command::new(&self.trimaran)
+                    .args(["recover", "cluster", "--bump-revision=0"])
+                    .arg(backup)
+                    .args(own),
             )?;
         }
         for node in &mut self.nodes {

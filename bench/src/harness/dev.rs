@@ -11,7 +11,7 @@ pub(crate) struct Dev {
     dir: PathBuf,
 }
 
-/// A running node in the output of `dev ps`.
+/// A running node in the output of `dev list`.
 pub(crate) struct DevNode {
     pub(crate) name: String,
     pub(crate) pid: u32,
@@ -32,14 +32,14 @@ impl Dev {
     }
 
     pub(crate) fn nodes(&self) -> Result<Vec<DevNode>> {
-        Ok(self.run("ps")?.lines().filter_map(parse_node).collect())
+        Ok(self.run("list")?.lines().filter_map(parse_node).collect())
     }
 }
 
 impl Drop for Dev {
     fn drop(&mut self) {
         let _ = self.run("stop");
-        let _ = self.run("rm");
+        let _ = self.run("remove");
     }
 }
 

@@ -151,7 +151,7 @@ impl From<client::Error> for Failure {
                 "{text}\n  try: --cacert FILE to verify the server; --cert FILE and --key FILE for a client certificate"
             )),
             client::Error::Unreachable { .. } => Self::connection(format!(
-                "{text}\n  try: --endpoints HOST:PORT with a member that runs. `trimaran dev` starts a local cluster, and `trimaran dev ps` lists its endpoints"
+                "{text}\n  try: --endpoints HOST:PORT with a member that runs. `trimaran dev` starts a local cluster, and `trimaran dev list` lists its endpoints"
             )),
             client::Error::UnknownOutcome { .. } => Self::error(format!(
                 "{text}\n  try: read the key to check the outcome before you retry"
@@ -163,7 +163,7 @@ impl From<client::Error> for Failure {
                 "{text}\n  try: a --resume-file that does not exist yet, to watch from now on"
             )),
             _ if error.has_cause(Cause::KeyspaceNotFound) => Self::error(format!(
-                "{text}\n  try: `trimaran keyspace ls`; only their own APIs serve the keyspaces of ZooKeeper and Consul"
+                "{text}\n  try: `trimaran keyspace list`; only their own APIs serve the keyspaces of ZooKeeper and Consul"
             )),
             client::Error::Scattered => Self::error(format!(
                 "{text}\n  try: a keyspace of one shard, or one created with --partition /"

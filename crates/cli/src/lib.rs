@@ -13,29 +13,38 @@ mod print;
 mod server;
 mod sim;
 
-use args::EtcdutlCommand;
+use args::{
+    CtlCommand, CtlSnapshotCommand, EtcdutlCommand, KeyCommand, RecoverCommand, RootCommand,
+};
 use command::concurrency::lock::guard;
 use command::context::ClientContext;
 use failure::{Failure, FailureText};
 use flags::Program;
+use help::legacy;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
-    if words.first().is_some_and(|word| word == "ctl") {
+    let program = Program::current();
+    let has_ctl = words.first().is_some_and(|word| word == "ctl");
+    if has_ctl {
         words.remove(0);
     }
     if words.first().is_some_and(|word| word == "help") {
         words.remove(0);
         words.push("--help".into());
     }
-    let outcome = match Program::current() {
-        Program::Trimaran => run(&words),
+    let wants_version = words == ["--version"] || words == ["-V"];
+    if (has_ctl && program == Program::Trimaran || program == Program::Etcdctl) && !wants_version {
+        words.insert(0, "ctl".into());
+    }
+    let outcome = match program {
+        Program::Trimaran => run(&legacy::translate(words)),
         Program::ZooKeeperScript => Err(server::replaced_zookeeper_script()),
         Program::Etcd => as_etcd(&words),
-        Program::Etcdctl => client_command(&words),
+        Program::Etcdctl => client_command(&legacy::translate(words)),
         Program::Etcdutl => as_etcdutl(&words),
         Program::Consul => as_consul(&words),
     };
@@ -45,7 +54,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// `server`, `agent`, `proxy`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` have their own parsers, so that the client options do
+/// `server`, `agent`, `proxy`, `dev`, `sim` and `certs` have their own parsers, so that the client options do
 /// not mix with theirs.
 fn run(words: &[OsString]) -> Result<(), Failure> {
     match words.split_first() {
@@ -55,9 +64,7 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
         Some((first, rest)) if first == "dev" => dev::run(rest),
         Some((first, rest)) if first == "sim" => sim::run(rest),
         Some((first, rest)) if first == "certs" => offline::certs::run(rest),
-        Some((first, rest)) if first == "ring" => offline::ring::run(rest),
-        Some((first, rest)) if first == "unsafe-recover" => offline::recover::run(rest),
-        Some((first, rest)) if ["start", "stop", "kill", "ps"].iter().any(|it| first == it) => {
+        Some((first, rest)) if ["start", "stop", "kill"].iter().any(|it| first == it) => {
             let meant = if first == "start" && rest.is_empty() { rest } else { words };
             let meant: String =
                 meant.iter().flat_map(|it| [" ".into(), it.to_string_lossy()]).collect();
@@ -108,7 +115,7 @@ fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
             // etcdutl reads no variables.
             let client = args::ClientArgs { write_out, ..args::ClientArgs::default() };
             let context = ClientContext::resolve(&client, &flags::env::FixedEnv(&[]))?;
-            let command = args::RootCommand::Snapshot(args::SnapshotCommand::File(command));
+            let command = RootCommand::Ctl(CtlCommand::Snapshot(CtlSnapshotCommand::File(command)));
             os::block_on(command::run(&command, &context, command::Stdin::Readable))
         }
         EtcdutlCommand::Defrag { data_dir } => offline::defrag::run(&data_dir),
@@ -126,12 +133,25 @@ fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
 }
 
 fn client_command(words: &[OsString]) -> Result<(), Failure> {
-    let args: args::Root = help::parse(words)?;
+    let mut args: args::Root = help::parse(words)?;
+    // It runs on a rescue machine, where the client's variables may name files that do not exist.
+    if let RootCommand::Recover(RecoverCommand::Quorum(quorum)) = &args.command {
+        let format = print::Format::parse(args.client.write_out.as_deref())?;
+        format.check(&args.command)?;
+        return offline::recover::run(quorum, format);
+    }
     // Before a password is asked for: only the holder needs it.
-    if matches!(&args.command, args::RootCommand::Lock(lock) if !lock.command.is_empty())
+    if let RootCommand::Key(KeyCommand::Lock(lock))
+    | RootCommand::Ctl(CtlCommand::Key(KeyCommand::Lock(lock))) = &args.command
+        && !lock.command.is_empty()
         && !guard::is_guarded()
     {
         return os::block_on(guard::run(words));
+    }
+    if Program::current() == Program::Trimaran
+        && !args.client.has_endpoints(&flags::env::ProcessEnv)
+    {
+        args.client.endpoints.extend(dev::surviving_endpoints());
     }
     let mut context = ClientContext::resolve(&args.client, &flags::env::ProcessEnv)?;
     if Program::current() == Program::Trimaran && command::is_administrative(&args.command) {

@@ -12,7 +12,7 @@ write() {
   local check='' result=refused
   [ "$MODE" = unfenced ] || printf -v check 'value("token") < "%08d"\n' $((TRIMARAN_FENCE + 1))
   printf '%s\nput token "%08d"\nput report "%s"\n\n\n' "$check" "$TRIMARAN_FENCE" "$1" |
-    trimaran txn | grep SUCCESS > /dev/null && result=accepted
+    trimaran ctl txn | grep SUCCESS > /dev/null && result=accepted
   record "$1" $result
   sleep 0.1
 }

@@ -42,7 +42,7 @@ await 2 'eventual read at n3' accepted
 event 'n3 is cut off'
 trimaran dev partition n3 > /dev/null
 await $(($(count 'write at n1' accepted) + 2)) 'write at n1' accepted
-trimaran --command-timeout 60s --endpoints "$n1" user revoke-role ann orders > /dev/null
+trimaran --command-timeout 60s --endpoints "$n1" auth user revoke-role ann orders > /dev/null
 event "ann's role is revoked"
 await 1 'write at n1' refused
 await 1 'eventual read at n3' refused

@@ -85,7 +85,7 @@ def restore_pods(plane: ControlPlane, file: Path) -> None:
     status = json.loads(run(plane.tools / "etcdutl", "snapshot", "status", file, "--write-out=json"))
     check(status["totalKey"] == 10, f"the snapshot has other keys than the pods: {status}")
     plane.api.call("POST", PODS, {"metadata": {"name": "mistake"}, "spec": {"containers": [{"name": "a", "image": "a"}]}})
-    trimaran(plane, "keyspace", "restore", "pods", "--from", file, "--yes")
+    trimaran(plane, "recover", "keyspace", "pods", "--from", file, "--yes")
     wait_for("the pods of the snapshot", lambda: pod_names(plane.api) == saved)
     check_controllers(plane, "after-the-restore")
 
@@ -95,7 +95,7 @@ def restore_all(plane: ControlPlane, file: Path) -> None:
     plane.stop_kubernetes()
     plane.stop_members()
     shutil.rmtree(plane.first.data)
-    plane.first.run(plane.lab.trimaran, "snapshot", "restore", file, "--data-dir", DATA, *BUMP)
+    plane.first.run(plane.lab.trimaran, "recover", "cluster", file, "--data-dir", DATA, *BUMP)
     plane.start_members([plane.first])
     plane.start_kubernetes()
     check(pod_names(plane.api) == saved, "the pods are not those of the backup")

@@ -70,7 +70,7 @@ def dev(lab: Lab, *flags: str) -> Iterator[Target]:
         yield Target(lab, f"{page[1]}/", endpoints[1].split(","))
     finally:
         process.stop()
-        run(lab.trimaran, "dev", "rm", env=env)
+        run(lab.trimaran, "dev", "remove", env=env)
 
 
 @contextlib.contextmanager

@@ -38,7 +38,7 @@ def test(lab: Lab, chromium: Browser) -> None:
         with step("the Consul view appears with the first client"):
             tab.go("consul")
             tab.sees("no Consul data yet")
-            target.cli("service", "ls")
+            target.cli("service", "list")
             for number in range(1, 50):
                 register("web", number, "passing", "200 OK")
             register("web", 50, "warning", "429 Too Many Requests")

@@ -67,13 +67,13 @@ def failover(target: Target, tab: Tab) -> None:
         act(tab, "Kill the leader", f"trimaran dev kill {old}")
         tab.sees("Down", state(old))
         tab.until("another leader", lambda: leader(tab) != old)
-        tab.sees(re.compile(rf"{old}\s+\S+\s+Unreachable"), "table")
+        tab.sees(re.compile(rf"{old}\s+\S+\s+Down"), "table")
         expect(tab.page.locator(".ring text.down")).to_have_count(6)
         expect(tab.page.locator(".ring text.leader")).to_have_count(6)
         expect(tab.role("log", "Announcements")).to_contain_text(f"Failover from {old}")
         tab.go("overview")
         tab.sees("Degraded: no node can be lost", "h1")
-        tab.sees(re.compile(rf"Critical\s+{old} is unreachable.*Try: start it", re.S))
+        tab.sees(re.compile(rf"Critical\s+{old} is down.*Try: start it", re.S))
         tab.go("failovers")
         # On a starved machine, a killed process can take longer to close its sockets than the election timeout.
         incident = tab.page.locator("details", has_text=re.compile(rf"{old} to.*(Disconnected|Silent)")).first

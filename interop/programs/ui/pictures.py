@@ -174,10 +174,10 @@ def enlarge(tab: Tab, nodes: int, shards: int) -> None:
         view = route.fetch().json()
         node, keyspace = view["nodes"][0], view["keyspaces"][0]
         view["nodes"] = [
-            {**node, "name": f"n{it + 1}", "id": f"{it:x}", "zone": "abc"[it % 3], "state": "standby"}
+            {**node, "name": f"n{it + 1}", "id": f"{it:x}", "zone": "abc"[it % 3], "role": "standby"}
             for it in range(nodes)
         ]
-        view["nodes"][-1] |= {"is_up": False, "state": "unreachable"}
+        view["nodes"][-1] |= {"is_up": False, "health": "down"}
         placed = [[(index * 7919 % 997 + step) % nodes for step in range(3)] for index in range(shards)]
         large = [
             {**keyspace["shards"][0], "nodes": it, "voters": it, "leader": it[it[0] == nodes - 1]} for it in placed

@@ -120,7 +120,7 @@ class Scenario:
             shutil.rmtree(node.data)
             flags = [*cluster.restore_flags(node), f"--bump-revision={bump}", "--mark-compacted"]
             run(
-                *node.enter, cluster.new.trimaran, "snapshot", "restore", backup.file, *flags, cwd=cluster.lab.directory
+                *node.enter, cluster.new.trimaran, "ctl", "snapshot", "restore", backup.file, *flags, cwd=cluster.lab.directory
             )
         cluster.start(cluster.new)
         for writer, acknowledged in backup.acknowledged.items():

@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     fn nodes(&self) -> Vec<String> {
-        let table = self.dev(&["ps"]);
+        let table = self.dev(&["list"]);
         let lines = table.lines().skip(1);
         lines.filter_map(|line| line.split_whitespace().nth(3)).map(str::to_owned).collect()
     }
@@ -95,7 +95,7 @@ impl Drop for Cluster {
         }
         self.try_dev(&["stop"]);
         if !std::thread::panicking() {
-            self.try_dev(&["rm"]);
+            self.try_dev(&["remove"]);
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let flags = format!("--with replace-after={GRACE:?} --with quota-backend-bytes=8589934592");
     let dev = Dev::start(setup, "replace", &format!("--direct -n 4 {flags}"))?;
     let mut nodes = dev.nodes()?;
-    let DevNode { name: victim, pid, .. } = nodes.pop().ok_or("`dev ps` lists no node")?;
+    let DevNode { name: victim, pid, .. } = nodes.pop().ok_or("`dev list` lists no node")?;
     let endpoints = nodes.iter().map(|node| node.endpoint.as_str()).collect::<Vec<_>>().join(",");
     client(&dev.trimaran, &endpoints, "keyspace create data --shards 12 --replicas 3")?;
     let load = args.load.over("put --keyspace data --keys 1400000 --val-size 1024 --seconds 40");
@@ -60,7 +60,7 @@ fn wait_until_restored(trimaran: &Path, endpoints: &str, victim: &str) -> Result
     let start = Instant::now();
     while start.elapsed() < TIMEOUT {
         thread::sleep(Duration::from_millis(250));
-        if is_restored(&client(trimaran, endpoints, "shard ls -w json")?, victim)? {
+        if is_restored(&client(trimaran, endpoints, "shard list -w json")?, victim)? {
             return Ok(Instant::now());
         }
     }
@@ -70,7 +70,8 @@ fn wait_until_restored(trimaran: &Path, endpoints: &str, victim: &str) -> Result
 fn is_restored(json: &str, victim: &str) -> Result<bool> {
     let shards: Vec<Value> = serde_json::from_str(json)?;
     let settled = |nodes: &str| !nodes.split(' ').any(|word| word == victim || word == "(moving)");
-    let restored = |shard: &Value| shard.get("nodes").and_then(Value::as_str).is_some_and(settled);
+    let restored =
+        |shard: &Value| shard.get("members").and_then(Value::as_str).is_some_and(settled);
     Ok(!shards.is_empty() && shards.iter().all(restored))
 }
 
@@ -80,7 +81,7 @@ mod tests {
 
     #[test]
     fn shards_are_restored_when_none_is_on_the_victim_or_moving() {
-        let restored = |nodes| is_restored(&format!(r#"[{{"nodes":"{nodes}"}}]"#), "n4").unwrap();
+        let restored = |nodes| is_restored(&format!(r#"[{{"members":"{nodes}"}}]"#), "n4").unwrap();
         assert_eq!(
             ["n1 n2 n3", "n1 n2 n4", "n1 n2 n3 (moving)"].map(restored),
             [true, false, false]

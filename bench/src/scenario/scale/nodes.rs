@@ -31,7 +31,7 @@ pub(super) fn run(
     let skipped = if costs { 0 } else { sizes.len().saturating_sub(1) };
     for (round, &size) in sizes.iter().skip(skipped).enumerate() {
         if round > 0 {
-            cluster.client(&format!("keyspace rm {KEYSPACE} --force"))?;
+            cluster.client(&format!("keyspace remove {KEYSPACE} --yes"))?;
         }
         cluster.grow_to(size)?;
         leader = metadata_leader(&cluster)?.or(leader);

@@ -33,14 +33,14 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let nodes = dev.nodes()?;
     let any = &nodes.first().ok_or("no node runs")?.endpoint;
     cluster::client(&dev.trimaran, any, &format!("keyspace create {KEYSPACE} --shards 1"))?;
-    let shards = cluster::client(&dev.trimaran, any, &format!("shard ls {KEYSPACE} -w json"))?;
+    let shards = cluster::client(&dev.trimaran, any, &format!("shard list {KEYSPACE} -w json"))?;
     let is_in = |field: &str, name: &str| {
         let value = shards.split(&format!("\"{field}\":\"")).nth(1);
         value.and_then(|it| it.split('"').next()).is_some_and(|it| it.contains(name))
     };
     let member = |role| {
         let node =
-            nodes.iter().find(|it| (is_in("nodes", &it.name), is_in("leader", &it.name)) == role);
+            nodes.iter().find(|it| (is_in("members", &it.name), is_in("leader", &it.name)) == role);
         node.map(|it| &*it.endpoint).ok_or_else(|| format!("no such member in {shards}"))
     };
     let leader = member((true, true))?;

@@ -1,6 +1,5 @@
 //! Defines the arguments of the commands that use Consul's API: `service`, and `import` of an export.
 
-use super::snapshot::RestoreArgs;
 use clap::{Args, Subcommand};
 use flags::duration;
 use std::time::Duration;
@@ -26,8 +25,7 @@ pub(crate) struct ServiceArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum ServiceCommand {
     /// List all services, and count their instances by health
-    #[command(alias = "list")]
-    Ls,
+    List,
     /// List the instances of a service, with their addresses and health
     Show {
         /// Name of the service
@@ -89,18 +87,6 @@ pub(crate) struct RegisterArgs {
     /// Remove the instance when its check has been critical for this long [default: never]
     #[arg(long, value_name = "TIME", requires = "check", value_parser = duration::parse)]
     pub(crate) deregister_after: Option<Duration>,
-}
-
-/// `import`.
-#[derive(Args, Debug)]
-pub(crate) struct ImportArgs {
-    #[command(flatten)]
-    pub(crate) restore: RestoreArgs,
-    /// For Consul's export: replace keys that exist with another value or other flags
-    #[arg(long)]
-    pub(crate) overwrite: bool,
-    #[command(flatten)]
-    pub(crate) token: TokenArgs,
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {

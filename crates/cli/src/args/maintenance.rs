@@ -1,4 +1,4 @@
-//! Defines the arguments of the membership, maintenance and benchmark commands.
+//! Defines the arguments of the maintenance and benchmark commands.
 
 use clap::{Args, Subcommand, value_parser};
 use flags::value;
@@ -83,74 +83,6 @@ pub(crate) struct DefragArgs {
     /// Use all members of the cluster instead of --endpoints
     #[arg(long)]
     pub(crate) cluster: bool,
-}
-
-/// `member`.
-#[derive(Subcommand, Debug)]
-pub(crate) enum MemberCommand {
-    /// List all members
-    #[command(alias = "ls")]
-    List(MemberListArgs),
-    /// Add a member to the cluster
-    ///
-    /// Start the new member afterwards. `trimaran server --join` does both steps.
-    Add(MemberAddArgs),
-    /// Remove a member from the cluster permanently
-    ///
-    /// MEMBER is a name or a hexadecimal ID. A member that holds shards is drained first; `trimaran node undrain`
-    /// cancels the removal. An unreachable member is not drained.
-    Remove(MemberArgs),
-    /// Change the peer URLs of a member
-    ///
-    /// MEMBER is a name or a hexadecimal ID.
-    Update(MemberUpdateArgs),
-    /// Promote a learner to a voting member
-    ///
-    /// MEMBER is a name or a hexadecimal ID.
-    Promote(MemberArgs),
-}
-
-/// `member list`.
-#[derive(Args, Debug)]
-pub(crate) struct MemberListArgs {
-    #[command(flatten)]
-    pub(crate) ignored: Ignored,
-    /// linearizable (l), or eventual (s), which needs no quorum
-    #[arg(long, default_value = "l", value_name = "LEVEL")]
-    pub(crate) consistency: String,
-}
-
-/// `member add`.
-#[derive(Args, Debug)]
-pub(crate) struct MemberAddArgs {
-    #[arg(hide = true, value_name = "NAME")]
-    pub(crate) words: Vec<String>,
-    /// Peer URLs of the new member
-    #[arg(long, value_name = "URL,…", value_delimiter = ',', overrides_with = "peer_urls")]
-    pub(crate) peer_urls: Vec<String>,
-    /// Add it as a learner, which replicates data but does not vote
-    #[arg(long)]
-    pub(crate) learner: bool,
-    /// Admit a node that has asked to join, even while a voter is down
-    #[arg(long)]
-    pub(crate) waiting: bool,
-}
-
-/// `member remove`, `member promote` and `move-leader`.
-#[derive(Args, Debug)]
-pub(crate) struct MemberArgs {
-    #[arg(hide = true, value_name = "MEMBER")]
-    pub(crate) words: Vec<String>,
-}
-
-/// `member update`.
-#[derive(Args, Debug)]
-pub(crate) struct MemberUpdateArgs {
-    #[arg(hide = true, value_name = "MEMBER")]
-    pub(crate) words: Vec<String>,
-    /// New peer URLs of the member
-    #[arg(long, value_name = "URL,…", value_delimiter = ',', overrides_with = "peer_urls")]
-    pub(crate) peer_urls: Vec<String>,
 }
 
 /// Arguments that etcdctl accepts and ignores.
@@ -245,7 +177,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) seconds: u64,
     /// Size of each value
-    #[arg(long, value_name = "BYTES", default_value_t = 256)]
+    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = value::size::<usize>)]
     pub(crate) val_size: usize,
     /// Number of distinct keys, named bench/0000000000 and so on
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = value_parser!(u64).range(1..=10_000_000_000))]

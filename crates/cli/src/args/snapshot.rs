@@ -1,8 +1,10 @@
-//! Defines the arguments of `snapshot`, as in etcdctl and etcdutl.
+//! Defines the arguments of `snapshot`, and of the commands that create a data directory from a file.
 
+use super::consul::TokenArgs;
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 use flags::KeyArgs;
 use flags::{duration, value};
+use offline::RevisionBump;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,20 +18,24 @@ pub(crate) enum SnapshotCommand {
     ///
     /// A backup is deleted only after a newer one has been verified. A failed one is reported and retried.
     Schedule(ScheduleArgs),
-    #[command(flatten)]
-    File(BackupFileCommand),
-}
-
-/// The subcommands of `snapshot` that need no cluster.
-#[derive(Subcommand, Debug)]
-pub(crate) enum BackupFileCommand {
     /// Verify a backup, ours or etcd's, and show its contents
     Status(FileArgs),
-    /// Create the data directory of a new cluster's member from a backup, ours or etcd's
+    /// Create a member's data directory from etcd's snapshot, or the directory of a stopped etcd or ZooKeeper
     ///
-    /// Restore each member from the same file, with its own --name, --initial-advertise-peer-urls and --data-dir. Then
-    /// start it with the same flags.
-    Restore(Box<RestoreArgs>),
+    /// Of etcd, history, revisions, leases, users and roles are kept. Of ZooKeeper, the znodes are kept with their ACLs and
+    /// Stats, but no sessions and ephemeral znodes. The result is read back, and FILE is not changed. Import each
+    /// member from the same source, then start it with the same flags.
+    ///
+    /// If FILE is the JSON of `consul kv export`, or `-` for stdin, its keys and their flags go into the running cluster at
+    /// --endpoints instead. They are read back, and no key is replaced without --overwrite.
+    Import(Box<ImportArgs>),
+    /// Write the files from which a ZooKeeper starts, to go back to it
+    ///
+    /// The znodes are kept with their ACLs and Stats, but no sessions and ephemeral znodes. Zxids go on in a later epoch.
+    /// The result is read back, and SOURCE is not changed. Every member of an ensemble needs an export with the same hash.
+    ///
+    /// The files that were imported are moved into a subdirectory. Any other files of ZooKeeper are refused.
+    Export(ExportArgs),
 }
 
 /// The format of a backup.
@@ -117,7 +123,7 @@ pub(crate) struct ExportArgs {
     pub(crate) keys: KeyArgs,
 }
 
-/// `snapshot restore` and `import`.
+/// `recover cluster` and `import`.
 #[derive(Args, Default, Debug)]
 pub(crate) struct RestoreArgs {
     #[arg(hide = true, value_name = "FILE")]
@@ -138,7 +144,7 @@ pub(crate) struct RestoreArgs {
     /// Token that distinguishes clusters restored from the same file [default: etcd-cluster]
     #[arg(long, value_name = "TEXT")]
     pub(crate) initial_cluster_token: Option<String>,
-    /// Peer URLs of this member [default: http://localhost:2380]
+    /// Peer URLs of this member [default: its entry in --initial-cluster, or http://localhost:2380]
     #[arg(long, value_name = "URL,…")]
     pub(crate) initial_advertise_peer_urls: Option<String>,
     /// Consensus protocol: raft, paxos or zab [default: raft]
@@ -153,11 +159,11 @@ pub(crate) struct RestoreArgs {
     /// Restore the backup of an encrypted cluster without a master key
     #[arg(long)]
     pub(crate) allow_plaintext: bool,
-    /// Add this much to the revision, so that it exceeds every one that clients have seen; needs --mark-compacted
-    #[arg(long, value_name = "REVISIONS", default_value = "0", hide_default_value = true, value_parser = value_parser!(u64).range(..1 << 61))]
-    pub(crate) bump_revision: u64,
-    /// Discard the history, so that watchers learn that they must read again; needs --bump-revision
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
+    /// Raise revisions by NUMBER, or to:NUMBER, and discard the history, so that no revision repeats; 0 keeps both [default for `recover cluster`: a safe value from the clock; otherwise 0]
+    #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
+    pub(crate) bump_revision: Option<RevisionBump>,
+    /// etcd's tools require this with --bump-revision, which always discards the history.
+    #[arg(long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
     pub(crate) mark_compacted: Option<bool>,
     /// Accept a file of etcd without a valid SHA-256, such as a copy of its member/snap/db; ignore ZooKeeper's digest
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
@@ -172,4 +178,26 @@ pub(crate) struct RestoreArgs {
     /// Refused: the log is always in the data directory.
     #[arg(long, hide = true)]
     pub(crate) wal_dir: Option<String>,
+}
+
+/// `snapshot import`.
+#[derive(Args, Debug)]
+pub(crate) struct ImportArgs {
+    #[command(flatten)]
+    pub(crate) restore: RestoreArgs,
+    /// For Consul's export: replace keys that exist with another value or other flags
+    #[arg(long)]
+    pub(crate) overwrite: bool,
+    #[command(flatten)]
+    pub(crate) token: TokenArgs,
+}
+
+/// Parses `NUMBER` or `to:NUMBER`.
+pub(super) fn revision_bump(text: &str) -> Result<RevisionBump, &'static str> {
+    let number = |text: &str| text.parse().ok().filter(|it| *it < 1 << 61);
+    let bump = match text.strip_prefix("to:") {
+        Some(floor) => number(floor).filter(|it| *it > 0).map(RevisionBump::To),
+        None => number(text).map(RevisionBump::By),
+    };
+    bump.ok_or("expected a number below 2^61, or to:NUMBER")
 }

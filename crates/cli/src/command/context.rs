@@ -10,7 +10,7 @@ use crate::print::{Format, Printer};
 use client::own::ListKeyspacesRequest;
 use client::wire::{Member, MemberListRequest};
 use client::{Builder, Call, Client, Policy, Timeouts, Transport};
-use flags::env::{Environment, resolve_option};
+use flags::env::Environment;
 use prost::Message;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -139,10 +139,7 @@ impl ClientContext {
         reads_once: bool,
     ) {
         let options = ClientOptions::resolve(args, environment);
-        let has_chosen = !args.endpoints.is_empty()
-            || resolve_option(None, "endpoints", "ETCDCTL_", environment).is_some()
-            || options.given("discovery-srv").is_some()
-            || options.given("cert").is_some();
+        let has_chosen = args.has_endpoints(environment) || options.given("cert").is_some();
         self.socket_search = if self.has_user() {
             SocketSearch::Never
         } else if has_chosen {

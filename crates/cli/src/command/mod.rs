@@ -14,7 +14,8 @@ mod snapshot;
 mod users;
 
 use crate::args::{
-    EndpointCommand, KeyspaceCommand, MemberCommand, Root, RootCommand, SnapshotCommand,
+    AuthCommand, CtlCommand, CtlMemberCommand, CtlSnapshotCommand, EndpointCommand, KeyCommand,
+    KeyspaceCommand, MemberCommand, RecoverCommand, Root, RootCommand, SnapshotCommand,
 };
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -36,20 +37,31 @@ pub(crate) enum Stdin {
 pub(crate) fn is_administrative(command: &RootCommand) -> bool {
     match command {
         RootCommand::Doctor(args) => args.data_dir.is_none() && args.start_line.is_empty(),
-        // It is a probe of the port itself.
-        RootCommand::Endpoint(args) => !matches!(args.command, EndpointCommand::Health),
-        RootCommand::Snapshot(command) => !matches!(command, SnapshotCommand::File(_)),
-        RootCommand::Alarm(_)
-        | RootCommand::MoveLeader(_)
-        | RootCommand::Defrag(_)
+        RootCommand::Snapshot(command) => {
+            matches!(command, SnapshotCommand::Save(_) | SnapshotCommand::Schedule(_))
+        }
+        RootCommand::Recover(command) => {
+            matches!(command, RecoverCommand::Keyspace(_) | RecoverCommand::Shards(_))
+        }
+        // `endpoint health` probes the port itself.
+        RootCommand::Ctl(CtlCommand::Endpoint(args)) => {
+            !matches!(args.command, EndpointCommand::Health)
+        }
+        RootCommand::Ctl(
+            CtlCommand::Snapshot(CtlSnapshotCommand::Save(_))
+            | CtlCommand::Alarm(_)
+            | CtlCommand::MoveLeader(_)
+            | CtlCommand::Defrag(_)
+            | CtlCommand::Member(_)
+            | CtlCommand::Auth(_)
+            | CtlCommand::User(_)
+            | CtlCommand::Role(_),
+        )
         | RootCommand::Status(_)
         | RootCommand::Member(_)
         | RootCommand::Auth(_)
-        | RootCommand::User(_)
-        | RootCommand::Role(_)
         | RootCommand::Keyspace(_)
         | RootCommand::Events(_)
-        | RootCommand::Node(_)
         | RootCommand::Shard(_)
         | RootCommand::Upgrade(_)
         | RootCommand::Encryption(_) => true,
@@ -63,8 +75,12 @@ pub(crate) const fn reads_once(command: &RootCommand) -> bool {
         RootCommand::Status(args) => !args.wait,
         RootCommand::Doctor(_)
         | RootCommand::Snapshot(SnapshotCommand::Save(_))
-        | RootCommand::Member(MemberCommand::List(_))
-        | RootCommand::Keyspace(KeyspaceCommand::Ls) => true,
+        | RootCommand::Member(MemberCommand::List)
+        | RootCommand::Keyspace(KeyspaceCommand::List)
+        | RootCommand::Ctl(
+            CtlCommand::Snapshot(CtlSnapshotCommand::Save(_))
+            | CtlCommand::Member(CtlMemberCommand::List(_)),
+        ) => true,
         _ => false,
     }
 }
@@ -92,63 +108,84 @@ async fn dispatch(
     stdin: Stdin,
 ) -> Result<(), Failure> {
     match command {
-        RootCommand::Put(args) => kv::put::run(args, context, stdin).await,
-        RootCommand::Get(args) => kv::get::run(args, context).await,
-        RootCommand::Del(args) => kv::del::run(args, context).await,
-        RootCommand::Revert(args) => kv::revert::run(args, context).await,
-        RootCommand::Watch(args) => kv::watch::run(args, context, stdin).await,
-        RootCommand::Txn(args) => kv::txn::run(args, context, stdin).await,
-        RootCommand::Lease(command) => kv::lease::run(command, context).await,
-        RootCommand::Lock(args) => concurrency::lock::run(args, context).await,
-        RootCommand::Elect(args) => concurrency::elect::run(args, context).await,
+        RootCommand::Key(command) => key(command, context, stdin).await,
         RootCommand::Service(args) => consul::service::run(args, context).await,
-        RootCommand::Compaction(args) => kv::compaction::run(args, context).await,
-        RootCommand::Alarm(command) => cluster::maintenance::alarm(command, context).await,
-        RootCommand::MoveLeader(args) => cluster::maintenance::move_leader(args, context).await,
-        RootCommand::Defrag(args) => cluster::maintenance::defrag(args, context).await,
         RootCommand::Status(args) => cluster::status::run(args, context).await,
         RootCommand::Doctor(args) => doctor::run(args, context).await,
-        RootCommand::Endpoint(args) => cluster::endpoint::run(args, context).await,
-        RootCommand::Member(command) => cluster::member::run(command, context).await,
-        RootCommand::Auth(command) => users::auth(command, context).await,
-        RootCommand::User(command) => users::user(command, context).await,
-        RootCommand::Role(command) => users::role(command, context).await,
-        RootCommand::Keyspace(command) => keyspace::run(command, context).await,
         RootCommand::Events(args) => cluster::events::run(args, context).await,
-        RootCommand::Node(command) => keyspace::node(command, context).await,
+        RootCommand::Member(command) => cluster::member::run(command, context).await,
+        RootCommand::Keyspace(command) => keyspace::run(command, context).await,
         RootCommand::Shard(command) => keyspace::shard(command, context).await,
         RootCommand::Upgrade(command) => cluster::upgrade::run(command, context).await,
-        RootCommand::Encryption(command) => cluster::encryption::run(command, context).await,
         RootCommand::Snapshot(command) => snapshot::run(command, context).await,
-        RootCommand::Import(args) => match consul::import::source(args)? {
-            Some(export) => consul::import::run(export, args, context).await,
-            None => snapshot::restore::run(Purpose::Import, &args.restore, context),
-        },
-        RootCommand::Export(args) => snapshot::export::run(args),
-        RootCommand::Check(command) => load::check::run(command, context).await,
+        RootCommand::Recover(command) => recover(command, context).await,
+        RootCommand::Auth(AuthCommand::Switch(command)) => users::auth(command, context).await,
+        RootCommand::Auth(AuthCommand::Open) => users::open(context).await,
+        RootCommand::Auth(AuthCommand::User(command)) => users::user(command, context).await,
+        RootCommand::Auth(AuthCommand::Role(command)) => users::role(command, context).await,
+        RootCommand::Encryption(command) => cluster::encryption::run(command, context).await,
         RootCommand::Bench(command) => load::bench::run(command, context).await,
-        RootCommand::Version(_) => write(Program::current().version()),
-        RootCommand::Completion(args) => {
-            let name = if Program::current() == Program::Etcdctl { "etcdctl" } else { "trimaran" };
-            write(help::completion::<Root>(args.shell, name))
-        }
-        RootCommand::Options(_) => write(help::options::<Root>()),
-        RootCommand::MakeMirror(_) => Err(Failure::unsupported(
-            "make-mirror",
-            "etcd's own etcdctl, or `trimaran snapshot save` for one copy",
-        )),
-        RootCommand::Downgrade(_) => {
-            Err(Failure::unsupported("downgrade", "trimaran upgrade --help"))
-        }
+        RootCommand::Ctl(command) => ctl(command, context, stdin).await,
         RootCommand::Server(_)
         | RootCommand::Agent(_)
         | RootCommand::Proxy(_)
         | RootCommand::Dev(_)
         | RootCommand::Sim(_)
-        | RootCommand::Certs(_)
-        | RootCommand::Ring(_)
-        | RootCommand::UnsafeRecover(_) => Err(Failure::arguments(
+        | RootCommand::Certs(_) => Err(Failure::arguments(
             "this command takes no client options, and its full name must be the first argument",
         )),
+    }
+}
+
+async fn key(command: &KeyCommand, context: &ClientContext, stdin: Stdin) -> Result<(), Failure> {
+    match command {
+        KeyCommand::Put(args) => kv::put::run(args, context, stdin).await,
+        KeyCommand::Get(args) => kv::get::run(args, context).await,
+        KeyCommand::Del(args) => kv::del::run(args, context).await,
+        KeyCommand::Watch(args) => kv::watch::run(args, context, stdin).await,
+        KeyCommand::Lock(args) => concurrency::lock::run(args, context).await,
+    }
+}
+
+async fn recover(command: &RecoverCommand, context: &ClientContext) -> Result<(), Failure> {
+    match command {
+        RecoverCommand::Keys(args) => kv::revert::run(args, context).await,
+        RecoverCommand::Keyspace(args) => keyspace::restore::run(args, context).await,
+        RecoverCommand::Shards(args) => keyspace::recover::run(args, context).await,
+        RecoverCommand::Quorum(args) => crate::offline::recover::run(args, context.format),
+        RecoverCommand::Cluster(args) => snapshot::restore::run(Purpose::Recover, args, context),
+    }
+}
+
+async fn ctl(command: &CtlCommand, context: &ClientContext, stdin: Stdin) -> Result<(), Failure> {
+    match command {
+        CtlCommand::Key(command) => key(command, context, stdin).await,
+        CtlCommand::Txn(args) => kv::txn::run(args, context, stdin).await,
+        CtlCommand::Lease(command) => kv::lease::run(command, context).await,
+        CtlCommand::Elect(args) => concurrency::elect::run(args, context).await,
+        CtlCommand::Compaction(args) => kv::compaction::run(args, context).await,
+        CtlCommand::Alarm(command) => cluster::maintenance::alarm(command, context).await,
+        CtlCommand::MoveLeader(args) => cluster::maintenance::move_leader(args, context).await,
+        CtlCommand::Defrag(args) => cluster::maintenance::defrag(args, context).await,
+        CtlCommand::Endpoint(args) => cluster::endpoint::run(args, context).await,
+        CtlCommand::Member(command) => cluster::member::run_ctl(command, context).await,
+        CtlCommand::Auth(command) => users::auth(command, context).await,
+        CtlCommand::User(command) => users::user(command, context).await,
+        CtlCommand::Role(command) => users::role(command, context).await,
+        CtlCommand::Snapshot(command) => snapshot::run_ctl(command, context).await,
+        CtlCommand::Check(command) => load::check::run(command, context).await,
+        CtlCommand::Version(_) => write(Program::current().version()),
+        CtlCommand::Completion(args) if Program::current() == Program::Etcdctl => {
+            write(help::etcdctl_completion(args.shell))
+        }
+        CtlCommand::Completion(args) => write(help::completion::<Root>(args.shell, "trimaran")),
+        CtlCommand::Options(_) => write(help::options::<Root>()),
+        CtlCommand::MakeMirror(_) => Err(Failure::unsupported(
+            "make-mirror",
+            "etcd's own etcdctl, or `trimaran snapshot save` for one copy",
+        )),
+        CtlCommand::Downgrade(_) => {
+            Err(Failure::unsupported("downgrade", "trimaran upgrade --help"))
+        }
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::args::{
-    AuthCommand, GrantPermissionArgs, RevokePermissionArgs, RoleCommand, UserAddArgs, UserCommand,
-    UserGetArgs,
+    AuthSwitchCommand, GrantPermissionArgs, RevokePermissionArgs, RoleCommand, UserAddArgs,
+    UserCommand, UserGetArgs,
 };
 use crate::command::cluster::shards::cluster_status;
 use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
@@ -28,10 +28,20 @@ use std::ffi::OsString;
 
 const ROOT: &str = "root";
 
-pub(super) async fn auth(command: &AuthCommand, context: &ClientContext) -> Result<(), Failure> {
+pub(super) async fn open(context: &ClientContext) -> Result<(), Failure> {
+    context.client.send(OpenClusterRequest {}).await?;
+    write(
+        "The cluster is open while authentication is disabled: anybody can then save or delete any keyspace, whatever its ACLs\n",
+    )
+}
+
+pub(super) async fn auth(
+    command: &AuthSwitchCommand,
+    context: &ClientContext,
+) -> Result<(), Failure> {
     let client = &context.client;
     match command {
-        AuthCommand::Enable => {
+        AuthSwitchCommand::Enable => {
             // Afterwards this needs a user. etcd has no such status.
             let status = cluster_status(context).await.ok();
             loop {
@@ -54,17 +64,11 @@ pub(super) async fn auth(command: &AuthCommand, context: &ClientContext) -> Resu
             }
             write("Authentication Enabled\n")
         }
-        AuthCommand::Disable => {
+        AuthSwitchCommand::Disable => {
             client.send(AuthDisableRequest {}).await?;
             write("Authentication Disabled\n")
         }
-        AuthCommand::Open => {
-            client.send(OpenClusterRequest {}).await?;
-            write(
-                "The cluster is open while authentication is disabled: anybody can then save or delete any keyspace, whatever its ACLs\n",
-            )
-        }
-        AuthCommand::Status => {
+        AuthSwitchCommand::Status => {
             let response = client.send(AuthStatusRequest {}).await?;
             let format = context.format.lines()?;
             let mut text = print::status(format, &response);
@@ -106,7 +110,7 @@ pub(super) async fn user(command: &UserCommand, context: &ClientContext) -> Resu
             let response = client.send(AuthUserListRequest {}).await?;
             write(print::users(context.format.lines()?, &response))
         }
-        UserCommand::Delete(args) => {
+        UserCommand::Delete(args) | UserCommand::Remove(args) => {
             let name = one(&args.words, "user delete command requires user name as its argument")?;
             let header = client.send(AuthUserDeleteRequest { name: name.clone() }).await?.header;
             done(context, header, format!("User {name} deleted"))
@@ -203,7 +207,7 @@ pub(super) async fn role(command: &RoleCommand, context: &ClientContext) -> Resu
             let response = client.send(AuthRoleListRequest {}).await?;
             write(print::roles(context.printer()?, &response))
         }
-        RoleCommand::Delete(args) => {
+        RoleCommand::Delete(args) | RoleCommand::Remove(args) => {
             let role = one(&args.words, "role delete command requires role name as its argument")?;
             let header = client.send(AuthRoleDeleteRequest { role: role.clone() }).await?.header;
             done(context, header, format!("Role {role} deleted"))

@@ -1,4 +1,4 @@
-//! Implements `ps`, `kill`, `start`, `pause` and `resume`, for the prompt and for other terminals.
+//! Implements `list`, `kill`, `start`, `restart`, `pause` and `resume`, for the prompt and for other terminals.
 
 use super::banner;
 use super::cluster::node::{CLIENT, DevNode};
@@ -23,8 +23,17 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the kernel may take to end a process.
 const END: Duration = Duration::from_secs(30);
 
+/// Replaces `leader` with the name of the node that leads `default`.
+pub(super) async fn resolve_name(home: &ClusterDir, name: &str) -> Result<String, Failure> {
+    if name != "leader" {
+        return Ok(name.to_owned());
+    }
+    let leader = current_leader(&home.load_existing()?).await;
+    leader.map(|it| it.name).ok_or_else(|| Failure::error("the cluster has no leader"))
+}
+
 /// Shows the nodes.
-pub(super) async fn ps(home: &ClusterDir) -> Result<(), Failure> {
+pub(super) async fn list(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let leader = current_leader(&state).await;
     let removed = removed(&state).await;
@@ -44,12 +53,7 @@ pub(super) async fn pause(home: &ClusterDir, name: &str) -> Result<(), Failure> 
 async fn lose(home: &ClusterDir, name: &str, signal: Signal, done: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let before = current_leader(&state).await;
-    let name = match (name, &before) {
-        ("leader", Some(leader)) => leader.name.clone(),
-        ("leader", None) => return Err(Failure::error("the cluster has no leader")),
-        _ => name.to_owned(),
-    };
-    let process = alive(home, &state, &name)?;
+    let process = alive(home, &state, name)?;
     let led = before.as_ref().is_some_and(|leader| leader.name == name);
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
@@ -99,8 +103,12 @@ pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
 
 /// Starts a node that is down and waits until it serves, if it can.
 pub(super) async fn start(home: &ClusterDir, name: &str) -> Result<(), Failure> {
+    start_node(home, name, Origin::Start).await
+}
+
+async fn start_node(home: &ClusterDir, name: &str, origin: Origin) -> Result<(), Failure> {
     let begun = Instant::now();
-    let (state, member) = start_process(home, name)?;
+    let (state, member) = start_process(home, name, origin)?;
     // Even a node that cannot serve must listen before it is called started.
     while member.alive().is_some() && TcpStream::connect(member.node.client()).await.is_err() {
         sleep(Duration::from_millis(2)).await;
@@ -115,7 +123,37 @@ pub(super) async fn start(home: &ClusterDir, name: &str) -> Result<(), Failure> 
     write(format!("{} {name} serves\n", stamp(begun.elapsed())))
 }
 
-fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember), Failure> {
+/// Stops a node gracefully if it runs, and starts it again.
+pub(super) async fn restart(home: &ClusterDir, name: &str) -> Result<(), Failure> {
+    let Some(process) = home.load_existing()?.member(name)?.alive() else {
+        return start(home, name).await;
+    };
+    let state = home.load_existing()?;
+    let others = running(&state).iter().filter(|it| it.name != name).count();
+    if others < majority(state.nodes.len()) {
+        write(format!("the cluster has no quorum until {name} is back\n"))?;
+    }
+    process.signal(Signal::TERM);
+    // A paused node handles the signal only once it resumes.
+    process.signal(Signal::CONT);
+    process.wait_gone(END);
+    write(format!("{name} stopped\n"))?;
+    start_node(home, name, Origin::Restart).await
+}
+
+/// Why a node is started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Start,
+    /// It has just been stopped, and may have been the last running node.
+    Restart,
+}
+
+fn start_process(
+    home: &ClusterDir,
+    name: &str,
+    origin: Origin,
+) -> Result<(DevState, DevMember), Failure> {
     let lock = home.lock()?;
     let mut state = home.load_existing()?;
     let member = state.member(name)?.clone();
@@ -125,7 +163,7 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
             _ => format!("{name} is already running"),
         }));
     }
-    if state.is_stopped() {
+    if state.is_stopped() && origin == Origin::Start {
         return Err(Failure::error(format!(
             "the cluster is stopped\n  try: `{}` starts all nodes",
             home.command("-d")

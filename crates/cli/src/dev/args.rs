@@ -50,12 +50,21 @@ pub(crate) struct DevArgs {
 #[derive(Subcommand, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum DevCommand {
     /// List the nodes
-    #[command(alias = "status")]
-    Ps,
+    List,
     /// Stop all nodes and keep their data
     Stop,
     /// Delete the data and logs of a stopped cluster
-    Rm,
+    Remove,
+    /// Show the last lines of the nodes' logs
+    Logs {
+        /// Name of a node, such as n1, or `leader` [default: all nodes]
+        node: Option<String>,
+        /// Keep printing new lines
+        #[arg(short, long)]
+        follow: bool,
+    },
+    /// Create the keyspace `demo` with 12 shards, fill it, and show where the shards are
+    Demo,
     /// Kill a node (SIGKILL) and measure how long writes are unavailable
     Kill {
         /// Name of the node, such as n1, or `leader`
@@ -63,7 +72,12 @@ pub(crate) enum DevCommand {
     },
     /// Start a node that is down; `trimaran dev` starts a stopped cluster
     Start {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
+        node: String,
+    },
+    /// Stop a node gracefully (SIGTERM), and start it again
+    Restart {
+        /// Name of the node, such as n1, or `leader`
         node: String,
     },
     /// Pause a node (SIGSTOP) and measure how long writes are unavailable
@@ -73,12 +87,12 @@ pub(crate) enum DevCommand {
     },
     /// Resume a paused node (SIGCONT)
     Resume {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
         node: String,
     },
     /// Delay everything that a node receives, from clients and from other nodes
     Slow {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
         node: String,
         /// The delay, such as 50ms; 0ms ends it
         delay: String,
@@ -93,7 +107,7 @@ pub(crate) enum DevCommand {
     Heal,
     /// Send a client command to one node only
     On {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
         node: String,
         /// The command and its arguments
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
@@ -106,7 +120,7 @@ pub(crate) enum DevCommand {
     Join,
     /// Remove a node from the cluster and delete its data
     Leave {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
         node: String,
     },
 }

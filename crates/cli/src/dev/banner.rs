@@ -46,7 +46,7 @@ pub(super) fn ready(
          Logs       {}\n  \
          Loopback only, {}: for development.   {}\n",
         short(&home.dir),
-        home.command("rm"),
+        home.command("remove"),
         short(&log),
         if state.secure { "TLS, users, encrypted files" } else { "no TLS, no auth" },
         if detached {

@@ -13,9 +13,12 @@ mod prompt;
 mod stop;
 mod up;
 
+use crate::command::context::CURRENT_KEYSPACES;
 use crate::failure::Failure;
 use crate::help;
+use crate::output::write;
 use args::{DevArgs, DevCommand};
+use cluster::logs;
 use cluster::state::ClusterDir;
 use futures_util::FutureExt;
 use network::commands::{heal, partition, slow};
@@ -32,27 +35,77 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let Some(command) = &args.command else {
         return up::run(&args, &home, &runtime);
     };
-    runtime.block_on(run_command(command, home).boxed_local())
+    runtime.block_on(run_command(command, &home).boxed_local())
 }
 
-async fn run_command(command: &DevCommand, home: ClusterDir) -> Result<(), Failure> {
+async fn run_command(command: &DevCommand, home: &ClusterDir) -> Result<(), Failure> {
+    let name = async |node: &str| actions::resolve_name(home, node).await;
     match command {
-        DevCommand::Ps => actions::ps(&home).await,
-        DevCommand::Stop => stop::from_elsewhere(&home),
-        DevCommand::Rm => stop::remove(&home),
-        DevCommand::Kill { node } => actions::kill(&home, node).await,
-        DevCommand::Start { node } => actions::start(&home, node).await,
-        DevCommand::Pause { node } => actions::pause(&home, node).await,
-        DevCommand::Resume { node } => actions::resume(&home, node).await,
-        DevCommand::Slow { node, delay } => slow(&home, node, delay).await,
-        DevCommand::Partition { sides } => partition(&home, &sides.join(" ")).await,
-        DevCommand::Heal => heal(&home).await,
+        DevCommand::List => actions::list(home).await,
+        DevCommand::Stop => stop::from_elsewhere(home),
+        DevCommand::Remove => stop::remove(home),
+        DevCommand::Logs { node: Some(node), follow } => {
+            logs::print(home, Some(&name(node).await?), *follow).await
+        }
+        DevCommand::Logs { node: None, follow } => logs::print(home, None, *follow).await,
+        DevCommand::Demo => demo(home).await,
+        DevCommand::Kill { node } => actions::kill(home, &name(node).await?).await,
+        DevCommand::Start { node } => actions::start(home, &name(node).await?).await,
+        DevCommand::Restart { node } => actions::restart(home, &name(node).await?).await,
+        DevCommand::Pause { node } => actions::pause(home, &name(node).await?).await,
+        DevCommand::Resume { node } => actions::resume(home, &name(node).await?).await,
+        DevCommand::Slow { node, delay } => slow(home, &name(node).await?, delay).await,
+        DevCommand::Partition { sides } => {
+            let mut words = Vec::new();
+            for word in sides.join(" ").replace('/', " / ").split_whitespace() {
+                words.push(name(word).await?);
+            }
+            partition(home, &words.join(" ")).await
+        }
+        DevCommand::Heal => heal(home).await,
         DevCommand::On { node, command } => {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
-            prompt::client_command(&words, Some(node), &home).await
+            prompt::client_command(&words, Some(&name(node).await?), home).await
         }
-        DevCommand::Page => page::serve(home).await,
-        DevCommand::Join => members::join(&home).await,
-        DevCommand::Leave { node } => members::leave(&home, node).await,
+        DevCommand::Page => page::serve(home.clone()).await,
+        DevCommand::Join => members::join(home).await,
+        DevCommand::Leave { node } => members::leave(home, &name(node).await?).await,
     }
+}
+
+/// Prints each command before it runs it, so that a learner can repeat them.
+async fn demo(home: &ClusterDir) -> Result<(), Failure> {
+    let context = actions::connect(&actions::running(&home.load_existing()?))?;
+    let keyspaces = context.client.send(CURRENT_KEYSPACES).await?.keyspaces;
+    let exists = keyspaces.iter().any(|it| it.name == "demo");
+    let steps = [
+        "keyspace create demo --shards 12",
+        "bench put --keyspace demo --keys 1200 --rate 1200 --seconds 1 --val-size 32",
+        "shard list demo",
+    ];
+    for line in steps.into_iter().skip(usize::from(exists)) {
+        write(format!("> trimaran {line}\n"))?;
+        prompt::client_command(&Vec::from_iter(line.split(' ')), None, home).await?;
+    }
+    write(format!(
+        "Next, run `{}` or `{}`, and list the shards again.\n",
+        home.command("kill leader"),
+        home.command("join")
+    ))
+}
+
+/// The running nodes of the default dev cluster, if the node that owns the default endpoint is down or paused. Otherwise a
+/// client command without `--endpoints` would fail although the cluster works.
+pub(crate) fn surviving_endpoints() -> Option<String> {
+    const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
+    let state = ClusterDir::new(None).ok()?.load().ok()??;
+    let owner = state.nodes.iter().find(|it| it.node.client() == DEFAULT_ENDPOINT)?;
+    let running = actions::running(&state);
+    if running.is_empty() || running.contains(&owner.node) {
+        return None;
+    }
+    // Another server may have taken the port of a node that is down.
+    let is_taken =
+        owner.alive().is_none() && std::net::TcpStream::connect(DEFAULT_ENDPOINT).is_ok();
+    (!is_taken).then(|| cluster::plan::endpoints(&running))
 }

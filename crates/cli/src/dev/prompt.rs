@@ -1,19 +1,20 @@
 //! Runs the interactive prompt of a dev cluster: client commands and fault injection.
 
+use super::args::DevCommand;
 use super::cluster::state::ClusterDir;
-use super::network::commands::{heal, partition, slow};
-use super::{actions, members, stop};
-use crate::args::Root;
+use super::{actions, stop};
+use crate::args::{CtlCommand, KeyCommand, Root, RootCommand};
 use crate::command::context::ClientContext;
 use crate::command::{self, Stdin};
 use crate::failure::Failure;
-use crate::help;
+use crate::help::{self, legacy};
 use crate::output::{note, write};
 use flags::env;
 use futures_util::FutureExt;
 use ingress::task;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
+use std::ffi::OsString;
 use std::io::{BufRead, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Runtime;
@@ -21,16 +22,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 const HELP: &str = "\
-Nodes:
-  ps            List the nodes
-  kill NODE     Kill a node (SIGKILL) and measure how long writes are unavailable
-  kill leader   Kill the node that leads
-  start NODE    Start a node that is down
-  pause NODE    Pause a node (SIGSTOP) and measure how long writes are unavailable
-  resume NODE   Resume a paused node (SIGCONT)
-  join          Add a node
-  leave NODE    Remove a node and delete its data
-  stop          Stop all nodes and exit, like Ctrl-D and Ctrl-C; data is kept
+Nodes (NODE is a name such as n1, or `leader`):
+  list           List the nodes
+  kill NODE      Kill a node (SIGKILL) and measure how long writes are unavailable
+  start NODE     Start a node that is down
+  restart NODE   Stop a node gracefully, and start it again
+  pause NODE     Pause a node (SIGSTOP) and measure how long writes are unavailable
+  resume NODE    Resume a paused node (SIGCONT)
+  logs [NODE]    Show the last lines of the logs
+  join           Add a node
+  leave NODE     Remove a node and delete its data
+  demo           Create a keyspace with 12 shards, and fill it
+  stop           Stop all nodes and exit, like Ctrl-D and Ctrl-C; data is kept
 
 Network:
   slow NODE 50ms         Delay everything that a node receives; 0ms ends it
@@ -38,13 +41,12 @@ Network:
   heal                   End the partition and all delays
 
 Client commands (see COMMAND --help; `on NODE COMMAND` sends one to that node only):
-  put, get, del, revert, watch, lease, compaction, status, doctor, events, endpoint, alarm,
-  member, move-leader, keyspace, shard, node, defrag, check, bench, service, version
+  put, get, del, watch, service, status, doctor, events, member, keyspace, shard,
+  upgrade, recover, bench, ctl
 ";
 
 /// The client commands that the prompt accepts. Those that need stdin report an error themselves.
-const CLIENT_COMMANDS: &str = "put get del revert watch txn lease compaction alarm move-leader status doctor \
-    endpoint member events keyspace node shard upgrade defrag check bench service version";
+const CLIENT_COMMANDS: &str = "put get del watch service status doctor events member keyspace shard upgrade recover bench ctl";
 
 const ON_USAGE: &str = "expected a node and a client command, for example: on n1 get greeting";
 
@@ -135,7 +137,8 @@ fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
     // A line may be pasted from a shell.
     let words = match words.as_slice() {
         ["trimaran", "dev", "--dir", dir, rest @ ..] if home.dir.as_os_str() == *dir => rest,
-        ["trimaran", "dev" | "ctl", rest @ ..] | ["trimaran" | "etcdctl", rest @ ..] => rest,
+        ["trimaran", "dev", rest @ ..] | ["trimaran", rest @ ..] => rest,
+        ["etcdctl", rest @ ..] => &[&["ctl"], rest].concat(),
         all => all,
     };
     if matches!(words, ["stop" | "exit" | "quit"]) {
@@ -148,37 +151,45 @@ fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
 }
 
 async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
-    match words {
-        [] => Ok(()),
-        ["help" | "?"] => write(HELP),
-        ["ps"] => actions::ps(home).await,
-        ["kill", node] => actions::kill(home, node).await,
-        ["start", node] => actions::start(home, node).await,
-        ["pause", node] => actions::pause(home, node).await,
-        ["resume", node] => actions::resume(home, node).await,
-        ["join"] => members::join(home).await,
-        ["leave", node] => members::leave(home, node).await,
-        ["kill" | "start" | "pause" | "resume" | "leave", ..] => {
-            Err(Failure::arguments("expected one node name, for example: kill n1"))
+    let command = match *words {
+        [] => return Ok(()),
+        ["help" | "?"] => return write(HELP),
+        ["list" | "ps"] => DevCommand::List,
+        ["kill", node] => DevCommand::Kill { node: node.into() },
+        ["start", node] => DevCommand::Start { node: node.into() },
+        ["restart", node] => DevCommand::Restart { node: node.into() },
+        ["pause", node] => DevCommand::Pause { node: node.into() },
+        ["resume", node] => DevCommand::Resume { node: node.into() },
+        ["logs"] => DevCommand::Logs { node: None, follow: false },
+        ["logs", node] => DevCommand::Logs { node: Some(node.into()), follow: false },
+        ["demo"] => DevCommand::Demo,
+        ["join"] => DevCommand::Join,
+        ["leave", node] => DevCommand::Leave { node: node.into() },
+        ["kill" | "start" | "restart" | "pause" | "resume" | "logs" | "leave", ..] => {
+            return Err(Failure::arguments("expected one node name, for example: kill n1"));
         }
-        ["slow", node, delay] => slow(home, node, delay).await,
+        ["slow", node, delay] => DevCommand::Slow { node: node.into(), delay: delay.into() },
         ["slow", ..] => {
-            Err(Failure::arguments("expected a node and a delay, for example: slow n1 50ms"))
+            return Err(Failure::arguments(
+                "expected a node and a delay, for example: slow n1 50ms",
+            ));
         }
-        ["partition", sides @ ..] => partition(home, &sides.join(" ")).await,
-        ["heal"] => heal(home).await,
-        ["heal", ..] => Err(Failure::arguments("heal takes no arguments; it ends all faults")),
-        ["on", node, command @ ..] => client_command(command, Some(node), home).await,
-        ["on"] => Err(Failure::arguments(ON_USAGE)),
-        _ if is_client_command(words) => client_command(words, None, home).await,
-        [other, ..] => {
-            Err(Failure::arguments(format!("unknown command {other:?}; `help` lists the commands")))
+        ["partition", ref sides @ ..] => DevCommand::Partition { sides: owned(sides) },
+        ["heal"] => DevCommand::Heal,
+        ["heal", ..] => {
+            return Err(Failure::arguments("heal takes no arguments; it ends all faults"));
         }
-    }
+        ["on", node, ref command @ ..] => {
+            DevCommand::On { node: node.into(), command: owned(command) }
+        }
+        ["on"] => return Err(Failure::arguments(ON_USAGE)),
+        _ => return client_command(words, None, home).await,
+    };
+    super::run_command(&command, home).await
 }
 
-fn is_client_command(words: &[&str]) -> bool {
-    CLIENT_COMMANDS.split(' ').any(|it| words.first() == Some(&it))
+fn owned(words: &[&str]) -> Vec<String> {
+    words.iter().map(ToString::to_string).collect()
 }
 
 /// Runs a client command against this cluster, or against the node `only`.
@@ -187,10 +198,19 @@ pub(super) async fn client_command(
     only: Option<&str>,
     home: &ClusterDir,
 ) -> Result<(), Failure> {
-    if !is_client_command(words) {
-        return Err(Failure::arguments(ON_USAGE));
+    let words = legacy::translate(words.iter().map(OsString::from).collect());
+    let name = words.first().map(|it| it.to_string_lossy()).unwrap_or_default();
+    if !CLIENT_COMMANDS.split(' ').any(|it| it == name) {
+        let unknown = format!("unknown command {name:?}; `help` lists the commands");
+        return Err(Failure::arguments(if only.is_some() { ON_USAGE } else { &unknown }));
     }
-    let mut args = help::parse::<Root>(words)?;
+    let mut args = help::parse::<Root>(&words)?;
+    // Without its guard process, a command could outlive its lock.
+    if matches!(args.command, RootCommand::Ctl(CtlCommand::Key(KeyCommand::Lock(_)))) {
+        return Err(Failure::arguments(
+            "`lock` cannot run here\n  try: `trimaran lock` in another terminal",
+        ));
+    }
     let state = home.load_existing()?;
     let running = actions::running(&state);
     // A paused node would take the connection and never answer.

@@ -80,7 +80,7 @@ pub(super) fn summary(count: usize) -> String {
     }
 }
 
-/// `dev rm`: deletes what `dev` made in the directory, and nothing else.
+/// `dev remove`: deletes what `dev` made in the directory, and nothing else.
 pub(super) fn remove(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     if state.any_alive() {

@@ -70,7 +70,7 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         return Err(Failure::arguments(format!(
             "{} holds a cluster without TLS\n  try: `{}` first, or --dir with another directory",
             home.dir.display(),
-            home.command("rm"),
+            home.command("remove"),
         )));
     }
     let mut nodes = match known {
@@ -126,7 +126,7 @@ fn check_protocol(args: &DevArgs, home: &ClusterDir, kept: Option<&str>) -> Resu
     Err(Failure::arguments(format!(
         "{} holds a cluster that uses {kept}\n  try: omit the protocol; or `{}` first, or --dir with another directory",
         home.dir.display(),
-        home.command("rm"),
+        home.command("remove"),
     )))
 }
 
@@ -150,7 +150,7 @@ fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMem
             home.dir.display(),
             counted(count, "node"),
             home.command("join"),
-            home.command("rm"),
+            home.command("remove"),
         )));
     }
     Ok(known.nodes)

@@ -1,14 +1,16 @@
-//! Parses command lines, and completes the help texts that clap derives from doc comments. Uses `args` and `failure`.
+//! Parses command lines, and completes the help texts that clap derives from doc comments. Uses `args`, `failure` and `output`.
 //!
 //! Each line of `examples.txt` is `ARGUMENTS # what they do`, with ` \ ` for a line break. A command's help shows the
 //! examples that begin with its name.
 
+pub(crate) mod legacy;
 #[cfg(test)]
 mod tests;
 
+use crate::args::{ClientArgs, CtlCommand};
 use crate::failure::Failure;
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, ArgMatches, Command, Parser};
+use clap::{Arg, ArgMatches, Args, Command, Parser, Subcommand};
 use flags::value;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
@@ -17,6 +19,7 @@ const PROGRAM: &str = "trimaran";
 const EXAMPLES: &str = include_str!("examples.txt");
 /// The help of the link named `consul`.
 pub(crate) const CONSUL: &str = include_str!("consul.txt");
+const SHORT_SERVER_HELP: &str = include_str!("server.txt");
 
 /// Replaces the client options in the help of a command.
 const CLIENT_OPTIONS: &str =
@@ -28,23 +31,24 @@ const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "sta
 /// The top-level commands, by heading.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run", &["dev", "server", "agent", "proxy"]),
-    ("Keys", &["put", "get", "del", "revert", "watch", "txn", "lease", "lock", "elect"]),
-    ("Service discovery", &["service"]),
-    ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
-    ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),
-    (
-        "Maintenance",
-        &["snapshot", "import", "export", "compaction", "defrag", "upgrade", "unsafe-recover"],
-    ),
-    ("Security", &["auth", "user", "role", "certs", "encryption"]),
-    ("Tools", &["bench", "check", "sim", "ring", "completion", "version"]),
+    ("Use", &["put", "get", "del", "watch", "lock", "service"]),
+    ("Operate", &["status", "doctor", "events", "member", "keyspace", "shard", "upgrade"]),
+    ("Protect", &["snapshot", "recover", "auth", "certs", "encryption"]),
+    ("Tools", &["bench", "sim", "ctl"]),
 ];
+
+/// `-h` shows what most people need, and `--help` shows everything. They differ only for `trimaran` and `server`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HelpLength {
+    Short,
+    Full,
+}
 
 /// Parses the arguments that follow the name of a command.
 pub(crate) fn parse<P: Parser>(words: &[impl AsRef<OsStr>]) -> Result<P, Failure> {
     let mut matches = lenient_matches(P::command, words.iter().map(OsString::from).collect())?;
     Ok(P::from_arg_matches_mut(&mut matches)
-        .map_err(|it| it.format(&mut with_help(P::command())))?)
+        .map_err(|it| it.format(&mut with_help(P::command(), HelpLength::Full)))?)
 }
 
 /// Like `matches`, and also takes the flags before the name of a command.
@@ -52,13 +56,15 @@ fn lenient_matches(
     derived: fn() -> Command,
     mut words: Vec<OsString>,
 ) -> Result<ArgMatches, clap::Error> {
-    let mut command = with_help(derived());
+    let wants_all = words.iter().any(|word| word == "--help");
+    let length = if wants_all { HelpLength::Full } else { HelpLength::Short };
+    let mut command = with_help(derived(), length);
     let outcome = matches(&mut command, words.clone());
     // Names move only after a failure: a flag may mean something else behind the name of a command.
     if outcome.is_ok() || ![PROGRAM, "etcdutl"].contains(&command.get_name()) {
         return outcome;
     }
-    command = with_help(derived());
+    command = with_help(derived(), length);
     let inner = move_names_first(&command, &mut words);
     expand_short_switches(inner, &mut words);
     matches(&mut command, words)
@@ -91,11 +97,7 @@ fn move_names_first<'a>(root: &'a Command, words: &mut Vec<OsString>) -> &'a Com
     let mut at = 0;
     while let Some(word) = words.get(at).and_then(|word| word.to_str()).filter(|it| *it != "--") {
         if word.starts_with('-') {
-            let has_value = match word.strip_prefix("--") {
-                Some(name) => !name.contains('=') && !switches.contains(&name),
-                None => word.len() == 2 && word != "-h",
-            };
-            at += 1 + usize::from(has_value);
+            at += 1 + usize::from(takes_next_word(word, &switches));
             continue;
         }
         let Some(inner) = subcommand(command, word) else { break };
@@ -107,6 +109,36 @@ fn move_names_first<'a>(root: &'a Command, words: &mut Vec<OsString>) -> &'a Com
         at += 1;
     }
     command
+}
+
+fn takes_next_word(flag: &str, switches: &[&str]) -> bool {
+    match flag.strip_prefix("--") {
+        Some(name) => !name.contains('=') && !switches.contains(&name),
+        None => flag.len() == 2 && flag != "-h",
+    }
+}
+
+/// The positions of the words that are neither flags nor their values. The first ones are the names of the command.
+pub(crate) fn positions_of_names(words: &[OsString]) -> Vec<usize> {
+    const SWITCHES: [&str; 6] = [
+        "help",
+        "hex",
+        "debug",
+        "insecure-discovery",
+        "insecure-skip-tls-verify",
+        "insecure-transport",
+    ];
+    let mut positions = Vec::new();
+    let mut at = 0;
+    while let Some(word) = words.get(at).and_then(|word| word.to_str()).filter(|it| *it != "--") {
+        if !word.starts_with('-') {
+            positions.push(at);
+        } else if takes_next_word(word, &SWITCHES) {
+            at += 1;
+        }
+        at += 1;
+    }
+    positions
 }
 
 /// Rewrites `-i=false` as `--interactive=false`, because clap takes it for several short flags.
@@ -152,6 +184,15 @@ pub(crate) fn completion<P: Parser>(shell: clap_complete::Shell, name: &str) -> 
     script
 }
 
+/// The same for the `etcdctl` symlink, whose commands are those of `ctl`.
+pub(crate) fn etcdctl_completion(shell: clap_complete::Shell) -> Vec<u8> {
+    let mut command =
+        CtlCommand::augment_subcommands(ClientArgs::augment_args(Command::new("etcdctl")));
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command, "etcdctl", &mut script);
+    script
+}
+
 /// etcd's programs take `--prefix=true` and `--prefix=false`. If that is the error, rewrites the argument.
 fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<()> {
     let context = |kind| error.get(kind).filter(|_| error.kind() == ErrorKind::TooManyValues);
@@ -166,11 +207,13 @@ fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<(
     Some(())
 }
 
-fn with_help(derived: Command) -> Command {
+fn with_help(derived: Command, length: HelpLength) -> Command {
     let command = derived.disable_help_subcommand(true);
     let name = command.get_name().to_owned();
     if name == PROGRAM {
-        with_groups(hide_client_options(with_examples(command, &name, CLIENT_OPTIONS)))
+        with_groups(hide_client_options(with_examples(command, &name, CLIENT_OPTIONS)), length)
+    } else if name == "trimaran server" && length == HelpLength::Short {
+        command.override_help(SHORT_SERVER_HELP)
     } else if name.starts_with(PROGRAM) {
         with_examples(command, &name, "")
     } else {
@@ -185,13 +228,15 @@ fn hide_client_options(root: Command) -> Command {
     root.mut_subcommands(|command| command.args(&hidden))
 }
 
-/// Adds examples to a command and its subcommands. `path` is its full name, such as `trimaran lease grant`. `note`
+/// Adds examples to a command and its subcommands. `path` is its full name, such as `trimaran member add`. `note`
 /// precedes the examples of each subcommand.
 fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
-    let mut text = format!("{}Examples:", if path == PROGRAM { "" } else { note });
-    for (arguments, comment) in examples().filter(|(arguments, _)| is_example_of(path, arguments)) {
+    let mut text = String::from(if path == PROGRAM { "" } else { note });
+    let own = examples().filter(|(arguments, _)| is_example_of(path, arguments));
+    for (number, (arguments, comment)) in own.enumerate() {
+        let heading = if number == 0 { "Examples:" } else { "" };
         let arguments = arguments.replace(" \\ ", " \\\n    ");
-        let _ = write!(text, "\n  # {comment}\n  {PROGRAM} {arguments}\n");
+        let _ = write!(text, "{heading}\n  # {comment}\n  {PROGRAM} {arguments}\n");
     }
     let words = command.get_arguments().find(|argument| argument.get_id() == "words");
     if let Some(words) = words {
@@ -224,21 +269,29 @@ fn is_example_of(path: &str, arguments: &str) -> bool {
 }
 
 /// Lists the top-level commands under their headings, which clap cannot do.
-fn with_groups(root: Command) -> Command {
+fn with_groups(root: Command, length: HelpLength) -> Command {
     let mut text = String::from("{before-help}{usage-heading} {usage}\n");
     let style = root.get_styles().get_header();
     for (heading, names) in GROUPS {
         let _ = writeln!(text, "\n{style}{heading}:{style:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().cloned().unwrap_or_default();
-            let _ = writeln!(text, "  {:<16}{about}", command.get_name());
+            let _ = writeln!(text, "  {:<12}{about}", command.get_name());
         }
     }
-    let _ = write!(
-        text,
-        "\n{style}Client options:{style:#}\n{{options}}{{after-help}}\n\n\
-         Run `{PROGRAM} COMMAND --help` for the options and examples of a command.\n\
-         `{PROGRAM} ctl` can stand in for `etcdctl`."
-    );
+    let _ = match length {
+        HelpLength::Short => write!(
+            text,
+            "\nStart with `{PROGRAM} dev`. Select another cluster with --endpoints HOST:PORT.\n\
+             `{PROGRAM} --help` lists all options, and `{PROGRAM} COMMAND --help` explains a command."
+        ),
+        HelpLength::Full => write!(
+            text,
+            "\n{style}Client options:{style:#}\n{{options}}{{after-help}}\n\n\
+             Run `{PROGRAM} COMMAND --help` for the options and examples of a command.\n\
+             Client options can also be set in the environment, such as TRIMARAN_ENDPOINTS and TRIMARAN_CACERT.\n\
+             For shell completion, run `{PROGRAM} ctl completion bash`."
+        ),
+    };
     root.help_template(text)
 }

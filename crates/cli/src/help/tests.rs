@@ -1,9 +1,9 @@
 //! Holds all help texts to the command reference, and all examples to the parsers.
 
-use super::{EXAMPLES, GROUPS, examples, parse, with_help};
+use super::{EXAMPLES, GROUPS, HelpLength, SHORT_SERVER_HELP, examples, parse, with_help};
 use crate::args::Root;
 use crate::dev::args::DevArgs;
-use crate::offline::{certs::args::CertsArgs, recover::args::RecoverArgs, ring::args::RingArgs};
+use crate::offline::certs::args::CertsArgs;
 use crate::sim::args::SimArgs;
 use clap::{Command, Parser};
 use flags::ProxyArgs;
@@ -16,7 +16,7 @@ const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/referen
 const INTRODUCTION: &str = "# Commands
 
 Each command has a page with its help text. The client options are listed once, below. Each of them can also be set in the
-environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The options for DNS and `--max-request-bytes` have only the second form.
+environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The options for DNS and `--max-request-bytes` have only the second form, and `--certs-dir` has neither.
 
 <!-- These pages are generated. After changing a help text, run `cargo xtask fix`. -->
 
@@ -27,7 +27,7 @@ environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The o
 /// The parser of a top-level command.
 fn parser(name: &str) -> Command {
     fn built<P: Parser>() -> Command {
-        let mut command = with_help(P::command()).term_width(100);
+        let mut command = with_help(P::command(), HelpLength::Full).term_width(100);
         command.build();
         command
     }
@@ -38,8 +38,6 @@ fn parser(name: &str) -> Command {
         "dev" => built::<DevArgs>(),
         "sim" => built::<SimArgs>(),
         "certs" => built::<CertsArgs>(),
-        "ring" => built::<RingArgs>(),
-        "unsafe-recover" => built::<RecoverArgs>(),
         _ => built::<Root>(),
     }
 }
@@ -103,7 +101,8 @@ fn only_the_main_help_lists_the_client_options() {
     for (path, help) in help_texts() {
         assert_eq!(help.contains("Client options:"), path == "trimaran", "{path}");
     }
-    let root = parse::<Root>(&["lease", "grant", "5", "--endpoints=a", "-w", "json"]).unwrap();
+    let root =
+        parse::<Root>(&["ctl", "lease", "grant", "5", "--endpoints=a", "-w", "json"]).unwrap();
     assert_eq!(root.client.endpoints, ["a"]);
     assert_eq!(root.client.write_out.as_deref(), Some("json"));
 }
@@ -118,7 +117,24 @@ fn every_command_is_in_one_group_and_has_an_example() {
     grouped.sort_unstable();
     assert_eq!(defined, grouped);
     for (path, help) in help_texts() {
-        assert!(help.contains("Examples:\n  # "), "{path} has no example");
+        // Most commands of `ctl` have their examples under our own name for them.
+        assert!(
+            help.contains("Examples:\n  # ") || path.starts_with("trimaran ctl "),
+            "{path} has no example"
+        );
+    }
+}
+
+#[test]
+fn the_short_help_fits_on_a_screen() {
+    let root = parse::<Root>(&["-h"]).unwrap_err().words();
+    assert!(root.lines().count() <= 50 && !root.contains("--cacert"), "{root}");
+    assert!(GROUPS.iter().map(|(_, names)| names.len()).sum::<usize>() <= 25);
+    assert_eq!(parse::<ServerArgs>(&["-h"]).unwrap_err().words(), SHORT_SERVER_HELP.trim_end());
+    assert!(SHORT_SERVER_HELP.lines().count() <= 40);
+    let all = parse::<ServerArgs>(&["--help"]).unwrap_err().words();
+    for flag in SHORT_SERVER_HELP.split_whitespace().filter(|it| it.starts_with("--")) {
+        assert!(all.contains(&format!(" {flag}")), "{flag} is not a flag of the server");
     }
 }
 

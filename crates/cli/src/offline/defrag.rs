@@ -16,7 +16,7 @@ pub(crate) fn run(data_dir: &Path) -> Result<(), Failure> {
     name_in(data_dir).ok_or_else(|| failed("it is not a data directory of Trimaran".to_owned()))?;
     RealDisk::open(data_dir).map_err(|why| failed(why.to_string()))?;
     note!(
-        "Nothing to defragment while the node is stopped: run `trimaran defrag` after its start."
+        "Nothing to defragment while the node is stopped: run `trimaran ctl defrag` after its start."
     );
     Ok(())
 }

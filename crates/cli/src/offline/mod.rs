@@ -1,4 +1,4 @@
-//! Runs the commands that need no running cluster: `certs`, `ring` and `unsafe-recover`. Uses `help`, `os` and `print`.
+//! Runs the commands that need no running cluster: `certs`, `ring` and `recover quorum`. Uses `help`, `os` and `print`.
 
 pub(crate) mod certs;
 pub(crate) mod defrag;

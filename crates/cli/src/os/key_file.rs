@@ -15,7 +15,7 @@ pub(crate) fn create(path: &Path, text: &str) -> Result<(), Failure> {
     match linked {
         Ok(()) => sync_parent(path),
         Err(why) if why.kind() == ErrorKind::AlreadyExists => Err(Failure::error(format!(
-            "{} already exists and was not changed\n  try: --force to replace it",
+            "{} already exists and was not changed\n  try: --yes to replace it",
             path.display()
         ))),
         Err(why) => Err(Failure::file("write", path, &why)),

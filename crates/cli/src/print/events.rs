@@ -22,7 +22,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
             let row = |it: &MemberEvent| {
                 [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()]
             };
-            let titles = ["Time", "Node", "Code", "Message"];
+            let titles = ["Time", "Member", "Code", "Message"];
             return Table::new(titles, events.iter().map(row)).print(format);
         }
         Format::Lines(Lines::Simple) => {
@@ -34,7 +34,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
             let object = |it: &MemberEvent| {
                 Object::default()
                     .with("at_ms", it.at_ms)
-                    .with("node", &it.node)
+                    .with("member", &it.node)
                     .with("code", &it.code)
                     .with("text", &it.text)
             };
@@ -44,7 +44,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
             for MemberEvent { at_ms, node, code, text } in events {
                 let _ = writeln!(
                     out,
-                    "\"Time\" : {at_ms}\n\"Node\" : {node:?}\n\"Code\" : {code:?}\n\"Message\" : {text:?}\n"
+                    "\"Time\" : {at_ms}\n\"Member\" : {node:?}\n\"Code\" : {code:?}\n\"Message\" : {text:?}\n"
                 );
             }
         }

@@ -1,7 +1,9 @@
 //! Defines the output formats.
 
 use crate::args::{
-    AuthCommand, BackupFileCommand, MemberCommand, RootCommand, SnapshotCommand, UserCommand,
+    AuthCommand, AuthSwitchCommand, BackupFileCommand, CtlCommand, CtlMemberCommand,
+    CtlSnapshotCommand, KeyCommand, MemberCommand, RecoverCommand, RootCommand, SnapshotCommand,
+    UserCommand,
 };
 use crate::failure::Failure;
 
@@ -55,47 +57,7 @@ impl Format {
 
     /// Refuses a format that the command lacks, as etcdctl does, but before the command changes anything.
     pub(crate) fn check(self, command: &RootCommand) -> Result<(), Failure> {
-        use RootCommand as Root;
-        let lacking: &[Self] = match command {
-            // These have all formats, or print the same in each.
-            Root::Member(MemberCommand::List(_))
-            | Root::Auth(AuthCommand::Enable | AuthCommand::Disable | AuthCommand::Open)
-            | Root::Snapshot(
-                SnapshotCommand::Save(_) | SnapshotCommand::File(BackupFileCommand::Restore(_)),
-            )
-            | Root::Compaction(_)
-            | Root::Defrag(_)
-            | Root::Check(_)
-            | Root::Version(_)
-            | Root::Completion(_)
-            | Root::Options(_) => &[],
-            Root::Lock(args) if !args.command.is_empty() => &[],
-            Root::User(UserCommand::Get(args)) if args.detail => &[Self::Table],
-            Root::Revert(_) => &[Self::Table, FIELDS, PROTOBUF],
-            Root::Del(args) if args.each_shard => &[PROTOBUF],
-            Root::Member(_)
-            | Root::MoveLeader(_)
-            | Root::Auth(AuthCommand::Status)
-            | Root::User(UserCommand::Get(_) | UserCommand::List) => &[Self::Table, FIELDS],
-            Root::Put(_)
-            | Root::Get(_)
-            | Root::Del(_)
-            | Root::Watch(_)
-            | Root::Txn(_)
-            | Root::Lease(_)
-            | Root::Lock(_)
-            | Root::Elect(_)
-            | Root::Alarm(_)
-            | Root::User(_)
-            | Root::Role(_) => &[Self::Table],
-            _ => &[PROTOBUF],
-        };
-        if lacking.contains(&self) { Err(self.unsupported()) } else { Ok(()) }
-    }
-
-    /// Refuses `protobuf`.
-    pub(crate) fn text(self) -> Result<Self, Failure> {
-        if self == PROTOBUF { Err(self.unsupported()) } else { Ok(self) }
+        if unsupported_by(command).contains(&self) { Err(self.unsupported()) } else { Ok(()) }
     }
 
     fn unsupported(self) -> Failure {
@@ -108,6 +70,45 @@ impl Format {
             Self::Lines(lines) => Ok(lines),
             Self::Table => Err(self.unsupported()),
         }
+    }
+}
+
+fn unsupported_by(command: &RootCommand) -> &'static [Format] {
+    use {CtlCommand as Ctl, RootCommand as Root};
+    match command {
+        Root::Key(key) | Root::Ctl(Ctl::Key(key)) => match key {
+            KeyCommand::Lock(args) if !args.command.is_empty() => &[],
+            KeyCommand::Del(args) if args.each_shard => &[PROTOBUF],
+            _ => &[Format::Table],
+        },
+        Root::Auth(AuthCommand::User(user)) | Root::Ctl(Ctl::User(user)) => match user {
+            UserCommand::Get(args) if args.detail => &[Format::Table],
+            UserCommand::Get(_) | UserCommand::List => &[Format::Table, FIELDS],
+            _ => &[Format::Table],
+        },
+        Root::Member(MemberCommand::Change(_))
+        | Root::Auth(AuthCommand::Switch(AuthSwitchCommand::Status))
+        | Root::Ctl(
+            Ctl::Member(CtlMemberCommand::Change(_))
+            | Ctl::MoveLeader(_)
+            | Ctl::Auth(AuthSwitchCommand::Status),
+        ) => &[Format::Table, FIELDS],
+        Root::Auth(AuthCommand::Role(_))
+        | Root::Ctl(Ctl::Txn(_) | Ctl::Lease(_) | Ctl::Elect(_) | Ctl::Alarm(_) | Ctl::Role(_)) => {
+            &[Format::Table]
+        }
+        Root::Recover(RecoverCommand::Keys(_)) => &[Format::Table, FIELDS, PROTOBUF],
+        Root::Ctl(
+            Ctl::Endpoint(_)
+            | Ctl::Snapshot(CtlSnapshotCommand::File(BackupFileCommand::Status(_))),
+        ) => &[PROTOBUF],
+        // These have all formats, or print the same in each.
+        Root::Member(MemberCommand::List)
+        | Root::Auth(_)
+        | Root::Snapshot(SnapshotCommand::Save(_))
+        | Root::Recover(RecoverCommand::Cluster(_))
+        | Root::Ctl(_) => &[],
+        _ => &[PROTOBUF],
     }
 }
 

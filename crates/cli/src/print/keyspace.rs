@@ -1,12 +1,11 @@
-//! Formats lists of keyspaces, shards and nodes.
+//! Formats lists of keyspaces and shards.
 
 use super::format::Format;
 use super::table::Table;
 use client::own::{Held, Keyspace, Partition, Shard};
-use client::wire::Member;
 use client::{Error, ShardDeletions};
 use diagnosis::cluster_status::{ClusterStatus, DEFAULT};
-use diagnosis::size::size;
+use diagnosis::size::{limit, size};
 use offline::rescue::Chosen;
 use std::cmp::Reverse;
 
@@ -21,7 +20,6 @@ const KEYSPACE_TITLES: [&str; 9] = [
     "Quota",
     "Requests/s",
 ];
-const NODE_TITLES: [&str; 7] = ["Node", "Zone", "Weight", "Role", "Shards", "Leads", "State"];
 const SURVIVOR_TITLES: [&str; 9] = [
     "Keyspace",
     "Shard",
@@ -34,7 +32,7 @@ const SURVIVOR_TITLES: [&str; 9] = [
     "Unrecoverable",
 ];
 const SHARD_TITLES: [&str; 8] =
-    ["Keyspace", "Shard", "Group", "Leader", "Nodes", "Revision", "Keys", "Size"];
+    ["Keyspace", "Shard", "Group", "Leader", "Members", "Revision", "Keys", "Size"];
 const BUSIEST_TITLES: [&str; 8] =
     ["Keyspace", "Shard", "Leader", "Reads/s", "Writes/s", "Written/s", "Keys", "Size"];
 const DELETION_TITLES: [&str; 3] = ["Shard", "Deleted", "Error"];
@@ -52,34 +50,11 @@ pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u
             partition(keyspace.partition.as_ref()),
             cluster_status.keys(keyspace).to_string(),
             size(groups.clone().filter_map(|it| cluster_status.of(it)).map(|it| it.bytes).sum()),
-            cluster_status.quota(keyspace).map_or_else(|| "-".into(), size),
+            cluster_status.quota(keyspace).map_or_else(|| "-".into(), limit),
             groups.map(|it| cluster_status.requests(it)).sum::<u64>().to_string(),
         ]
     };
     Table::new(KEYSPACE_TITLES, cluster_status.keyspaces.iter().map(row)).print(format)
-}
-
-/// One line for each member.
-pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
-    let row = |member: &Member| {
-        let role = match member {
-            Member { is_learner: true, .. } => "learner",
-            Member { is_standby: true, .. } => "standby",
-            _ => "voter",
-        };
-        [
-            cluster_status.name(member.id),
-            if member.zone.is_empty() { "-".to_owned() } else { member.zone.clone() },
-            member.weight.max(1).to_string(),
-            role.to_owned(),
-            cluster_status.shards_at(member.id).to_string(),
-            cluster_status.led_by(member.id).to_string(),
-            cluster_status.member_state(member).to_owned(),
-        ]
-    };
-    let mut members: Vec<&Member> = cluster_status.members.iter().collect();
-    members.sort_by_key(|it| (&it.zone, it.name.len(), &it.name));
-    Table::new(NODE_TITLES, members.into_iter().map(row)).print(format)
 }
 
 /// One line for each shard.
@@ -182,7 +157,9 @@ pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
 
 /// The part of a key that is hashed, such as `whole key` or `up to /`.
 pub(crate) fn partition(partition: Option<&Partition>) -> String {
-    let Some(Partition { delimiter, depth: 1.. }) = partition else { return "whole key".into() };
+    let Some(Partition { delimiter, depth: 1.., .. }) = partition else {
+        return "whole key".into();
+    };
     let sign = u8::try_from(*delimiter).unwrap_or_default().escape_ascii();
     match partition.map_or(1, |it| it.depth) {
         1 => format!("up to {sign}"),

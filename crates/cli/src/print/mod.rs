@@ -24,9 +24,9 @@ pub(crate) use etcdctl::snapshot::{restored, status as snapshot_status};
 use etcdctl::{fields, json, simple, txn};
 pub(crate) use events::{MemberEvent, events};
 pub(crate) use format::{Format, Lines, Printer};
-pub(crate) use keyspace::{busiest, deletions, keyspaces, nodes, partition, shards, survivors};
+pub(crate) use keyspace::{busiest, deletions, keyspaces, partition, shards, survivors};
 use prost::Message;
-pub(crate) use status::{cluster_health, headline};
+pub(crate) use status::{cluster_health, headline, member_list};
 pub(crate) use table::as_consul;
 
 impl Printer {

@@ -1,4 +1,4 @@
-//! Formats the output of `revert`, line by line, because there may be millions of keys.
+//! Formats the output of `recover keys`, line by line, because there may be millions of keys.
 
 use super::etcdctl::fields::quoted;
 use super::etcdctl::simple;
@@ -47,14 +47,21 @@ impl RevertCounts {
     }
 }
 
+/// The column has room for a revision that was raised to the clock.
+const fn undo_width(has_shards: bool) -> usize {
+    if has_shards { 41 } else { 29 }
+}
+
 impl Printer {
     pub(crate) fn revisions_head(self, has_shards: bool) -> String {
         if self.format == Lines::Json {
             return String::new();
         }
         let shard = if has_shards { "SHARD  " } else { "" };
+        let width = undo_width(has_shards);
         format!(
-            "{shard}REVISION     CREATED  UPDATED  DELETED  TO UNDO IT                 FIRST KEY\n"
+            "{shard}REVISION        CREATED  UPDATED  DELETED  {:<width$} FIRST KEY\n",
+            "TO UNDO IT"
         )
     }
 
@@ -70,10 +77,15 @@ impl Printer {
                 .with("first_key", first_key)
                 .line();
         }
+        let width = undo_width(shard.is_some());
+        let selector = shard.map(|it| format!("--shard {it} ")).unwrap_or_default();
+        let undo = format!("{selector}--to-revision {}", revision - 1);
         let shard = shard.map(|it| format!("{it:<7}")).unwrap_or_default();
-        let before = revision - 1;
         let key = self.key_text(first_key);
-        format!("{shard}{revision:<12} {created:<8} {updated:<8} {deleted:<8} --to-revision {before:<12} {key}\n").into()
+        format!(
+            "{shard}{revision:<15} {created:<8} {updated:<8} {deleted:<8} {undo:<width$} {key}\n"
+        )
+        .into()
     }
 
     pub(crate) fn reverted_key(self, former: &PutRequest, outcome: KeyOutcome) -> Vec<u8> {

@@ -101,7 +101,7 @@ impl Instance {
     }
 }
 
-/// `service ls`.
+/// `service list`.
 pub(crate) fn summary(format: Format, services: &BTreeMap<String, Vec<Instance>>) -> Vec<u8> {
     let summaries = services.iter().map(|(name, instances)| {
         let count = |status| instances.iter().filter(|it| it.status() == status).count();

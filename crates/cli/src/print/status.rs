@@ -1,19 +1,24 @@
-//! Formats the output of `status`, `upgrade` and `encryption status`.
+//! Formats the output of `status`, `member list`, `upgrade` and `encryption status`.
 
+use super::etcdctl::cluster as etcdctl;
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use super::table::Table;
 use client::own::{EncryptionState, MemberVersions, UpgradeStatusResponse};
+use client::wire::{Member, MemberListResponse};
 use diagnosis::encryption::{self, Stage};
 use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
 use diagnosis::size::size;
-use diagnosis::summary::NodeSummary;
+use diagnosis::summary::MemberSummary;
 use diagnosis::upgrade::{self, FINISH, Upgrade};
 use std::fmt::Write;
 
-const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "Behind"];
-const VERSION_TITLES: [&str; 4] = ["Node", "Oldest", "Newest", "Responds"];
-const ENCRYPTION_TITLES: [&str; 5] = ["Node", "State", "Master key", "Data key", "Left"];
+const STATUS_TITLES: [&str; 8] =
+    ["Member", "Address", "Role", "Health", "Mode", "Shards", "Leads", "Behind"];
+const MEMBER_TITLES: [&str; 10] =
+    ["Member", "ID", "Peer", "Role", "Health", "Mode", "Shards", "Leads", "Zone", "Weight"];
+const VERSION_TITLES: [&str; 4] = ["Member", "Oldest", "Newest", "Responds"];
+const ENCRYPTION_TITLES: [&str; 5] = ["Member", "State", "Master key", "Data key", "Left"];
 const KEYSPACE_TITLES: [&str; 7] =
     ["Keyspace", "Protocol", "Shards", "Led", "Moving", "Spare", "Data"];
 
@@ -56,7 +61,7 @@ pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse, reached: &
             return Object::default()
                 .with("cluster_version", u64::from(upgrade.current))
                 .omit_empty("awaited", Json::list(&upgrade.awaited))
-                .omit_empty("nodes", nodes.json())
+                .omit_empty("members", nodes.json())
                 .line();
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) => {
@@ -89,7 +94,7 @@ pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionSt
     let worst = encryption::worst(&stages).name();
     let mut out = match format {
         Format::Lines(Lines::Json) => {
-            return Object::default().with("state", worst).with("nodes", nodes.json()).line();
+            return Object::default().with("state", worst).with("members", nodes.json()).line();
         }
         Format::Lines(Lines::Fields | Lines::Protobuf) => format!("\"State\" : \"{worst}\"\n\n"),
         Format::Lines(Lines::Simple) | Format::Table => {
@@ -111,7 +116,7 @@ fn upgrade_headline(upgrade: &Upgrade) -> String {
 
 /// The headline, then a line for each member and keyspace.
 pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> {
-    let nodes = Table::new(NODE_TITLES, health.nodes.iter().map(|node| node_row(node, health)));
+    let nodes = Table::new(STATUS_TITLES, health.nodes.iter().map(|node| node_row(node, health)));
     let keyspaces = Table::new(KEYSPACE_TITLES, health.keyspaces.iter().map(keyspace_row));
     let mut out = match format {
         Format::Lines(Lines::Json) => {
@@ -124,7 +129,7 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
                 .with("access", exposure.word())
                 .with("unauthenticated", super::doctor::apis(&exposure))
                 .omit_empty("open", open.join("; "))
-                .omit_empty("nodes", nodes.json())
+                .omit_empty("members", nodes.json())
                 .omit_empty("keyspaces", keyspaces.json())
                 .line();
         }
@@ -145,13 +150,61 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
     out
 }
 
-/// What is not known is `-`.
-fn node_row(node: &NodeHealth, health: &ClusterHealth) -> [String; 6] {
-    fn cell(count: Option<impl ToString>) -> String {
-        count.map_or_else(|| "-".to_owned(), |count| count.to_string())
+/// One line for each member. JSON has etcd's fields as well, which scripts for `etcdctl member list` read.
+pub(crate) fn member_list(
+    format: Format,
+    hex: bool,
+    listed: &MemberListResponse,
+    health: &ClusterHealth,
+) -> Vec<u8> {
+    let row = |node: &NodeHealth| {
+        let Member { id, peer_urls, zone, weight, .. } = &node.member;
+        let summary = health.summarize(node);
+        [
+            cell(Some(&node.member.name).filter(|it| !it.is_empty())),
+            format!("{id:x}"),
+            peer_urls.join(","),
+            summary.role.word().into(),
+            summary.health.word().into(),
+            summary.mode.word().into(),
+            cell(summary.shards),
+            cell(summary.leads),
+            cell(Some(zone).filter(|it| !it.is_empty())),
+            weight.max(&1).to_string(),
+        ]
+    };
+    let object = |node: &NodeHealth| {
+        let summary = health.summarize(node);
+        etcdctl::member_json(&node.member, hex)
+            .with("role", summary.role.word())
+            .with("health", summary.health.word())
+            .with("mode", summary.mode.word())
+            .with("shards", cell(summary.shards))
+            .with("leads", cell(summary.leads))
+            .omit_empty("zone", &node.member.zone)
+            .with("weight", u64::from(node.member.weight.max(1)))
+    };
+    match format {
+        Format::Lines(Lines::Json) => etcdctl::header_json(listed.header.as_ref(), hex)
+            .omit_empty("members", Json::list(health.nodes.iter().map(object)))
+            .line(),
+        Format::Lines(Lines::Fields | Lines::Protobuf) => etcdctl::members(format, hex, listed),
+        Format::Lines(Lines::Simple) | Format::Table => {
+            Table::new(MEMBER_TITLES, health.nodes.iter().map(row)).print(format)
+        }
     }
-    let NodeSummary { address, state, shards, leads, behind } = health.summarize(node);
-    [node.name(), address, state, cell(shards), cell(leads), cell(behind)]
+}
+
+/// What is not known is `-`.
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+fn node_row(node: &NodeHealth, cluster: &ClusterHealth) -> [String; 8] {
+    let MemberSummary { address, role, health, mode, shards, leads, behind } =
+        cluster.summarize(node);
+    let [role, health, mode] = [role.word(), health.word(), mode.word()].map(String::from);
+    [node.name(), address, role, health, mode, cell(shards), cell(leads), cell(behind)]
 }
 
 fn keyspace_row(served: &KeyspaceHealth) -> [String; 7] {
@@ -164,7 +217,7 @@ fn keyspace_row(served: &KeyspaceHealth) -> [String; 7] {
 mod tests {
     use super::*;
     use client::own::{Keyspace, Shard};
-    use client::wire::{Member, StatusResponse};
+    use client::wire::StatusResponse;
     use diagnosis::cluster_status::{ClusterStatus, Liveness};
 
     fn cluster(up: u64) -> ClusterHealth {
@@ -203,8 +256,11 @@ mod tests {
         let status = String::from_utf8_lossy(&status);
         let rows: Vec<Vec<&str>> =
             status.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert!(rows.contains(&vec!["n2", "n2:2379", "follower", "-", "-", "1"]), "{status}");
-        let silent = ["n3", "n3:2379", "unreachable", "-", "-", "-"];
+        assert!(
+            rows.contains(&vec!["n2", "n2:2379", "voter", "up", "active", "-", "-", "1"]),
+            "{status}"
+        );
+        let silent = ["n3", "n3:2379", "voter", "down", "active", "-", "-", "-"];
         assert!(rows.contains(&silent.to_vec()), "{status}");
         assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{status}");
     }
@@ -219,7 +275,7 @@ mod tests {
             cluster.cluster_status = Some(ClusterStatus::new(vec![keyspace], Vec::new(), vec![2]));
             let status = cluster_health(Format::Lines(Lines::Simple), &cluster);
             let status = String::from_utf8_lossy(&status);
-            assert!(status.contains(&format!("follower, {state}  ")), "{status}");
+            assert!(status.contains(&format!("  {state}  ")), "{status}");
         }
     }
 

@@ -141,15 +141,21 @@ fn reload(args: &ServerArgs, log: &log::Log) {
     }
 }
 
-/// The configuration of the node for which a restore makes a data directory.
-pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
+/// The configuration of the node for which a restore makes a data directory. `listed_urls` is the default of its peer URLs.
+pub(crate) fn restored(
+    args: &RestoreArgs,
+    listed_urls: Option<String>,
+) -> Result<ServerConfig, Failure> {
     // Even etcdutl takes the keys from the variables: a script must not write plaintext beside a server that has them.
     let mut server = ServerArgs::insecure(args.keys.or_variables(&env::ProcessEnv));
     server.set("name", args.name.clone());
     server.set("data-dir", args.data_dir.clone());
     server.set("initial-cluster", args.initial_cluster.clone());
     server.set("initial-cluster-token", args.initial_cluster_token.clone());
-    server.set("initial-advertise-peer-urls", args.initial_advertise_peer_urls.clone());
+    server.set(
+        "initial-advertise-peer-urls",
+        args.initial_advertise_peer_urls.clone().or(listed_urls),
+    );
     server.set("protocol", args.protocol.clone());
     server.set("zookeeper-config", args.zookeeper_config.clone());
     flags::resolve_offline(&server).map_err(Failure::arguments)

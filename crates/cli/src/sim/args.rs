@@ -1,5 +1,6 @@
 //! Defines the arguments of `sim`.
 
+use crate::offline::ring::args::RingArgs;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
 use core::ops::Range;
@@ -25,10 +26,14 @@ pub(super) enum SimCommand {
     /// Print the events of one seed
     Replay(ReplayArgs),
     /// List the scenarios
-    #[command(alias = "list")]
-    Ls,
+    List,
     /// Reduce a failing seed to the fewest steps that still fail
     Shrink(ShrinkArgs),
+    /// Place shards on a hash ring, without a cluster
+    ///
+    /// Shows where the shards of a keyspace would be placed, and which replicas move when nodes join or leave. For a
+    /// running cluster, use `trimaran shard list`.
+    Ring(RingArgs),
 }
 
 /// The simulation parameters that all subcommands share.
@@ -56,7 +61,7 @@ pub(super) struct WorldArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct RunArgs {
-    /// Name of a scenario (see `trimaran sim ls`), or path of a scenario file
+    /// Name of a scenario (see `trimaran sim list`), or path of a scenario file
     pub(super) scenario: Option<String>,
     /// Seed that determines the whole run [default with a scenario: 1]
     #[arg(long, value_parser = seed, required_unless_present_any = ["seeds", "scenario"])]
@@ -75,8 +80,15 @@ pub(super) struct RunArgs {
     /// Print every step
     #[arg(long, conflicts_with = "seeds")]
     pub(super) story: bool,
-    /// Print JSON
-    #[arg(long, conflicts_with = "story")]
+    /// Output format
+    #[arg(
+        short = 'w',
+        long = "write-out",
+        value_name = "FORMAT",
+        default_value = "simple",
+        conflicts_with = "story"
+    )]
+    #[arg(action = clap::ArgAction::Set, value_parser = crate::args::is_json())]
     pub(super) json: bool,
     /// Write an interactive diagram of the run as a self-contained HTML page
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
@@ -98,7 +110,7 @@ pub(super) struct ReplayArgs {
     /// Seed to replay
     #[arg(value_parser = seed)]
     pub(super) seed: u64,
-    /// Name of a scenario (see `trimaran sim ls`), or path of a scenario file
+    /// Name of a scenario (see `trimaran sim list`), or path of a scenario file
     pub(super) scenario: Option<String>,
     #[command(flatten)]
     pub(super) world: WorldArgs,

@@ -1,4 +1,4 @@
-//! `sim`: runs the deterministic simulator. Uses `args` and `help`.
+//! `sim`: runs the deterministic simulator. Uses `args` and `help`, and `offline` for `sim ring`.
 
 pub(crate) mod args;
 mod progress;
@@ -37,7 +37,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         }
         SimCommand::Run(args) => one(&args),
         SimCommand::Replay(args) => replay(&args),
-        SimCommand::Ls => ls(),
+        SimCommand::List => list(),
+        SimCommand::Ring(args) => crate::offline::ring::run(&args),
         SimCommand::Shrink(args) => shrink(&args),
     }
 }
@@ -162,7 +163,7 @@ fn replay(args: &ReplayArgs) -> Result<(), Failure> {
     if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
 }
 
-fn ls() -> Result<(), Failure> {
+fn list() -> Result<(), Failure> {
     let lines: Vec<String> =
         scenario::named().iter().map(|(name, about)| format!("{name:<16} {about}")).collect();
     print(&lines.join("\n"))

@@ -28,11 +28,11 @@ impl Audited {
         let node = Self { _server: server, at, file };
         wait_until("it serves", || node.call("root", "get k").code == Some(0));
         for words in [
-            "user add root:pw",
-            "user add ann:pw",
-            "role add a",
-            "role grant-permission a readwrite a --prefix",
-            "user grant-role ann a",
+            "ctl user add root:pw",
+            "ctl user add ann:pw",
+            "ctl role add a",
+            "ctl role grant-permission a readwrite a --prefix",
+            "ctl user grant-role ann a",
             "auth enable",
         ] {
             node.call("root", words).ok();
@@ -52,7 +52,7 @@ impl Audited {
 
     /// Everything that has been logged so far.
     fn flushed(&self, marker: &str) -> String {
-        self.call("root", &format!("role add {marker}")).ok();
+        self.call("root", &format!("ctl role add {marker}")).ok();
         wait_until("the marker is logged", || self.text().contains(marker));
         self.text()
     }
@@ -66,8 +66,8 @@ fn has_line(log: &str, parts: &[&str]) -> bool {
 #[ignore = "long"]
 fn administration_outside_the_log_is_logged_with_its_result() {
     let node = Audited::start("audit-results", &[]);
-    node.call("root", "defrag").ok();
-    assert_ne!(node.call("ann", "defrag").code, Some(0));
+    node.call("root", "ctl defrag").ok();
+    assert_ne!(node.call("ann", "ctl defrag").code, Some(0));
     let key = KeyFile::new("audit-results");
     let encrypted = Audited::start("audit-rotation", &[&key.flag()]);
     key.prepend();
@@ -86,11 +86,11 @@ fn the_keys_that_a_revocation_deletes_are_logged() {
     node.call("root", "keyspace create wide --shards 4").ok();
     for (user, keyspace) in [("ann", "default"), ("root", "wide")] {
         let call = |words: &str| node.call(user, &format!("--keyspace {keyspace} {words}")).ok();
-        let granted = call("lease grant 600");
+        let granted = call("ctl lease grant 600");
         let lease = granted.split(' ').nth(1).expect("an id");
         let keys = Vec::from_iter((0..20).map(|number| format!("a/{keyspace}{number}")));
         keys.iter().for_each(|key| drop(call(&format!("put {key} v --lease {lease}"))));
-        call(&format!("lease revoke {lease}"));
+        call(&format!("ctl lease revoke {lease}"));
         let log = node.flushed(&format!("after-{keyspace}"));
         for key in keys {
             assert!(
@@ -104,7 +104,7 @@ fn the_keys_that_a_revocation_deletes_are_logged() {
 #[test]
 fn the_target_of_a_refused_change_is_logged() {
     let node = Audited::start("audit-target", &[]);
-    for words in ["user add mallory:pw", "compaction 17", "user get root", "defrag"] {
+    for words in ["ctl user add mallory:pw", "ctl compaction 17", "ctl user get root", "defrag"] {
         assert_ne!(node.call("ann", words).code, Some(0), "{words}");
     }
     // Forty permitted writes come before the one that is refused.

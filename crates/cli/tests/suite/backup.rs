@@ -49,7 +49,8 @@ fn member(file: &Path, home: &Path, name: &str, all: &str, peer: &str) -> (Runni
         "--initial-advertise-peer-urls",
         peer,
     ];
-    let restored = run(&[&["snapshot", "restore", text(file)], &words[..]].concat()).ok();
+    let restored =
+        run(&[&["recover", "cluster", "--bump-revision=0", text(file)], &words[..]].concat()).ok();
     assert!(restored.starts_with("Restored "), "{restored}");
     let [port] = ports();
     let client = format!("http://127.0.0.1:{port}");
@@ -72,7 +73,7 @@ fn three_member_cluster_is_restored_from_one_backup() {
     let saved = ours(&at, &["snapshot", "save", text(&file)]).ok();
     assert_eq!(saved, format!("Snapshot saved at {}\n", file.display()));
     assert!(!home.join("backup.snap.part").exists());
-    let several = ours(&cluster.endpoints().join(","), &["snapshot", "save", "nowhere"]);
+    let several = ours(&cluster.endpoints().join(","), &["ctl", "snapshot", "save", "nowhere"]);
     assert_eq!(several.code, Some(128), "{several:?}");
     drop(cluster);
 
@@ -112,7 +113,8 @@ fn snapshot_status_prints_totals_and_corrupt_files_are_rejected() {
     assert!(json.starts_with("{\"hash\":") && json.ends_with(&end), "{json}");
 
     let data = home.join("data");
-    let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&data)];
+    let restore =
+        ["recover", "cluster", "--bump-revision=0", text(&file), "--data-dir", text(&data)];
     let refused = |part: &str| {
         let output = run(&restore);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
@@ -222,7 +224,14 @@ fn interrupted_restore_can_be_retried() {
         .expect("it grows");
     let restore = |file: &Path| {
         let mut restore = command();
-        restore.args(["snapshot", "restore", text(file), "--data-dir", text(&data)]);
+        restore.args([
+            "recover",
+            "cluster",
+            "--bump-revision=0",
+            text(file),
+            "--data-dir",
+            text(&data),
+        ]);
         restore.args(["--initial-cluster-token", "restored"]);
         restore
     };
@@ -289,7 +298,7 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
             }
         }
     }
-    let grant = ["--keyspace", "orders", "lease", "grant", "600", "-w", "json"];
+    let grant = ["--keyspace", "orders", "ctl", "lease", "grant", "600", "-w", "json"];
     let lease = ours(&at, &grant).ok();
     let lease = lease.split("\"ID\":").nth(1).and_then(|rest| rest.split(',').next());
     let lease = format!("{:x}", lease.and_then(|id| id.parse::<u64>().ok()).expect("an id"));
@@ -325,7 +334,8 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
     let (_b, at) = member(&file, &home, "b", &all, b);
     reads(&at, &["get", "greeting"], "greeting\nhello again\n");
     assert_eq!(["orders", "users"].map(|name| all_of(&at, name)), before);
-    let left = ours(&at, &["--keyspace", "orders", "lease", "timetolive", &lease, "--keys"]).ok();
+    let left =
+        ours(&at, &["--keyspace", "orders", "ctl", "lease", "timetolive", &lease, "--keys"]).ok();
     assert!(left.contains("granted with TTL(600s)") && left.contains("hangs"), "{left}");
     let again = home.join("again.snap");
     ours(&at, &["snapshot", "save", text(&again)]).ok();
@@ -378,7 +388,8 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
 
     let data = home.join("data");
     let new = ["--data-dir", text(&data), "--initial-cluster-token", "restored"];
-    let restore = [&["snapshot", "restore", text(&incomplete)][..], &new].concat();
+    let restore =
+        [&["recover", "cluster", "--bump-revision=0", text(&incomplete)][..], &new].concat();
     let refused = run(&restore);
     assert!(
         refused.code == Some(1) && refused.err.contains(&lacks) && !data.exists(),

@@ -262,7 +262,7 @@ fn no_revocation_is_lost() {
             scope.spawn(move || certs(new, &["revoke", name]).ok());
         }
     });
-    assert_eq!(certs(&new, &["ls"]).ok().matches("revoked").count(), names.len());
+    assert_eq!(certs(&new, &["list"]).ok().matches("revoked").count(), names.len());
     assert!(read(&new).contains(&read(&old)));
     fs::copy(old.join("n1.crt"), new.join("foreign.crt")).expect("a copy");
     assert!(certs(&new, &["revoke", "foreign"]).err.contains("not issued by this CA"));
@@ -293,13 +293,13 @@ fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
 
     // Without a final newline, the replaced certificate hid the current one.
     fs::write(dir.join("n1.crt"), read(&dir, "n1.crt").trim_end()).expect("room for a file");
-    certs(&dir, &["node", "n1", "127.0.0.1", "--force"]).ok();
+    certs(&dir, &["node", "n1", "127.0.0.1", "--yes"]).ok();
     certs(&dir, &["revoke", "n1"]).ok();
     assert_eq!(entries(), 3);
 
     fs::write(dir.join("app.crt"), "").expect("room for a file");
     assert!(certs(&dir, &["revoke", "app"]).err.contains("there is no certificate"));
-    certs(&dir, &["client", "app", "--force"]).ok();
+    certs(&dir, &["client", "app", "--yes"]).ok();
 }
 
 /// A node that still trusted the replaced CA loaded the new, empty list, and accepted revoked clients again.
@@ -307,8 +307,8 @@ fn revoking_a_chain_revokes_neither_its_ca_nor_a_number_of_another_ca() {
 fn replacing_the_ca_keeps_its_revocations() {
     let dir = authority("replaced-ca", &["app"]);
     certs(&dir, &["revoke", "app"]).ok();
-    certs(&dir, &["init", "--force"]).ok();
-    assert_eq!(certs(&dir, &["ls"]).ok().matches("revoked").count(), 1);
+    certs(&dir, &["init", "--yes"]).ok();
+    assert_eq!(certs(&dir, &["list"]).ok().matches("revoked").count(), 1);
 }
 
 #[test]

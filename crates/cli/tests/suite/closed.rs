@@ -56,7 +56,7 @@ impl Machine {
     }
 
     fn enable_users(&self) {
-        for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+        for line in ["ctl user add root:pw", "ctl user grant-role root root", "auth enable"] {
             self.as_administrator(line).ok();
         }
     }
@@ -75,7 +75,7 @@ impl Machine {
         fs::remove_dir_all(self.home.join("data")).expect("it is removed");
         let peer = format!("--initial-advertise-peer-urls=http://127.0.0.1:{}", self.peer_port);
         let restore = self.as_stranger(&format!(
-            "snapshot restore backup --data-dir=data --without-users {peer}"
+            "recover cluster --bump-revision=0 backup --data-dir=data --without-users {peer}"
         ));
         assert_eq!(restore.code, Some(0), "{restore:?}");
         restore.err
@@ -101,7 +101,7 @@ fn with_acls_that_deny_a_stranger_cannot_write_through_the_api_of_etcd() {
     let put =
         |path: &str| call(port, &format!("PUT /v1/{path}"), "", PATIENCE).expect("a response");
     let token = put("acl/bootstrap").json();
-    for line in ["put filler value", "lease grant 60", "keyspace create zookeeper"] {
+    for line in ["put filler value", "ctl lease grant 60", "keyspace create zookeeper"] {
         machine.assert_refuses(line);
     }
     let secret = token["SecretID"].as_str().expect("a secret");
@@ -130,10 +130,11 @@ fn a_zoo_cfg_that_needs_client_certificates_leaves_no_way_around_them() {
     );
     fs::write(&file, lines).expect("a file");
     let _node = machine.start(&["--zookeeper-config", text(&file)]);
-    for line in ["snapshot save stolen", "keyspace rm zookeeper --force", "user add root:pw"] {
+    for line in ["snapshot save stolen", "keyspace remove zookeeper --yes", "ctl user add root:pw"]
+    {
         machine.assert_refuses(line);
     }
-    machine.as_administrator("keyspace rm zookeeper --force").ok();
+    machine.as_administrator("keyspace remove zookeeper --yes").ok();
 }
 
 #[test]
@@ -156,7 +157,7 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
     logged(&log, "ready to serve");
     machine.as_administrator("auth disable").ok();
     machine.assert_refuses("put key value");
-    machine.assert_refuses("role add app");
+    machine.assert_refuses("ctl role add app");
     assert!(machine.as_stranger("auth status").ok().contains("Without users: closed\n"));
     assert!(machine.as_administrator("auth open").err.contains("restart with --open"));
     drop(node);
@@ -165,7 +166,7 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
     logged(&log, "trimaran auth open");
     machine.assert_refuses("auth open");
     machine.as_administrator("auth open").ok();
-    machine.as_stranger("role add app").ok();
+    machine.as_stranger("ctl role add app").ok();
 }
 
 /// Ignoring the setting would lock etcd clients out without a word.
@@ -219,7 +220,7 @@ fn a_restore_without_keyspaces_allows_no_second_bootstrap() {
     drop(node);
     // A node that serves Consul's API would create the keyspace again.
     let node = machine.start(&[]);
-    machine.as_administrator("keyspace rm consul --force").ok();
+    machine.as_administrator("keyspace remove consul --yes").ok();
     machine.restore_without_users(node);
     let _node = machine.spawn(&flags);
     wait_until("it is locked", || machine.as_stranger("status").out.contains("lost its ACLs"));
@@ -266,7 +267,7 @@ fn without_acls_a_client_of_consul_removes_a_server_of_a_closed_cluster() {
     logged(&second.home.join("log"), "ready to serve");
     let line = format!("DELETE /v1/operator/raft/peer?address={address}");
     assert_eq!(call(port, &line, "", PATIENCE).expect("a response").status, 200);
-    assert!(!machine.as_stranger("member list").ok().contains(&address));
+    assert!(!machine.as_stranger("ctl member list").ok().contains(&address));
 }
 
 /// Without the users the cluster was open, and a stranger saved Consul's keyspace.
@@ -292,7 +293,7 @@ fn acls_that_only_the_users_permitted_keep_the_cluster_closed_without_them() {
     let _other = other.start(&flags);
     other.enable_users();
     fs::copy(machine.home.join("backup"), other.home.join("backup")).expect("a copy");
-    other.as_administrator("keyspace restore consul --from=backup --yes").ok();
+    other.as_administrator("recover keyspace consul --from=backup --yes").ok();
     other.as_administrator("auth disable").ok();
     other.assert_refuses(steal);
 }
@@ -305,7 +306,7 @@ fn with_the_open_flag_a_bootstrap_under_users_closes_nothing() {
     machine.enable_users();
     machine.bootstrap_as_administrator();
     machine.as_administrator("auth disable").ok();
-    machine.as_stranger("role add app").ok();
+    machine.as_stranger("ctl role add app").ok();
 }
 
 /// The flag had no effect once a role existed, so the node served everybody and accepted any password.
@@ -327,7 +328,7 @@ fn a_root_password_that_cannot_enable_authentication_stops_the_start() {
         logged(&machine.home.join("log"), "--root-password-file cannot enable authentication");
     };
     let node = machine.start(&[]);
-    machine.as_stranger("role add app").ok();
+    machine.as_stranger("ctl role add app").ok();
     drop(node);
     assert_start_fails();
 
@@ -347,7 +348,7 @@ fn a_root_password_that_cannot_enable_authentication_stops_the_start() {
 fn a_lease_without_keys_stops_a_start_that_would_close_the_cluster() {
     let machine = Machine::new("closed-lease");
     let node = machine.start(&[]);
-    machine.as_stranger("lease grant 600").ok();
+    machine.as_stranger("ctl lease grant 600").ok();
     drop(node);
     let mut node = machine.spawn(&["--listen-zookeeper-urls=tcp://127.0.0.1:0"]);
     logged(&machine.home.join("log"), "etcd's API is in use");
@@ -364,5 +365,5 @@ fn an_administrator_bootstraps_a_restored_open_cluster_and_so_closes_it() {
     machine.restore_without_users(node);
     let _node = machine.start(&[CONSUL]);
     machine.bootstrap_as_administrator();
-    machine.assert_refuses("role add app");
+    machine.assert_refuses("ctl role add app");
 }

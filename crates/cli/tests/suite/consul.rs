@@ -52,7 +52,7 @@ pub(crate) fn node(data: &Path, flags: &[&str]) -> (Running, String) {
     server.arg(format!("--listen-client-urls=http://127.0.0.1:{port}")).stderr(Stdio::null());
     let running = Running::start(server);
     let at = format!("127.0.0.1:{port}");
-    wait_until("it serves", || ours(&at, &["member", "list"]).code == Some(0));
+    wait_until("it serves", || ours(&at, &["ctl", "member", "list"]).code == Some(0));
     (running, at)
 }
 
@@ -110,7 +110,7 @@ fn services_are_registered_listed_and_deregistered() {
 #[test]
 fn disabled_consul_api_returns_an_error_instead_of_key_not_found() {
     let (_node, at) = node(&directory("consul-off"), &[]);
-    assert!(failure(ours(&at, &["service", "ls"])).contains("--listen-consul-urls"));
+    assert!(failure(ours(&at, &["service", "list"])).contains("--listen-consul-urls"));
     let mut agent = Agent::new("consul-off", &at);
     agent.start();
     assert_eq!(served(&agent.address(), "GET /v1/kv/k", "").status, 501);
@@ -127,7 +127,7 @@ fn consul_import_keeps_flags_and_replaces_keys_only_with_overwrite() {
             json!({ "key": key, "flags": flags, "value": BASE64_STANDARD.encode(value) })
         });
         fs::write(&file, Value::from_iter(pairs).to_string()).expect("room for a file");
-        ours(&at, &[&["import", text(&file)], flags].concat())
+        ours(&at, &[&["snapshot", "import", text(&file)], flags].concat())
     };
     let mut pairs = Vec::from_iter((0..100).map(|it| (format!("n/{it}"), 0, vec![it, 0xff])));
     pairs.push(("folder/".into(), 0, Vec::new()));
@@ -219,7 +219,8 @@ fn a_backup_keeps_the_keys_and_services_of_consul() {
     let file = home.join("backup.snap");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
     let restore = |data: &Path| {
-        run(&["snapshot", "restore", text(&file), "--data-dir", text(data)]).ok();
+        run(&["recover", "cluster", "--bump-revision=0", text(&file), "--data-dir", text(data)])
+            .ok();
         node(data, &[CONSUL])
     };
 
@@ -238,7 +239,7 @@ fn a_backup_keeps_the_keys_and_services_of_consul() {
     });
 }
 
-/// Any caller of the client port got the keys by `snapshot save`, or deleted them by `keyspace rm`. A proxy stands for
+/// Any caller of the client port got the keys by `snapshot save`, or deleted them by `keyspace remove`. A proxy stands for
 /// all callers that the node cannot recognize as its owner.
 #[test]
 fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
@@ -246,9 +247,11 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
     let (_node, at) = node(&home.join("data"), &[CONSUL, "--consul-acl-default-policy=deny"]);
     let (_proxy, proxied) = proxy(&[format!("--endpoints={at}")]);
     let root = served(&at, "PUT /v1/acl/bootstrap", "").json();
-    for line in
-        ["keyspace rm consul --force", "keyspace set consul --quota 1000000", "user add root:pw"]
-    {
+    for line in [
+        "keyspace remove consul --yes",
+        "keyspace set consul --quota 1000000",
+        "ctl user add root:pw",
+    ] {
         let refused = failure(ours(&proxied, &Vec::from_iter(line.split(' '))));
         assert!(refused.contains("closed"), "{line}: {refused}");
     }
@@ -264,7 +267,7 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
     let gap = "the anonymous token of consul has rights to read and write";
     let doctor = ours(&at, &["doctor"]);
     assert!(doctor.out.contains(gap), "{doctor:?}");
-    ours(&at, &["user", "add", "root:pw"]).ok();
+    ours(&at, &["ctl", "user", "add", "root:pw"]).ok();
     let enabled = ours(&at, &["auth", "enable"]);
     assert!(enabled.code == Some(0) && enabled.err.contains(gap), "{enabled:?}");
 }

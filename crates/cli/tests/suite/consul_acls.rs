@@ -126,7 +126,7 @@ impl Server {
 
 /// Restores without the command's own check of the ACLs.
 fn restore_unchecked(file: &str, run: impl Fn(&str) -> Output) {
-    let line = format!("keyspace restore consul --yes --from {file}");
+    let line = format!("recover keyspace consul --yes --from {file}");
     let mut result = run(&line);
     if result.err.contains("--allow-weaker-acls") {
         result = run(&format!("{line} --allow-weaker-acls"));
@@ -196,8 +196,8 @@ fn deny_closes_http_and_dns_before_the_bootstrap() {
 fn deny_serves_users_before_the_bootstrap() {
     let mut server = Server::up("acls-users", "");
     assert_eq!(server.status("PUT /v1/catalog/register", WEB), 200);
-    server.run("user add root:pw").ok();
-    server.run("user grant-role root root").ok();
+    server.run("ctl user add root:pw").ok();
+    server.run("ctl user grant-role root root").ok();
     server.run("auth enable").ok();
     server.restart("--consul-acl-default-policy=deny");
     assert_eq!(server.status("PUT /v1/kv/k", ""), 403);
@@ -209,7 +209,7 @@ fn deny_serves_users_before_the_bootstrap() {
 #[ignore = "long"]
 fn a_restore_that_would_open_the_keyspace_is_refused() {
     let mut server = Server::up("acls-restore", ALLOW);
-    let restore = "keyspace restore consul --yes --from";
+    let restore = "recover keyspace consul --yes --from";
     assert_eq!(server.status("PUT /v1/kv/k", ""), 200);
     server.run("snapshot save without.snap").ok();
     assert_eq!(server.bootstrap(), 200);
@@ -257,7 +257,7 @@ fn a_keyspace_that_has_lost_its_acls_waits_for_an_administrator() {
 
     server.restart(ALLOW);
     assert_eq!(server.status("GET /v1/kv/k", ""), 403);
-    server.run("keyspace rm consul --force").ok();
+    server.run("keyspace remove consul --yes").ok();
     let bootstrap = server.assert_locked();
     server.assert_grants_token(&bootstrap);
     // So an operator gets in whose bootstrap has lost its response.
@@ -292,7 +292,7 @@ fn only_an_administrator_bootstraps_a_restored_cluster() {
     let new = format!(
         "--data-dir=new --name=n --initial-cluster=n={url} --initial-advertise-peer-urls={url} --initial-cluster-token=new"
     );
-    server.run(&format!("snapshot restore without.snap {new}")).ok();
+    server.run(&format!("recover cluster --bump-revision=0 without.snap {new}")).ok();
     server.restart(&format!("{new} --consul-config-dir=deny.hcl"));
     assert_eq!(server.bootstrap(), 403);
     server.assert_grants_token(&server.assert_locked());
@@ -359,7 +359,7 @@ fn an_open_cluster_gets_acls_only_with_the_operators_consent() {
     server.run("snapshot save with.snap").ok();
     server.restart("");
     assert_eq!(server.status("GET /v1/kv/k", ""), 403);
-    let refused = server.run("keyspace restore consul --yes --from with.snap");
+    let refused = server.run("recover keyspace consul --yes --from with.snap");
     assert!(refused.err.contains("the cluster is open"), "{refused:?}");
     wait_until("it warns", || {
         fs::read_to_string(server.dir.join("log")).unwrap().contains("but the cluster is open")

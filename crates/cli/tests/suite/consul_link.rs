@@ -305,7 +305,7 @@ fn the_acls_of_the_files_also_hold_for_a_keyspace_that_is_created_again() {
     host.wait_for_status(&format!("PUT /v1/kv/k?token={SECRET}"), 200);
     output(
         called("trimaran", &dir),
-        &words("keyspace rm consul --force --endpoints 127.56.8.1:8301"),
+        &words("keyspace remove consul --yes --endpoints 127.56.8.1:8301"),
     )
     .ok();
     wait_until("the bootstrap is denied", || {

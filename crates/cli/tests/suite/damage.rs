@@ -21,7 +21,7 @@ fn files(dir: &Path, what: &str) -> Vec<PathBuf> {
 }
 
 fn hash(endpoint: &str) -> Option<String> {
-    let output = at(endpoint, &["endpoint", "hashkv"])?;
+    let output = at(endpoint, &["ctl", "endpoint", "hashkv"])?;
     output.split(',').nth(1).map(|hash| hash.trim().to_owned())
 }
 
@@ -162,7 +162,7 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
     cluster.dev(&["start", "n1"]).ok();
     let mut status = String::new();
     wait_until("it answers", || {
-        status = ask(&cluster, "n1", &["endpoint", "status"]).out;
+        status = ask(&cluster, "n1", &["ctl", "endpoint", "status"]).out;
         !status.is_empty()
     });
     assert!(status.contains(UNREADABLE), "{status}");
@@ -212,7 +212,7 @@ fn all_lost_keys_are_listed_and_the_remedy_makes_a_lone_node_healthy() {
     lose_list_and_delete(&cluster, "default", 600);
     let get = ask(&cluster, "n1", &["get", "intact", "-w", "json"]).ok();
     let get: serde_json::Value = serde_json::from_str(&get).expect("it is JSON");
-    ask(&cluster, "n1", &["compaction", &get["header"]["revision"].to_string()]).ok();
+    ask(&cluster, "n1", &["ctl", "compaction", &get["header"]["revision"].to_string()]).ok();
     wait_until_complete(&cluster, "n1");
 }
 

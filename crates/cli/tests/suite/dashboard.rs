@@ -80,7 +80,7 @@ fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
             .any(|it| it["check"] == "members");
         health["state"] == "degraded"
             && health["sentence"].as_str() == status.lines().next()
-            && node["state"] == "unreachable"
+            && node["health"] == "down"
             && is_found
             && view["nodes"][0]["links"][1]
                 == json!({ "to": 2, "is_up": false, "round_trip_ms": null })
@@ -171,8 +171,8 @@ fn dev_dashboard_outlives_its_nodes_and_alone_has_fault_controls() {
     call(&page, "dev", None, json!(["start", "n1"]));
     assert_eq!(call(&page, "cluster", None, Value::Null).0, 200);
     for words in [
-        &["user", "add", "root:pw"][..],
-        &["user", "grant-role", "root", "root"],
+        &["ctl", "user", "add", "root:pw"][..],
+        &["ctl", "user", "grant-role", "root", "root"],
         &["auth", "enable"],
     ] {
         run(&[&["--endpoints", &node], words].concat());

@@ -58,7 +58,7 @@ fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
     on(other, &["put", "k", "new"]).ok();
     assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
     assert_eq!(closed(), closed_before, "a partition is silent");
-    assert!(cluster.dev(&["ps"]).ok().contains(&format!("network: partition {cut} / ")));
+    assert!(cluster.dev(&["list"]).ok().contains(&format!("network: partition {cut} / ")));
     assert!(cluster.dev(&["join"]).err.contains("`heal` first"));
 
     // The partition outlasts a restart, which opens new connections.
@@ -127,7 +127,7 @@ fn invalid_dev_commands_fail_with_an_explanation() {
     let cluster = Cluster::up("dev-refused", 1);
     for (words, part) in [
         (&["-d"][..], "is already running"),
-        (&["rm"], "is still running"),
+        (&["remove"], "is still running"),
         (&["kill", "n9"], "the nodes are n1"),
         (&["start", "n1"], "is already running"),
         (&["resume", "n1"], "is not paused"),
@@ -169,10 +169,10 @@ fn data_is_kept_between_runs_and_deleted_only_when_asked() {
     assert_eq!(added.map(|it| it.status), Some(200));
     cluster.dev(&["stop"]).ok();
     std::fs::write(cluster.dir.join("mine"), "not dev's").expect("a file");
-    cluster.dev(&["rm"]).ok();
+    cluster.dev(&["remove"]).ok();
     let left: Vec<_> = std::fs::read_dir(&cluster.dir).expect("it stays").collect();
     assert_eq!(left.len(), 1, "only what is not dev's stays");
-    assert!(cluster.dev(&["ps"]).err.contains("there is no dev cluster"));
+    assert!(cluster.dev(&["list"]).err.contains("there is no dev cluster"));
     std::fs::remove_dir_all(&cluster.dir).expect("it goes");
 }
 
@@ -233,14 +233,14 @@ fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
     for (line, answer) in [
         ("put greeting 'hello world'", "OK"),
         ("get greeting", "hello world"),
-        ("ps", "n3"),
+        ("list", "n3"),
         ("kill n1", "writes accepted again"),
         ("start n1", "n1 serves"),
         ("slow n2 1ms", "1 ms late"),
         ("on n2 get greeting", "hello world"),
         ("heal", "healed"),
         ("del greeting", "1"),
-        ("help", "bench, service, version"),
+        ("help", "recover, bench, ctl"),
     ] {
         dev.tell(line);
         dev.until(answer);

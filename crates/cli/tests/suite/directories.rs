@@ -25,7 +25,7 @@ fn assert_kept(files: &[PathBuf]) {
     }
 }
 
-/// Every dot file was deleted at the start, and `dev rm` deleted whole directories.
+/// Every dot file was deleted at the start, and `dev remove` deleted whole directories.
 #[test]
 fn a_node_and_dev_remove_only_their_own_files() {
     let cluster = Cluster { dir: directory("own-files") };
@@ -42,7 +42,7 @@ fn a_node_and_dev_remove_only_their_own_files() {
     assert_kept(&files);
     assert!(leftover.iter().all(|file| !file.exists()));
     cluster.dev(&["stop"]).ok();
-    cluster.dev(&["rm"]).ok();
+    cluster.dev(&["remove"]).ok();
     assert_kept(&files);
     assert_eq!(fs::read_dir(&data).expect("it stays").count(), names.len() + 1);
 }
@@ -61,7 +61,7 @@ fn the_data_directory_of_etcd_is_refused_and_not_touched() {
         &["server", "--data-dir", text(&data.join("member/wal"))],
         // etcd's own default, as when only the program was replaced.
         &["server", "--name", "n1"],
-        &["unsafe-recover", text(&data)],
+        &["recover", "quorum", text(&data)],
     ] {
         let mut program = command();
         program.current_dir(&home).args(words).stderr(std::process::Stdio::piped());
@@ -98,7 +98,7 @@ fn a_backup_is_restored_into_an_empty_volume() {
     let inode = fs::metadata(&volume).expect("it is there").ino();
     let restore = |file: &Path| {
         let new = ["--data-dir", text(&volume), "--initial-cluster-token", "restored"];
-        run(&[&["snapshot", "restore", text(file)][..], &new].concat())
+        run(&[&["recover", "cluster", "--bump-revision=0", text(file)][..], &new].concat())
     };
     let whole = fs::read(&file).expect("the file");
     let cut = home.join("cut.snap");

@@ -64,7 +64,7 @@ fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     cluster.dev(&["kill", "n2"]).ok();
     let output = at(&cluster, &["doctor"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert!(output.out.starts_with("critical n2 is unreachable: no other node can be lost\n"));
+    assert!(output.out.starts_with("critical n2 is down: no other node can be lost\n"));
     assert!(output.out.contains("trimaran member remove n2\n"), "{output:?}");
     cluster.dev(&["start", "n2"]).ok();
     wait_until("all is well again", || found(&cluster).is_empty());

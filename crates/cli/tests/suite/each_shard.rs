@@ -83,7 +83,7 @@ fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
 
         cluster.dev(&["start", "n1"]).ok();
         let mut lost = open(&orders).await.expect("it opens");
-        call(&all, "keyspace rm orders --force").ok();
+        call(&all, "keyspace remove orders --yes").ok();
         let end = timeout(PATIENCE, lost.next()).await.expect("it ends");
         assert!(matches!(end, Err(Error::Rejected { .. })), "{end:?}");
         wait_until("the name is free", || {
@@ -104,7 +104,7 @@ fn each_shard_delete_reports_the_failed_shards() {
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 6 --replicas 1").ok();
     runtime.block_on(async { write(&client(&all, "orders"), "v").await });
-    let placed = call(&all, "shard ls").ok();
+    let placed = call(&all, "shard list").ok();
     cluster.dev(&["kill", "n3"]).ok();
     wait_until("the others have a leader", || call(&all[..2], "put k v").code == Some(0));
     let line = "--keyspace orders del --prefix k --each-shard";
@@ -135,13 +135,16 @@ fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     let cluster = Cluster::up_with("each-thousand", 1, &["--with", "bcrypt-cost=4"]);
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 1000").ok();
-    for line in
-        ["user add root:pw", "user add ann:pw", "role add clerk", "user grant-role ann clerk"]
-    {
+    for line in [
+        "ctl user add root:pw",
+        "ctl user add ann:pw",
+        "ctl role add clerk",
+        "ctl user grant-role ann clerk",
+    ] {
         call(&all, line).ok();
     }
-    call(&all, "--keyspace orders role grant-permission clerk readwrite k --prefix").ok();
-    call(&all, "role grant-permission clerk readwrite other --prefix").ok();
+    call(&all, "--keyspace orders ctl role grant-permission clerk readwrite k --prefix").ok();
+    call(&all, "ctl role grant-permission clerk readwrite other --prefix").ok();
     call(&all, "auth enable").ok();
     let file = cluster.dir.join("token");
     let watch = || {
@@ -228,7 +231,7 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
     wait_until("one shard is hot, and ten have a series", || {
         read_hot();
         runtime.block_on(clients[0].get("").prefix().into_future()).expect("it is read");
-        let top = call(&all, "shard ls --top 3").ok();
+        let top = call(&all, "shard list --top 3").ok();
         let row: Vec<&str> = top.lines().nth(1).expect("a row").split_whitespace().collect();
         let shard = placement::partition::shard(b"k7", 40).to_string();
         let pages = all.iter().map(|it| page(it.trim_start_matches("http://"), "/metrics"));

@@ -11,7 +11,7 @@ const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 
 fn member_id(cluster: &Cluster, name: &str) -> String {
     let endpoint = cluster.node(name).endpoint;
-    let list = run(&["--endpoints", &endpoint, "member", "list"]).ok();
+    let list = run(&["--endpoints", &endpoint, "ctl", "member", "list"]).ok();
     let line = list.lines().find(|line| line.contains(&format!(", {name}, "))).expect("a member");
     line.split(',').next().unwrap().to_owned()
 }
@@ -114,7 +114,8 @@ fn a_member_of_a_restored_cluster_is_replaced() {
     for (name, url) in &members {
         let data = cluster.dir.join(name);
         std::fs::remove_dir_all(&data).unwrap();
-        let source = ["snapshot", "restore", text(&backup), "--data-dir", text(&data)];
+        let source =
+            ["recover", "cluster", "--bump-revision=0", text(&backup), "--data-dir", text(&data)];
         let member = ["--name", name, "--initial-advertise-peer-urls", url];
         let all = ["--initial-cluster-token", "dev", "--initial-cluster", &initial.join(",")];
         run(&[&source[..], &member, &all].concat()).ok();
@@ -150,7 +151,8 @@ fn only_a_listed_node_creates_the_cluster_at_the_bootstrap_signal() {
     let members = format!("n1=http://127.0.0.1:{}", founder[1]);
     let _later = Running::start(with_shared_flags(&dir, "n2", later, founder[0], &members));
     let _founder = Running::start(with_shared_flags(&dir, "n1", founder, founder[0], &members));
-    let list = || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "member", "list"]).out;
+    let list =
+        || run(&["--endpoints", &format!("127.0.0.1:{}", later[0]), "ctl", "member", "list"]).out;
     wait_until("both are members", || list().matches("started, n").count() == 2);
 }
 
@@ -167,7 +169,9 @@ fn initial_members_that_start_in_turn_form_a_cluster_at_the_bootstrap_signal() {
         run(&[&["--endpoints", &format!("127.0.0.1:{}", first[0])], words].concat())
     };
     let _first = start("n1", first);
-    wait_until("the first waits", || call(&["member", "list", "--consistency=s"]).code == Some(0));
+    wait_until("the first waits", || {
+        call(&["ctl", "member", "list", "--consistency=s"]).code == Some(0)
+    });
     let _second = start("n2", second);
     wait_until("they serve", || call(&["put", "k", "v"]).code == Some(0));
 }
@@ -251,6 +255,9 @@ fn a_node_that_cannot_start_does_not_join() {
         let failed = output(server, &["--join", &endpoint, "--audit-log", text(&dir.join(audit))]);
         assert!(failed.code == Some(1) && failed.err.contains(problem), "{failed:?}");
         assert!(!dir.join("n2").exists());
-        assert_eq!(run(&["--endpoints", &endpoint, "member", "list"]).ok().lines().count(), 1);
+        assert_eq!(
+            run(&["--endpoints", &endpoint, "ctl", "member", "list"]).ok().lines().count(),
+            1
+        );
     }
 }

@@ -98,7 +98,7 @@ fn write_markers(cluster: &Cluster, name: &str) {
     let key = format!("/{name}-{MARKER}");
     at(cluster, &["put", &key, MARKER]).ok();
     at(cluster, &["--keyspace=many", "put", &key, MARKER]).ok();
-    at(cluster, &["role", "add", &key[1..]]).ok();
+    at(cluster, &["ctl", "role", "add", &key[1..]]).ok();
     zookeeper::Client::connect(cluster.ports("zookeeper")[0], 0, None).set(&key, MARKER).unwrap();
     consul_call(cluster, &format!("PUT /v1/kv{key}"), MARKER);
     consul_call(cluster, "PUT /v1/agent/service/register", &service(name));
@@ -179,7 +179,7 @@ fn a_start_without_the_right_key_fails_and_changes_no_byte() {
         assert!(server.code == Some(1) && is_clear, "{server:?}");
     }
     for flags in [&[][..], &[other.flag().as_str()]] {
-        let rescue = run(&[&["unsafe-recover", text(&data)], flags].concat());
+        let rescue = run(&[&["recover", "quorum", text(&data)], flags].concat());
         assert!(rescue.code == Some(1) && rescue.err.contains("is encrypted under"), "{rescue:?}");
     }
     assert_eq!(checksums(&data), before);
@@ -198,16 +198,19 @@ fn the_backup_of_an_encrypted_cluster_is_restored_only_with_a_key_or_consent() {
         at(&cluster, &["snapshot", "save", text(&backup), "--format", format]).ok();
         let restore =
             |words: &[&str]| run(&[words, &[text(&backup), "--data-dir", text(&data)]].concat());
-        for refused in [restore(&["snapshot", "restore"]), restore(&["import"])] {
+        for refused in [
+            restore(&["recover", "cluster", "--bump-revision=0"]),
+            restore(&["snapshot", "import"]),
+        ] {
             assert!(
                 refused.code == Some(1) && refused.err.contains("--allow-plaintext"),
                 "{refused:?}"
             );
         }
-        restore(&["snapshot", "restore", &key.flag()]).ok();
+        restore(&["recover", "cluster", "--bump-revision=0", &key.flag()]).ok();
         assert_eq!(files_with(&data, MARKER), "");
         fs::remove_dir_all(&data).unwrap();
-        restore(&["snapshot", "restore", "--allow-plaintext"]).ok();
+        restore(&["recover", "cluster", "--bump-revision=0", "--allow-plaintext"]).ok();
         assert_ne!(files_with(&data, MARKER), "");
     }
 }
@@ -222,10 +225,26 @@ fn restore_and_rescue_write_no_plaintext() {
         ["backup", "restored", "rescued"].map(|it| key.0.with_file_name(it));
     at(&cluster, &["snapshot", "save", text(&backup)]).ok();
     cluster.dev(&["stop"]).ok();
-    run(&["snapshot", "restore", text(&backup), "--data-dir", text(&restored), &key.flag()]).ok();
+    run(&[
+        "recover",
+        "cluster",
+        "--bump-revision=0",
+        text(&backup),
+        "--data-dir",
+        text(&restored),
+        &key.flag(),
+    ])
+    .ok();
     let by_command = format!("--encryption-key-command=cat {}", key.0.display());
-    run(&["unsafe-recover", text(&cluster.dir.join("n1")), "--into", text(&rescued), &by_command])
-        .ok();
+    run(&[
+        "recover",
+        "quorum",
+        text(&cluster.dir.join("n1")),
+        "--into",
+        text(&rescued),
+        &by_command,
+    ])
+    .ok();
     for data in [restored, rescued] {
         assert_eq!(files_with(&data, MARKER), "");
         let url = format!("http://127.0.0.1:{}", port());

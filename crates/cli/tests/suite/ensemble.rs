@@ -198,7 +198,7 @@ fn grow_as_a_stateful_set(name: &str, own_host: &str, update: fn(&mut Ensemble, 
             logged(&ensemble.dir(new).join("log"), "add its line");
             ensemble.wait_for_imok(new);
         }
-        let members = run(&["--endpoints", &ensemble.endpoint(1), "member", "list"]).ok();
+        let members = run(&["--endpoints", &ensemble.endpoint(1), "ctl", "member", "list"]).ok();
         assert_eq!(members.lines().count(), old, "{members}");
         for number in (1..=old).rev() {
             update(&mut ensemble, number, &file_of(number, &lines));
@@ -332,7 +332,7 @@ fn reconfig_adds_and_removes_servers_with_its_version_check_and_its_rights() {
     let config = reconfig(&mut client, add, version).expect("it is added");
     assert!(config.starts_with(&all) && version_of(&config) > version, "{config}");
 
-    let members = run(&["--endpoints", &ensemble.endpoint(1), "member", "list"]).ok();
+    let members = run(&["--endpoints", &ensemble.endpoint(1), "ctl", "member", "list"]).ok();
     assert!(members.contains("zk3"), "the reply waits for a server that runs: {members}");
     let mut client = ensemble.administrator(3);
     let config =

@@ -147,12 +147,12 @@ fn a_proxy_and_an_agent_work_with_a_closed_cluster_and_pass_on_its_refusals() {
     let (_proxy, proxied) = proxy(&[format!("--endpoints={}", server.at)]);
     let large = format!("put k {}", "v".repeat(50_000));
     for at in [&server.at, &proxied] {
-        for line in ["get k", "put k v", &large, "watch k", "lease grant 9", "defrag"] {
+        for line in ["get k", "put k v", &large, "watch k", "ctl lease grant 9", "defrag"] {
             let refused = as_stranger(at, line);
             assert!(refused.err.contains("the cluster is closed"), "{line:.20}: {refused:?}");
         }
-        as_stranger(at, "member list").ok();
-        as_stranger(at, "endpoint health").ok();
+        as_stranger(at, "ctl member list").ok();
+        as_stranger(at, "ctl endpoint health").ok();
         assert!(page(at, "/health").contains("200 OK"));
     }
     // Consul's API keeps the large budgets.

@@ -11,7 +11,8 @@ fn kill_leader(cluster: &Cluster, api: &str, connect: impl FnOnce(u16)) -> Vec<u
     let endpoints = cluster.endpoints().join(",");
     let mut leader = None;
     wait_until("the keyspace has a leader", || {
-        let shards = run(&["--endpoints", &endpoints, "--keyspace", api, "shard", "ls", "-w=json"]);
+        let shards =
+            run(&["--endpoints", &endpoints, "--keyspace", api, "shard", "list", "-w=json"]);
         let leads = |name: &str| shards.out.contains(&format!("\"leader\":\"{name}\""));
         leader = nodes.iter().position(|node| leads(&node.name));
         leader.is_some()

@@ -131,7 +131,7 @@ fn member_with_data_ignores_bootstrap_flags() {
     ] {
         assert_eq!(served(&dir, port, more, &["get", "k"]).out, "k\nv\n", "{more:?}");
     }
-    let members = served(&dir, port, &[], &["member", "list"]).out;
+    let members = served(&dir, port, &[], &["ctl", "member", "list"]).out;
     assert!(members.contains(", a, "), "it has its first name if none is given: {members}");
 }
 
@@ -185,7 +185,7 @@ fn a_protective_setting_that_is_empty_or_unknown_stops_the_start() {
         .flat_map(|it| [format!("TRIMARAN_{it}"), format!("ETCD_{it}")])
         .collect();
     variables.retain(|variable| !refuses(with_tls, variable));
-    let mut commands = vec!["agent --join=127.0.0.1:1", "snapshot restore jaas"];
+    let mut commands = vec!["agent --join=127.0.0.1:1", "recover cluster --bump-revision=0 jaas"];
     commands.retain(|line| !refuses(line, "TRIMARAN_ENCRYPTION_KEY_FILE"));
     assert_eq!((flags, variables, commands), (vec![], vec![], vec![]), "these are accepted");
 

@@ -42,8 +42,8 @@ fn assert_data(at: &str) {
     assert_eq!(get("get large").trim_end(), large_value());
     assert_eq!(get("get last"), "in-the-log\n");
     assert_eq!(get("--keyspace orders get a"), "resharded\n");
-    assert!(cli(at, "lease list").ok().contains("found 1 leases"));
-    assert!(cli(at, "role get reader").ok().contains("large"));
+    assert!(cli(at, "ctl lease list").ok().contains("found 1 leases"));
+    assert!(cli(at, "ctl role get reader").ok().contains("large"));
     assert_eq!(served(at, "GET /v1/kv/k?raw", "").body, "v");
     run(&["--endpoints", at, "auth", "enable"]).ok();
     assert_eq!(get("get last"), "in-the-log\n");
@@ -61,11 +61,11 @@ fn make(folder: &Path) {
     let (server, at) = start(folder, &dir, &small);
     for line in [
         &format!("put large {}", large_value()),
-        "lease grant 9000000000",
-        "user add root:secret",
-        "user grant-role root root",
-        "role add reader",
-        "role grant-permission reader read large",
+        "ctl lease grant 9000000000",
+        "ctl user add root:secret",
+        "ctl user grant-role root root",
+        "ctl role add reader",
+        "ctl role grant-permission reader read large",
         "keyspace create orders --shards 2",
         "--keyspace orders put a resharded",
         "keyspace set orders --shards 3 --yes",

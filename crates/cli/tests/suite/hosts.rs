@@ -27,7 +27,7 @@ impl Site {
         server.args(["--segment-bytes=1048576", "--listen-consul-urls=http://127.0.0.1:0"]);
         server.arg(format!("--listen-client-urls=http://{at}")).stderr(Stdio::null());
         let site = Self { home, at, _server: Running::start(server) };
-        wait_until("it serves", || site.run("member list").code == Some(0));
+        wait_until("it serves", || site.run("ctl member list").code == Some(0));
         site
     }
 

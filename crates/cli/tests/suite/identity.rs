@@ -73,7 +73,8 @@ fn an_emptied_server_without_an_identity_gets_no_calls() {
     let first = found("identity-kept", client, peer);
     let (_proxy, url) = proxy(&[format!("--endpoints={at}")]);
     let responds = |at: &str| {
-        run(&["--endpoints", at, "--command-timeout=2s", "endpoint", "status"]).code == Some(0)
+        run(&["--endpoints", at, "--command-timeout=2s", "ctl", "endpoint", "status"]).code
+            == Some(0)
     };
     wait_until("the proxy serves", || responds(&url));
     drop(first);

@@ -2,7 +2,7 @@
 
 use crate::as_etcd::{called, etcd, words};
 use crate::harness::http::{Request, page};
-use crate::harness::{Output, Running, directory, output, ports, send, wait_until};
+use crate::harness::{Output, Running, directory, output, ports, run, send, wait_until};
 use crate::tls::logged;
 use rustix::process::Signal;
 use std::fs;
@@ -120,7 +120,7 @@ fn member_add_is_refused_while_the_others_would_be_no_quorum() {
     assert_eq!(site.ctl(0, "member list").ok().lines().count(), 3);
     add(0, 1, "--learner").ok();
     // Otherwise the fourth member would take the place of the third.
-    site.ctl(0, "node offline n2").ok();
+    run(&["--endpoints", &site.client(0), "member", "maintenance", "n2"]).ok();
     let (_fourth, log) = site.start(3, &format!("--join {}", site.client(0)));
     logged(&log, CONNECTED);
     site.until_connected(0, 2.0);

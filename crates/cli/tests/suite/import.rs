@@ -41,8 +41,10 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
     for (name, next) in [("first", "second"), ("second", "third")] {
         let restored =
             utl(&format!("--data-dir {name}.etcd snapshot restore {name}.db --name {name}"));
-        assert!(restored.err.contains("try: --bump-revision"), "{restored:?}");
-        clusters.push(restored.ok().rsplit(' ').next().map(str::to_owned));
+        assert!(restored.err.contains("try: `trimaran recover cluster`"), "{restored:?}");
+        let printed = restored.ok();
+        let (_, cluster) = printed.split_once("of the new cluster ").expect("it names the cluster");
+        clusters.push(cluster.to_owned());
         let (_server, ctl) = start(&dir, name);
         assert_eq!(
             ctl("get a --rev 3").ok() + &ctl("get gone --rev 4").ok() + &ctl("get gone").ok(),
@@ -72,7 +74,7 @@ fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
     let import = |bytes: &[u8], flags: &str| {
         let mut import = called("trimaran", &dir);
         fs::write(dir.join("source"), bytes).expect("it is written");
-        import.args(["import", "source"]);
+        import.args(["snapshot", "import", "source"]);
         output(import, &words(flags))
     };
     let mut flipped = SNAPSHOT.to_vec();
@@ -143,7 +145,7 @@ fn a_schedule_that_is_killed_in_an_upload_keeps_the_last_backup_before_a_loss() 
     fs::create_dir(dir).expect("a directory");
     call(&["keyspace", "create", "orders", "--shards=1"]).ok();
     call(&["snapshot", "save", text(&last)]).ok();
-    call(&["keyspace", "rm", "orders", "--force"]).ok();
+    call(&["keyspace", "remove", "orders", "--yes"]).ok();
     let killed = call(&["snapshot", "schedule", text(dir), "--upload=: $1; kill -9 $PPID"]);
     assert_eq!(killed.code, None, "{killed:?}");
     assert!(last.with_extension("snap.kept").exists());
@@ -160,7 +162,7 @@ fn a_schedule_keeps_the_last_backup_of_a_lost_keyspace_although_others_have_adva
     let last = dir.join("backup-20210101T000000Z.snap");
     call(&["keyspace", "create", "orders", "--shards=1"]);
     call(&["snapshot", "save", text(&last)]);
-    call(&["keyspace", "rm", "orders", "--force"]);
+    call(&["keyspace", "remove", "orders", "--yes"]);
     (0..3).for_each(|_| drop(call(&["put", "k", "v"])));
     call(&["snapshot", "schedule", text(&dir), "--keep=1"]);
     assert!(last.with_extension("snap.kept").exists());

@@ -37,7 +37,7 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
         start("n2", &plain2, &peer2, &[format!("carts={carts2}")]),
     ];
     wait_until("both have published their URLs", || {
-        let members = ours(&plain1, "member list").out;
+        let members = ours(&plain1, "ctl member list").out;
         members.contains(&plain1) && members.contains(&plain2)
     });
     let early = theirs(&orders, "put k v");
@@ -88,9 +88,12 @@ fn keyspace_port_confines_etcdctl_to_its_keyspace() {
 }
 
 fn a_permission_is_about_the_keyspace_of_the_port(plain1: &str, orders: &str, carts1: &str) {
-    for line in
-        ["user add root:pw", "user add ann:pw", "role add clerk", "user grant-role ann clerk"]
-    {
+    for line in [
+        "ctl user add root:pw",
+        "ctl user add ann:pw",
+        "ctl role add clerk",
+        "ctl user grant-role ann clerk",
+    ] {
         ours(plain1, line).ok();
     }
     theirs(orders, "role grant-permission clerk readwrite 7/ --prefix").ok();

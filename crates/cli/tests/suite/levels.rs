@@ -37,7 +37,10 @@ fn get_prints_the_served_consistency_level_and_rejects_invalid_ones() {
         fs::write(&input, lines).expect("it is written");
         let mut program = command();
         program.stdin(File::open(input).expect("it is there"));
-        crate::harness::output(program, &["--endpoints", &node, "txn", "--consistency", levels])
+        crate::harness::output(
+            program,
+            &["--endpoints", &node, "ctl", "txn", "--consistency", levels],
+        )
     };
     let read = txn("\nget k\n\n\n", "session");
     assert!(read.err.starts_with("served as session") && read.out.ends_with("k\nv\n"), "{read:?}");

@@ -83,8 +83,8 @@ fn command_gets_sigterm_when_its_lock_is_lost() {
         command.stderr(File::options().write(true).open(stderr).expect("a device"));
         let mut running = Running::start(command);
         assert_eq!(running.line(), "ready");
-        let leases = ask(&at, &["lease", "list"]).ok();
-        ask(&at, &["lease", "revoke", leases.lines().last().expect("a lease")]).ok();
+        let leases = ask(&at, &["ctl", "lease", "list"]).ok();
+        ask(&at, &["ctl", "lease", "revoke", leases.lines().last().expect("a lease")]).ok();
         assert_eq!(running.line(), "ending", "stderr is {stderr}");
         assert_eq!(running.wait(), Some(1));
     }
@@ -164,20 +164,20 @@ fn a_job_ends_when_its_key_is_deleted_or_its_lease_cannot_be_renewed() {
 fn elect_listener_sees_each_elected_leader() {
     let cluster = Cluster::up("elect", 1);
     let at = cluster.endpoints().join(",");
-    let mut listens = start(&at, &["elect", "--listen", "boss"]);
-    let mut first = start(&at, &["elect", "boss", "anna"]);
+    let mut listens = start(&at, &["ctl", "elect", "--listen", "boss"]);
+    let mut first = start(&at, &["ctl", "elect", "boss", "anna"]);
     assert!(first.line().starts_with("boss/"));
     assert_eq!(first.line(), "anna");
     assert!(listens.line().starts_with("boss/"));
     assert_eq!(listens.line(), "anna");
-    let mut second = start(&at, &["elect", "boss", "bert"]);
+    let mut second = start(&at, &["ctl", "elect", "boss", "bert"]);
     wait_until("the second waits", || queued(&at, "boss") == 2);
     send(first.pid(), Signal::INT);
     assert_eq!(first.wait(), Some(0));
     assert!(second.line().starts_with("boss/"));
     assert!(listens.line().starts_with("boss/"));
     assert_eq!([second.line(), listens.line()], ["bert", "bert"]);
-    assert_eq!(ask(&at, &["elect", "boss"]).code, Some(128));
+    assert_eq!(ask(&at, &["ctl", "elect", "boss"]).code, Some(128));
 }
 
 #[test]

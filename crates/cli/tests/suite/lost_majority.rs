@@ -1,5 +1,5 @@
-//! Follows the guides for damage to most replicas, with real processes: `unsafe-recover` after all logs are damaged, and
-//! `shard recover` after two nodes of five are.
+//! Follows the guides for damage to most replicas, with real processes: `recover quorum` after all logs are damaged, and
+//! `recover shards` after two nodes of five are.
 
 use crate::harness::{Cluster, Output, Running, command, port, run, send, text, wait_until};
 use data_dir::files_in;
@@ -75,7 +75,7 @@ fn unsafe_recover_loses_only_the_damaged_tail_of_three_logs() {
     }
 
     let before = fingerprints(&dirs);
-    let recover = [&["unsafe-recover"], &dirs.each_ref().map(|it| text(it))[..]].concat();
+    let recover = [&["recover", "quorum"], &dirs.each_ref().map(|it| text(it))[..]].concat();
     let quarantined_only = run(&recover[..3]);
     assert!(quarantined_only.err.contains("using a quarantined log"), "{quarantined_only:?}");
     let new = cluster.dir.join("recovered");
@@ -115,7 +115,7 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
     let at = cluster.endpoints().join(",");
     cli(&at, "keyspace create orders --shards 1").ok();
     cli(&at, "--keyspace orders put deleted old").ok();
-    let shards = cli(&at, "shard ls orders").ok();
+    let shards = cli(&at, "shard list orders").ok();
     let holders: Vec<&str> =
         shards.lines().nth(1).unwrap().split_whitespace().skip(4).take(3).collect();
     let (damaged, lagging) = (&holders[..2], holders[2]);
@@ -136,17 +136,17 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
 
     let mut plan = String::new();
     wait_until("the plan uses a quarantined log", || {
-        let output = cli(&at, "shard recover orders --dry-run");
+        let output = cli(&at, "recover shards orders --dry-run");
         plan = output.out + &output.err;
         plan.contains("in its quarantined log") && !plan.contains("To be removed")
     });
-    cli(&at, "shard recover orders --yes").ok();
+    cli(&at, "recover shards orders --yes").ok();
     assert_eq!(cli(&at, "--keyspace orders get a z").ok(), "kept\nnew\n");
     for name in damaged {
         let marker = files_in(&cluster.dir.join(name)).join("node.healing");
         wait_until("the node is repaired", || !marker.exists());
     }
-    assert_eq!(cli(&at, "member list").ok().lines().count(), 5);
+    assert_eq!(cli(&at, "ctl member list").ok().lines().count(), 5);
 }
 
 /// Release 0.2 never finished this repair, told the operator to start the other members, and could only remove the node.
@@ -159,18 +159,18 @@ fn doctor_names_the_fix_if_a_shard_with_one_replica_blocks_a_log_repair() {
     for line in ["put kept new", "put last the-damaged-write"] {
         cli(&at, &format!("--keyspace scratch {line}")).ok();
     }
-    let shards = cli(&at, "shard ls scratch").ok();
+    let shards = cli(&at, "shard list scratch").ok();
     let holder = shards.lines().nth(1).unwrap().split_whitespace().nth(4).unwrap();
     stop_and_damage(&cluster, &[holder], "the-damaged-write");
     let mut start = command();
     start.args(["dev", "--dir", text(&cluster.dir), "start", holder]).stderr(Stdio::null());
     let _start = Running::start(start);
 
-    let fix = "waiting does not help: trimaran shard recover scratch";
+    let fix = "waiting does not help: trimaran recover shards scratch";
     wait_until("doctor names the fix", || cli(&at, "doctor").out.contains(fix));
-    cli(&at, "shard recover scratch --yes").ok();
+    cli(&at, "recover shards scratch --yes").ok();
     assert_eq!(cli(&at, "--keyspace scratch get a z").ok(), "kept\nnew\n");
     let marker = files_in(&cluster.dir.join(holder)).join("node.healing");
     wait_until("the node is repaired", || !marker.exists());
-    assert_eq!(cli(&at, "member list").ok().lines().count(), 3);
+    assert_eq!(cli(&at, "ctl member list").ok().lines().count(), 3);
 }

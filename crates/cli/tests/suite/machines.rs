@@ -42,30 +42,42 @@ fn examples(help: &str) -> Vec<String> {
 fn server_help_examples_work_on_four_machines() {
     let help = run(&["server", "--help"]).ok();
     let examples = examples(&help);
-    let [one, kept, _file, _keyspace_port, _consul, first, fourth] = examples.as_slice() else {
+    let [one, kept, _file, _keyspace_port, _consul, first, fourth, insecure] = examples.as_slice()
+    else {
         panic!("{examples:?}")
     };
-    let like_first = |number: u8| {
-        let own = format!("urls http://10.0.0.{number}:");
-        first.replace("name n1", &format!("name n{number}")).replace("urls http://10.0.0.1:", &own)
+    let start_three = |example: &str| {
+        let starts = [1, 2, 3].map(|number| {
+            let own = format!("name n{number}");
+            let address = format!("address 10.0.0.{number}");
+            let line = example.replace("name n1", &own).replace("address 10.0.0.1", &address);
+            format!("start n{number} '{line}'")
+        });
+        starts.join("; ")
     };
-    let second = like_first(2);
-    let third = like_first(3);
+    let secure = start_three(first);
+    let insecure = start_three(insecure);
     let output = play(&format!(
         "
 start n1 '{one}'; serves n1; stop n1
 start n1 '{kept}'; serves n1; stop n1
-terminal n1 'ls /var/lib/trimaran/member/snap/db/node.id'
-start n1 '{first}'; start n2 '{second}'; start n3 '{third}'
-serves n2
+terminal n1 'ls /var/lib/trimaran/member/snap/db/node.id && rm -r /var/lib/trimaran'
+{insecure}
+serves n2; stop n1; stop n2; stop n3
+cd $MACHINES; trimaran certs init; trimaran certs client root; echo secret > root.password
+for number in 1 2 3 4; do
+  trimaran certs node n$number 10.0.0.$number; cp -r certs root.password n$number/lib
+done
+{secure}
 start n4 '{fourth}'
-terminal n4 'until trimaran member list 2> /dev/null | grep -q \" n4,\"; do sleep 0.1; done'
+terminal n4 'export TRIMARAN_ENDPOINTS=10.0.0.4:2379 TRIMARAN_CERTS_DIR=certs'
+serves n4
 terminal n4 'trimaran get there; trimaran --dial-timeout 60s status --wait'
 "
     ));
     assert!(output.contains("there\nyes\nhealthy: any one node can be lost\n"), "{output}");
     for number in 1..=4 {
-        assert!(output.contains(&format!("\nn{number}    10.0.0.{number}:2379")), "{output}");
+        assert!(output.contains(&format!("10.0.0.{number}:2379")), "{output}");
     }
 }
 
@@ -81,10 +93,10 @@ for number in 1 2 3; do
   start n$number "trimaran server --name n$number --listen-peer-urls http://10.0.0.$number:2380     --initial-cluster $all --insecure"
 done
 serves n1
-terminal n1 'until [ $(trimaran member list | grep -c localhost:2379) = 3 ]; do sleep 0.1; done'
+terminal n1 'until [ $(trimaran ctl member list | grep -c localhost:2379) = 3 ]; do sleep 0.1; done'
 terminal n1 'grep -o "this node advertises a loopback address" /var/log/trimaran.log'
 stop n3
-terminal n1 'trimaran status || true; trimaran endpoint health --cluster 2>&1 || echo "and fails"'
+terminal n1 'trimaran status || true; trimaran ctl endpoint health --cluster 2>&1 || echo "and fails"'
 "#,
     );
     assert!(output.contains("this node advertises a loopback address"), "{output}");
@@ -107,7 +119,7 @@ fn commands_printed_by_unsafe_recover_rebuild_a_cluster() {
 for machine in n1 n3; do
   start $machine 'trimaran server --data-dir old'; serves $machine; stop $machine
 done
-recover='trimaran unsafe-recover old --into new --name first'
+recover='trimaran recover quorum old --into new --name first'
 terminal n1 "$recover --initial-advertise-peer-urls http://10.0.0.1:2380 > /var/log/printed 2>&1"
 terminal n3 "$recover > /var/log/printed 2>&1"
 lines() { on $1 sed -n 's/^  \(trimaran server .*\)/\1/p' /var/log/printed; }

@@ -19,6 +19,7 @@ mod certificate_variants;
 mod certificates;
 mod chaos;
 mod closed;
+mod command_line;
 mod compare;
 mod connections;
 mod consul;

@@ -56,7 +56,7 @@ fn an_update_of_peer_urls_that_would_leave_no_quorum_is_refused() {
     let cluster = Cluster::up("members-update", 3);
     let endpoint = &cluster.endpoints()[2];
     let call = |words: &[&str]| run(&[&["--endpoints", endpoint], words].concat());
-    let members = call(&["member", "list"]).ok();
+    let members = call(&["ctl", "member", "list"]).ok();
     let own = members.lines().find(|it| it.contains(", n1, ")).expect("n1 is listed");
     let own = own.split(", ").nth(3).expect("its peer URL");
     let update = |name: &str, url: &str| call(&["member", "update", name, "--peer-urls", url]);

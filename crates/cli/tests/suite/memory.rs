@@ -113,7 +113,7 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
         run(&[&["--endpoints", &nodes[0], "--command-timeout", "60s"], words].concat())
     };
     let revision = |at: usize| {
-        let json = run(&["--endpoints", &nodes[at], "endpoint", "status", "-w", "json"]).out;
+        let json = run(&["--endpoints", &nodes[at], "ctl", "endpoint", "status", "-w", "json"]).out;
         json.split_once("\"revision\":")?.1.split([',', '}']).next()?.parse::<u64>().ok()
     };
     // `bench get` first writes every key once.
@@ -126,7 +126,7 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     send(pids[2], Signal::KILL);
     wait_until("the data is deleted", || ask(&["del", "--prefix", "bench/"]).code == Some(0));
     ask(&["put", "k", "v"]).ok();
-    ask(&["compaction", &revision(0).expect("a revision").to_string()]).ok();
+    ask(&["ctl", "compaction", &revision(0).expect("a revision").to_string()]).ok();
     fill();
     // After their own restart the others hold no log for it.
     cluster.dev(&["stop"]).ok();

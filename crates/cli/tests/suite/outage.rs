@@ -37,7 +37,7 @@ fn sharded(name: &str) -> Cluster {
 }
 
 fn leads_third(cluster: &Cluster) -> bool {
-    let table = output(cluster, &["shard", "ls", "-w", "json"]);
+    let table = output(cluster, &["shard", "list", "-w", "json"]);
     let led = |node: &str| table.matches(&format!("\"leader\":\"{node}\"")).count();
     ["n1", "n2", "n3"].into_iter().all(|node| led(node) == SHARDS / 3)
 }

@@ -20,7 +20,7 @@ fn output(mut program: Command, endpoints: &str, words: &[&str], input: &str) ->
 }
 
 fn ours(endpoints: &str, words: &[&str], input: &str) -> Output {
-    output(command(), endpoints, words, input)
+    output(ctl(), endpoints, words, input)
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn interactive_watch_reads_commands_from_stdin() {
     let cluster = Cluster::up("parity-watch-lines", 1);
     let at = cluster.endpoints().join(",");
     ours(&at, &["put", "k", "v"], "").ok();
-    let mut program = command();
+    let mut program = ctl();
     program.env("ETCDCTL_ENDPOINTS", &at).args(["watch", "-i"]).stdin(Stdio::piped());
     let mut watch = Running::start(program);
     watch.tell("nonsense");
@@ -252,4 +252,10 @@ fn without_numbers(line: &str) -> String {
         }
     }
     out
+}
+
+fn ctl() -> std::process::Command {
+    let mut program = command();
+    program.arg("ctl");
+    program
 }

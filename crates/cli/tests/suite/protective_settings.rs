@@ -95,7 +95,7 @@ const SETTINGS: &[Setting] = &[
                      --peer-cert-file=n1.crt --peer-key-file=n1.key --peer-trusted-ca-file=ca.crt",
         is_in_effect: |it| {
             it.requires_client_certificates()
-                && it.over_tls("--cert=n1.crt --key=n1.key role add intruder").code != Some(0)
+                && it.over_tls("--cert=n1.crt --key=n1.key ctl role add intruder").code != Some(0)
         },
         refusals: LOCKS_OUT_ETCD,
     },
@@ -114,7 +114,7 @@ const SETTINGS: &[Setting] = &[
         exposing: "",
         protecting: "--audit-log=data/audit",
         is_in_effect: |it| {
-            it.as_administrator("role add audited").ok();
+            it.as_administrator("ctl role add audited").ok();
             let log = it.home.join("data/audit");
             if log.exists() {
                 crate::tls::logged(&log, "audited");
@@ -201,7 +201,7 @@ impl Machine {
     }
 
     fn is_closed(&self) -> bool {
-        ["get key", "role add intruder", "snapshot save stolen"].into_iter().all(|line| {
+        ["get key", "ctl role add intruder", "snapshot save stolen"].into_iter().all(|line| {
             let error = self.as_stranger(line).err;
             error.contains("is closed") || error.contains("user name is empty")
         })
@@ -257,7 +257,7 @@ impl Machine {
 
         let flags = format!("--open {ZOOKEEPER} {CONSUL} --consul-acl-default-policy=allow");
         let node = self.start(New, &flags).unwrap();
-        self.as_stranger("role add app").ok();
+        self.as_stranger("ctl role add app").ok();
         Client::connect(self.zookeeper, 0, None).create("/znode", "value", 0).unwrap();
         assert_eq!(self.consul("PUT /v1/acl/bootstrap"), 200);
         assert_eq!(self.consul("PUT /v1/kv/key"), 200);
@@ -265,9 +265,12 @@ impl Machine {
         self.keep_as(Used, node);
 
         let peer = "--initial-advertise-peer-urls=http://127.0.0.1:PEER_PORT";
-        self.run(&format!("snapshot restore backup --data-dir={Restored:?} {peer}")).ok();
+        self.run(&format!(
+            "recover cluster --bump-revision=0 backup --data-dir={Restored:?} {peer}"
+        ))
+        .ok();
         fs::write(self.home.join("etcd.db"), crate::import::SNAPSHOT).unwrap();
-        self.run(&format!("import etcd.db --data-dir={Imported:?} {peer}")).ok();
+        self.run(&format!("snapshot import etcd.db --data-dir={Imported:?} {peer}")).ok();
     }
 }
 

@@ -22,7 +22,7 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
         output.code == Some(0) && output.out == "OK\n"
     };
     assert!(put("before"));
-    let output = run(&["endpoint", "status", "--protocol", "--endpoints", &endpoints]).ok();
+    let output = run(&["ctl", "endpoint", "status", "--protocol", "--endpoints", &endpoints]).ok();
     let last = |line: &str| line.rsplit(", ").next() == Some(protocol);
     assert!(output.lines().count() == 3 && output.lines().all(last), "{output}");
     let leader = cluster.leader();
@@ -36,7 +36,7 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
         keys.collect::<Vec<_>>()
     };
     wait_until("the killed node has caught up", || all(&leader.endpoint).len() == 2);
-    let words = ["move-leader", &leader.name, "--endpoints", &endpoints];
+    let words = ["ctl", "move-leader", &leader.name, "--endpoints", &endpoints];
     wait_until("it leads again", || run(&words).code == Some(0));
     cluster.dev(&["stop"]).ok();
 

@@ -27,8 +27,8 @@ fn only_a_trusted_proxy_forwards_an_identity_and_never_uses_its_own() {
         ["--client-cert-auth", "--bcrypt-cost=4", "--trusted-proxy=edge"].map(String::from),
     );
     let (_server, at, _) = serving("proxy-names-data", &flags);
-    call(&dir, "root", &at, &["user", "add", "edge", "--no-password"]).ok();
-    call(&dir, "root", &at, &["user", "grant-role", "edge", "root"]).ok();
+    call(&dir, "root", &at, &["ctl", "user", "add", "edge", "--no-password"]).ok();
+    call(&dir, "root", &at, &["ctl", "user", "grant-role", "edge", "root"]).ok();
     let start = |name: &str, for_clients: &[(&str, &str)]| {
         let certificate = format!("{name}.crt");
         let key = format!("{name}.key");
@@ -118,7 +118,7 @@ fn the_proxy_of_a_keyspace_reports_the_health_and_the_status_of_that_keyspace() 
     assert!(!is_healthy());
     run(&["--endpoints", &at, "keyspace", "create", "orders", "--quota", "7654321"]).ok();
     wait_until("it is healthy", is_healthy);
-    let status = run(&["--endpoints", &url, "endpoint", "status", "-w", "json"]).ok();
+    let status = run(&["--endpoints", &url, "ctl", "endpoint", "status", "-w", "json"]).ok();
     assert!(status.contains("7654321"), "{status}");
 }
 
@@ -141,7 +141,7 @@ fn watch_while_the_only_member_is_replaced(name: &str, is_proxied: bool) {
     let call = |at: &str, line: &str| {
         run(&[&["--endpoints", at, "--user=root:secret"], &words(line)[..]].concat())
     };
-    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+    for line in ["ctl user add root:secret", "ctl user grant-role root root", "auth enable"] {
         run(&[&["--endpoints", &old], &words(line)[..]].concat()).ok();
     }
     call(&old, "put k before").ok();
@@ -188,7 +188,7 @@ fn the_refusal_of_a_token_names_the_member() {
         let channel = Channel::from_shared(url).expect("a URL").connect().await;
         let mut client = MaintenanceClient::new(channel.expect("it listens"));
         let header = client.status(StatusRequest {}).await.unwrap().into_inner().header.unwrap();
-        for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        for line in ["ctl user add root:secret", "ctl user grant-role root root", "auth enable"] {
             run(&[&["--endpoints", &at], &words(line)[..]].concat()).ok();
         }
         let mut request = tonic::Request::new(StatusRequest {});

@@ -40,13 +40,13 @@ fn perform(endpoint: &str, remedy: &str) {
 }
 
 fn assert_reported(endpoint: &str, keyspace: &str) {
-    let listed = at(endpoint, &["--keyspace", keyspace, "alarm", "list"]).ok();
+    let listed = at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "list"]).ok();
     assert!(listed.contains("alarm:NOSPACE"), "{listed}");
     let problem = format!("{keyspace}: writes that need space are refused");
     wait_until("status shows it", || at(endpoint, &["status"]).out.contains(&problem));
     let address = endpoint.trim_start_matches("http://");
     view_when(address, "the dashboard shows it", |view| view.to_string().contains(&problem));
-    let listed = at(endpoint, &["alarm", "list"]);
+    let listed = at(endpoint, &["ctl", "alarm", "list"]);
     assert!(listed.err.contains(&format!("keyspace {keyspace} has an alarm")), "{listed:?}");
 }
 
@@ -73,9 +73,9 @@ fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the
         let health =
             std::io::read_to_string(consul::send(endpoint, "GET /health", "", TIMEOUT).unwrap());
         assert!(health.unwrap().contains(r#""health":"true""#), "etcd's clients are served");
-        let event = format!("of {keyspace} refuses writes");
+        let event = format!("{keyspace} refuses writes in shard 0");
         wait_until("it is an event", || at(endpoint, &["events"]).out.contains(&event));
-        at(endpoint, &["--keyspace", keyspace, "alarm", "disarm"]).ok();
+        at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "disarm"]).ok();
 
         perform(endpoint, &remedy(endpoint, &format!("keyspace set {keyspace}")));
         assert!(write("after", &"x".repeat(VALUE_BYTES)), "{keyspace}");
@@ -98,7 +98,7 @@ fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
         let put = |key: &str, value: &str| call(&["put", key, value]).code == Some(0);
         let stored = fill(put);
         assert!(stored <= 10, "{stored}");
-        assert!(call(&["alarm", "list"]).ok().contains("alarm:NOSPACE"));
+        assert!(call(&["ctl", "alarm", "list"]).ok().contains("alarm:NOSPACE"));
         assert_reported(endpoint, keyspace);
 
         let deletion = match shards {
@@ -107,7 +107,7 @@ fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
         };
         assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains(deletion));
         (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));
-        call(&["alarm", "disarm"]).ok();
+        call(&["ctl", "alarm", "disarm"]).ok();
         wait_until("it takes writes", || put("after", "v"));
 
         fill(put);
@@ -123,10 +123,10 @@ fn node_at_its_memory_limit_refuses_growth_until_keys_are_deleted() {
     let put = |key: &str, value: &str| at(endpoint, &["put", key, value]).code == Some(0);
     // Large values would go to the disk, but keys do not.
     fill(|key, value| put(&format!("{key}{value}"), ""));
-    assert!(at(endpoint, &["alarm", "list"]).ok().contains("alarm:NOSPACE"));
+    assert!(at(endpoint, &["ctl", "alarm", "list"]).ok().contains("alarm:NOSPACE"));
     remedy(endpoint, "n1 has reached its memory limit");
     remedy(endpoint, "delete keys, or restart n1 with more memory");
     at(endpoint, &["del", "--prefix", "k"]).ok();
     wait_until("it takes writes", || put("after", "v"));
-    wait_until("the alarm has cleared", || at(endpoint, &["alarm", "list"]).ok().is_empty());
+    wait_until("the alarm has cleared", || at(endpoint, &["ctl", "alarm", "list"]).ok().is_empty());
 }

@@ -78,7 +78,7 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
         set.args(["--endpoints", &all, "keyspace", "set", "orders", change]);
         let mut set = Running::start(set);
         wait_until("it has begun", || {
-            cli(&all, "keyspace ls").out.contains("orders+new")
+            cli(&all, "keyspace list").out.contains("orders+new")
                 || set.child.try_wait().unwrap().is_some()
         });
         cluster.dev(&["kill", &victim]).ok();
@@ -90,7 +90,7 @@ fn no_write_is_lost_or_doubled_while_shards_and_protocols_change_and_nodes_are_k
     assert!(interrupted > 0, "every rebuild had ended before its kill");
     stops.store(true, Ordering::Relaxed);
     counters.into_iter().for_each(|it| assert!(runtime.block_on(it).unwrap() > 0));
-    let listed = cli(&all, "keyspace ls").ok();
+    let listed = cli(&all, "keyspace list").ok();
     let row: Vec<&str> = listed.lines().last().unwrap().split_whitespace().collect();
     assert_eq!((&row[..4], row[6]), (&["orders", "3", "3", "paxos"][..], "1504"), "{listed}");
 }
@@ -131,7 +131,7 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     let at = cluster.endpoints().remove(0);
     let [file, short] = ["backup", "short"].map(|it| cluster.dir.join(it));
     let restore =
-        |words: &str| cli(&at, &format!("keyspace restore {words} --from {}", text(&file)));
+        |words: &str| cli(&at, &format!("recover keyspace {words} --from {}", text(&file)));
     for line in [
         "keyspace create orders --shards 2",
         "--keyspace orders put a saved",
@@ -150,7 +150,7 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&short, &bytes[..bytes.len() - 1]).unwrap();
     fails(
-        cli(&at, &format!("keyspace restore orders --yes --from {}", text(&short))),
+        cli(&at, &format!("recover keyspace orders --yes --from {}", text(&short))),
         "nothing was changed",
     );
     fails(restore("orders"), "--yes");
@@ -169,13 +169,13 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
         put["header"]["revision"].as_i64().unwrap()
     };
     let before = revision();
-    cli(&at, "keyspace rm orders --force").ok();
+    cli(&at, "keyspace remove orders --yes").ok();
     wait_until("the name is free", || restore("orders").code == Some(0));
     assert!(revision() > before);
     let before = revision();
-    cli(&at, "keyspace rm orders --force").ok();
+    cli(&at, "keyspace remove orders --yes").ok();
     wait_until("the name is free", || {
-        restore("default --as orders --margin 100 --lock-delay 3s").code == Some(0)
+        restore("default --as orders --bump-revision 100 --lock-delay 3s").code == Some(0)
     });
     assert!(revision() > before);
     // It waits for the end of the delay, however short its timeout is.
@@ -197,10 +197,10 @@ fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
     let at = cluster.endpoints().remove(0);
     let [short, long] = ["short", "long"].map(|it| text(&cluster.dir.join(it)).to_owned());
     let restore = |file: &str, words: &str| {
-        cli(&at, &format!("keyspace restore orders --from {file} {words}"))
+        cli(&at, &format!("recover keyspace orders --from {file} {words}"))
     };
     let grant = |seconds: u64| {
-        let granted = cli(&at, &format!("--keyspace orders lease grant {seconds}")).ok();
+        let granted = cli(&at, &format!("--keyspace orders ctl lease grant {seconds}")).ok();
         granted.split(' ').nth(1).unwrap().to_owned()
     };
     cli(&at, "keyspace create orders --shards 3").ok();
@@ -213,7 +213,7 @@ fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
     cli(&at, &format!("snapshot save {long}")).ok();
     fails(restore(&short, "--yes"), "--lock-delay 720h");
     assert!(plan.out.contains("for 10m.") && !plan.err.contains("--lock-delay"), "{plan:?}");
-    cli(&at, &format!("--keyspace orders lease revoke {lease}")).ok();
+    cli(&at, &format!("--keyspace orders ctl lease revoke {lease}")).ok();
     fails(restore(&long, "--yes"), "--lock-delay 720h");
     assert!(restore(&long, "--dry-run").ok().contains("for 720h."));
 
@@ -248,12 +248,12 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     each_key("single", "saved");
     cli(&at, &format!("snapshot save {}", text(&file))).ok();
     each_key("orders", "written");
-    for line in ["role add clerk", "user add root:pw", "auth enable"] {
+    for line in ["ctl role add clerk", "ctl user add root:pw", "auth enable"] {
         cli(&at, line).ok();
     }
     let cli = |at: &str, line: &str| cli(at, &format!("--user root:pw {line}"));
-    fails(cli(&at, "shard recover orders --yes"), "nothing was changed");
-    let shards = cli(&at, "shard ls orders").ok();
+    fails(cli(&at, "recover shards orders --yes"), "nothing was changed");
+    let shards = cli(&at, "shard list orders").ok();
     let holders = shards
         .lines()
         .skip(1)
@@ -265,27 +265,27 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     holders[..2].iter().for_each(|it| drop(cluster.dev(&["kill", it]).ok()));
     let stopped = holders[..2].join(",");
 
-    wait_until("the loss is seen", || cli(&at, "shard recover orders --dry-run").code == Some(0));
-    cli(&at, "user add ann:pw").ok();
-    fails(cli(&at, "role delete clerk"), "pending in shards without a leader: ");
+    wait_until("the loss is seen", || cli(&at, "recover shards orders --dry-run").code == Some(0));
+    cli(&at, "ctl user add ann:pw").ok();
+    fails(cli(&at, "ctl role delete clerk"), "pending in shards without a leader: ");
     fails(cli(&at, &format!("snapshot schedule {}", text(&directory))), "Saved and verified");
-    fails(cli(&at, "shard recover orders --yes"), "--stopped");
-    fails(cli(&at, "shard recover default"), "unsafe-recover");
+    fails(cli(&at, "recover shards orders --yes"), "--remove");
+    fails(cli(&at, "recover shards default"), "recover quorum");
     cli(&at, "keyspace set orders --quota 100").ok();
     fails(
-        cli(&at, &format!("shard recover orders --stopped {stopped} --yes")),
+        cli(&at, &format!("recover shards orders --remove {stopped} --yes")),
         "its part of the quota is",
     );
     cli(&at, "keyspace set orders --quota 100000000").ok();
-    cli(&at, &format!("shard recover orders --stopped {stopped} --yes")).ok();
+    cli(&at, &format!("recover shards orders --remove {stopped} --yes")).ok();
     assert_eq!(cli(&at, "--keyspace orders get k --prefix").ok().matches("written").count(), 20);
 
-    fails(cli(&at, &format!("shard recover single --stopped {stopped} --yes")), "--from BACKUP");
-    cli(&at, &format!("shard recover single --stopped {stopped} --yes --from {}", text(&file)))
+    fails(cli(&at, &format!("recover shards single --remove {stopped} --yes")), "--from BACKUP");
+    cli(&at, &format!("recover shards single --remove {stopped} --yes --from {}", text(&file)))
         .ok();
     assert_eq!(cli(&at, "--keyspace single get k --prefix").ok().matches("saved").count(), 20);
-    assert_eq!(cli(&at, "member list").ok().lines().count(), 3);
-    cli(&at, "user delete ann").ok();
+    assert_eq!(cli(&at, "ctl member list").ok().lines().count(), 3);
+    cli(&at, "ctl user delete ann").ok();
     holders[..2].iter().for_each(|it| drop(cluster.dev(&["start", it])));
     wait_until("the lost majority has stopped again", || {
         holders[..2].iter().all(|it| cluster.node(it).pid.is_none())
@@ -315,7 +315,7 @@ fn the_largest_value_can_be_restored() {
     runtime.block_on(async { client.in_keyspace("orders")?.put("k", &value).await }).unwrap();
     let file = text(&dir.join("backup")).to_owned();
     cli(&at, &format!("snapshot save {file}")).ok();
-    cli(&at, &format!("keyspace restore orders --as copy --from {file}")).ok();
+    cli(&at, &format!("recover keyspace orders --as copy --from {file}")).ok();
     let restored = cli(&at, "--keyspace copy get k --print-value-only").ok();
     assert!(restored.trim_end().as_bytes() == value);
 }

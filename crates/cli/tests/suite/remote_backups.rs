@@ -103,7 +103,7 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
     for (words, error) in [
         ("snapshot status fetched", "--identity"),
         ("snapshot status fetched --identity other", "no identity matched"),
-        ("keyspace restore orders --yes --from short --identity key", "nothing was changed"),
+        ("recover keyspace orders --yes --from short --identity key", "nothing was changed"),
         ("snapshot save file --encrypt-to age1wrong", "malformed recipient"),
     ] {
         let refused = line(command(), words);
@@ -114,8 +114,9 @@ fn an_encrypted_backup_is_uploaded_to_s3_and_restored_from_there() {
         line(command(), "snapshot status plain").ok(),
         line(command(), "snapshot status fetched --identity key").ok()
     );
-    line(command(), "snapshot restore fetched --identity key --data-dir restored").ok();
-    line(command(), "keyspace restore orders --as copy --from fetched --identity key").ok();
+    line(command(), "recover cluster --bump-revision=0 fetched --identity key --data-dir restored")
+        .ok();
+    line(command(), "recover keyspace orders --as copy --from fetched --identity key").ok();
     assert_eq!(line(command(), "--keyspace copy get k --print-value-only").ok().trim(), MARKER);
 }
 
@@ -129,8 +130,15 @@ fn a_plain_backup_is_refused_in_place_of_an_encrypted_one() {
     let restored = cluster.dir.join("restored");
     for words in [
         &["snapshot", "status", "--identity=key"][..],
-        &["snapshot", "restore", "--identity=key", "--data-dir", text(&restored)],
-        &["keyspace", "restore", "default", "--as=copy", "--identity=key", "--from"],
+        &[
+            "recover",
+            "cluster",
+            "--bump-revision=0",
+            "--identity=key",
+            "--data-dir",
+            text(&restored),
+        ],
+        &["recover", "keyspace", "default", "--as=copy", "--identity=key", "--from"],
     ] {
         let refused = call(words);
         assert!(refused.err.contains("it is not encrypted"), "{words:?}: {refused:?}");

@@ -104,13 +104,13 @@ fn undrain_makes_a_waiting_drain_or_member_remove_fail() {
     let n1 = cluster.node("n1").pid.expect("it runs");
     send(n1, Signal::STOP);
     let asked = &endpoints[1..3];
-    for words in [["node", "drain", "n4"], ["member", "remove", "n4"]] {
+    for words in [&["member", "maintenance", "--drain", "n4"][..], &["member", "remove", "n4"]] {
         let mut draining = command();
         draining.args(["--endpoints", &asked.join(",")]).args(words);
         draining.stderr(std::process::Stdio::null());
         let mut draining = Running::start(draining);
         draining.until("remaining");
-        at(asked, &["node", "undrain", "n4"]).ok();
+        at(asked, &["member", "activate", "n4"]).ok();
         assert_eq!(draining.wait(), Some(1), "{words:?}");
     }
     send(n1, Signal::CONT);

@@ -36,7 +36,9 @@ fn sessions_go_on_after_a_restore(name: &str, restore: Restore) {
     cli(&["put", "k", "saved"]).ok();
     if restore == Restore::FromBackup {
         cli(&["snapshot", "save", text(&backup)]).ok();
-        run(&[&["snapshot", "restore", text(&backup)], &identity(&new)[..]].concat()).ok();
+        run(&[&["recover", "cluster", "--bump-revision=0", text(&backup)], &identity(&new)[..]]
+            .concat())
+        .ok();
     } else {
         drop(server);
         output(Command::new("cp"), &["-a", text(&old), text(&new)]).ok();

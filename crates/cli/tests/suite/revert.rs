@@ -1,4 +1,4 @@
-//! `trimaran revert`.
+//! `trimaran recover keys`.
 
 use crate::harness::proxy::proxy;
 use crate::harness::{Output, PATIENCE, Running, command, directory, ports, run, text, wait_until};
@@ -53,7 +53,7 @@ impl Store {
     }
 
     fn lease(&self) -> String {
-        self.call("lease grant 3600").ok().split(' ').nth(1).unwrap().to_owned()
+        self.call("ctl lease grant 3600").ok().split(' ').nth(1).unwrap().to_owned()
     }
 
     fn client(&self) -> Client {
@@ -64,29 +64,33 @@ impl Store {
 fn keeps_later_changes(store: &Store) {
     store.script("put ka 1; put kb 1; put kc 1; put kd 1; put other 1; del k --prefix");
     store.script("put kb 2; put kc 2; del kc; put ke 2; put other 2");
-    let listed = store.call("revert k --prefix --min-keys 2 -w json").ok();
+    let listed = store.call("recover keys k --prefix --min-keys 2 -w json").ok();
     assert_eq!(
         serde_json::from_str::<Value>(&listed).unwrap(),
         json!({"shard": null, "revision": 7, "created": 0, "updated": 0, "deleted": 4, "first_key": "a2E="})
     );
-    store.expect("revert k --prefix --to-revision 5", 1, "skip:deleted-later \"kc\"");
+    store.expect("recover keys k --prefix --to-revision 5", 1, "skip:deleted-later \"kc\"");
     assert_eq!(store.pairs(), "kb 2 ke 2");
-    store.expect("revert k --prefix --to-revision 5 --yes", 5, "2 keys reverted, 3 skipped");
+    store.expect("recover keys k --prefix --to-revision 5 --yes", 5, "2 keys reverted, 3 skipped");
     assert_eq!(store.pairs(), "ka 1 kb 2 kd 1 ke 2");
     store.script("del ka");
-    store.expect("revert k --prefix --to-revision 5 --yes", 5, "0 keys reverted, 4 skipped");
+    store.expect("recover keys k --prefix --to-revision 5 --yes", 5, "0 keys reverted, 4 skipped");
     for count in ["4 keys reverted", "0 keys reverted"] {
-        store.expect("revert k --prefix --to-revision 5 --through 14 --yes", 0, count);
+        store.expect("recover keys k --prefix --to-revision 5 --through 14 --yes", 0, count);
     }
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
-    store.expect("revert k --prefix --to-revision 99", 128, "in the future");
-    store.expect("revert k --prefix --to-revision 5 --through 99", 128, "at most the newest");
-    store.expect("revert k --prefix --yes", 1, "--to-revision");
-    store.script("compaction 7");
+    store.expect("recover keys k --prefix --to-revision 99", 128, "in the future");
+    store.expect("recover keys k --prefix --to-revision 5 --through 99", 128, "at most the newest");
+    store.expect("recover keys k --prefix --yes", 1, "--to-revision");
+    store.script("ctl compaction 7");
     for revision in [5, 6] {
-        store.expect(&format!("revert k --prefix --to-revision {revision}"), 1, "--from-keyspace");
+        store.expect(
+            &format!("recover keys k --prefix --to-revision {revision}"),
+            1,
+            "--from-keyspace",
+        );
     }
-    store.expect("revert k --prefix", 0, "compacted up to revision 7");
+    store.expect("recover keys k --prefix", 0, "compacted up to revision 7");
 }
 
 #[test]
@@ -106,7 +110,7 @@ fn a_revert_works_with_etcd() {
     etcd.args(["--listen-client-urls", &at, "--advertise-client-urls", &at]);
     let store = Store { _server: Running::start(etcd), at, dir }.ready();
     keeps_later_changes(&store);
-    store.expect("revert k --prefix --from-keyspace before", 4, "etcd has no keyspaces");
+    store.expect("recover keys k --prefix --from-keyspace before", 4, "etcd has no keyspaces");
 }
 
 #[test]
@@ -115,12 +119,12 @@ fn a_key_gets_its_lease_again_or_is_named() {
     let live = store.lease();
     let gone = store.lease();
     store.script(&format!(
-        "put ka 1 --lease {live}; put kb 1 --lease {gone}; del k --prefix; lease revoke {gone}"
+        "put ka 1 --lease {live}; put kb 1 --lease {gone}; del k --prefix; ctl lease revoke {gone}"
     ));
-    store.expect("revert k --prefix --to-revision 4", 0, "nothing has changed this range");
-    store.expect("revert k --prefix --to-revision 3", 1, "skip:lease-gone \"kb\"");
-    store.expect("revert k --prefix --to-revision 3 --yes", 5, "1 key reverted, 1 skipped");
-    store.expect(&format!("lease timetolive {live} --keys"), 0, "[ka]");
+    store.expect("recover keys k --prefix --to-revision 4", 0, "nothing has changed this range");
+    store.expect("recover keys k --prefix --to-revision 3", 1, "skip:lease-gone \"kb\"");
+    store.expect("recover keys k --prefix --to-revision 3 --yes", 5, "1 key reverted, 1 skipped");
+    store.expect(&format!("ctl lease timetolive {live} --keys"), 0, "[ka]");
 }
 
 #[test]
@@ -134,9 +138,9 @@ fn a_revert_fits_into_the_limits_of_the_server() {
         client.put("k".repeat(2_500), "").await.unwrap();
     });
     store.script("del k --prefix");
-    store.expect("revert k --prefix --to-revision 11", 1, r#"restore "k\xff\x00""#);
-    store.expect("revert k --prefix --to-revision 11 --yes", 5, "9 keys reverted, 1 skipped");
-    store.expect("revert k --prefix --to-revision 11 --yes", 5, "skip:too-large");
+    store.expect("recover keys k --prefix --to-revision 11", 1, r#"restore "k\xff\x00""#);
+    store.expect("recover keys k --prefix --to-revision 11 --yes", 5, "9 keys reverted, 1 skipped");
+    store.expect("recover keys k --prefix --to-revision 11 --yes", 5, "skip:too-large");
 }
 
 /// The command waits while nobody reads its output, so the test can act in the middle of it.
@@ -156,7 +160,7 @@ fn a_large_revert_goes_on_after_a_kill_and_keeps_a_concurrent_write() {
         }
     });
     store.script("del k --prefix");
-    store.expect("revert k --prefix --limit 1 -w json", 0, "\"deleted\":10100");
+    store.expect("recover keys k --prefix --limit 1 -w json", 0, "\"deleted\":10100");
     let start = |line: &str| {
         let mut program = command();
         program.args(["--endpoints", &store.at, "--command-timeout=60s"]).args(line.split(' '));
@@ -166,8 +170,8 @@ fn a_large_revert_goes_on_after_a_kill_and_keeps_a_concurrent_write() {
     };
     // A response of more than 4 MiB used to end a watch.
     drop(start("watch k --prefix --rev 103"));
-    drop(start("revert k --prefix --to-revision 102 --yes"));
-    let mut again = start("revert k --prefix --to-revision 102 --yes");
+    drop(start("recover keys k --prefix --to-revision 102 --yes"));
+    let mut again = start("recover keys k --prefix --to-revision 102 --yes");
     store.script(&format!("put {} new", key(10_050)));
     again.until("reverted, 1 skipped");
     assert_eq!(again.wait(), Some(5));
@@ -181,16 +185,20 @@ fn compacted_keys_come_from_a_restored_keyspace() {
     let backup = store.dir.join("backup").display().to_string();
     store.script(&format!("put ka 1; put kb 1; put kc 1; snapshot save {backup}"));
     store.script("del ka; put kb bad; put kc 2; compaction 7");
-    store.script(&format!("keyspace restore default --from {backup} --as before"));
-    store.expect("revert k --prefix --from-keyspace before --to-revision 2", 1, "in place of");
-    store.expect("revert k --prefix --from-keyspace before --yes", 5, "on purpose come back");
+    store.script(&format!("recover keyspace default --from {backup} --as before"));
+    store.expect(
+        "recover keys k --prefix --from-keyspace before --to-revision 2",
+        1,
+        "in place of",
+    );
+    store.expect("recover keys k --prefix --from-keyspace before --yes", 5, "on purpose come back");
     assert_eq!(store.pairs(), "ka 1 kb bad kc 2");
-    store.expect("revert k --prefix --from-keyspace before --through 6 --yes", 5, "replace");
+    store.expect("recover keys k --prefix --from-keyspace before --through 6 --yes", 5, "replace");
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 2");
     store.script("keyspace create other --shards 2");
-    store.expect("revert k --prefix --from-keyspace other", 1, "divided differently");
-    store.expect("revert k --prefix --from-keyspace default", 128, "is to be changed");
-    store.expect("revert k --prefix --from-keyspace missing", 1, "keyspace ls");
+    store.expect("recover keys k --prefix --from-keyspace other", 1, "divided differently");
+    store.expect("recover keys k --prefix --from-keyspace default", 128, "is to be changed");
+    store.expect("recover keys k --prefix --from-keyspace missing", 1, "keyspace list");
 }
 
 /// The leases of a copy expire, because nobody renews them there. Their keys then looked as if the mistake had created them.
@@ -199,12 +207,12 @@ fn compacted_keys_come_from_a_restored_keyspace() {
 fn changes_in_a_restored_copy_do_not_affect_a_revert() {
     let store = Store::start("revert-copy", &["--auto-compaction-retention=1s"]);
     let backup = store.dir.join("backup").display().to_string();
-    let lease = store.call("lease grant 5").ok().split(' ').nth(1).unwrap().to_owned();
+    let lease = store.call("ctl lease grant 5").ok().split(' ').nth(1).unwrap().to_owned();
     let mut renew = command();
-    renew.args(["--endpoints", &store.at, "lease", "keep-alive", &lease]);
+    renew.args(["--endpoints", &store.at, "ctl", "lease", "keep-alive", &lease]);
     let _service = Running::start(renew);
     store.script(&format!("put ka 1; put kservice up --lease {lease}; snapshot save {backup}"));
-    store.script(&format!("put ka bad; keyspace restore default --from {backup} --as before"));
+    store.script(&format!("put ka bad; recover keyspace default --from {backup} --as before"));
     wait_until("the lease expires in the copy", || {
         store.call("--keyspace before get kservice").ok().is_empty()
     });
@@ -214,7 +222,7 @@ fn changes_in_a_restored_copy_do_not_affect_a_revert() {
         let read = format!("get other --rev {}", revision - 1);
         wait_until("the history is compacted", || store.call(&read).code != Some(0));
     }
-    let revert = "revert k --prefix --from-keyspace before --through 4";
+    let revert = "recover keys k --prefix --from-keyspace before --through 4";
     store.expect(&format!("{revert} --yes"), 0, "1 key reverted, 0 skipped");
     assert_eq!(store.pairs(), "ka 1 kservice up");
 }
@@ -230,14 +238,18 @@ fn writes_to_a_sharded_copy_are_ignored_through_a_proxy() {
     store.script("put ka 1; put kb 1; put kc 1; put kd 1");
     store.at = server;
     store.script(&format!(
-        "snapshot save {backup}; keyspace restore orders --from {backup} --as before"
+        "snapshot save {backup}; recover keyspace orders --from {backup} --as before"
     ));
     store
         .script("--keyspace before del ka; --keyspace before put kb 2; --keyspace before put ke 2");
     store.at = url;
     store.script("del k --prefix --each-shard");
-    store.expect("revert ka --from-keyspace before --yes", 0, "1 key reverted, 0 skipped");
-    store.expect("revert k --prefix --from-keyspace before --yes", 0, "3 keys reverted, 0 skipped");
+    store.expect("recover keys ka --from-keyspace before --yes", 0, "1 key reverted, 0 skipped");
+    store.expect(
+        "recover keys k --prefix --from-keyspace before --yes",
+        0,
+        "3 keys reverted, 0 skipped",
+    );
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
 }
 
@@ -249,10 +261,14 @@ fn a_copy_that_was_restored_twice_still_has_its_leased_keys() {
     let backup = store.dir.join("backup").display().to_string();
     let lease = store.lease();
     store.script(&format!("put ka 1 --lease {lease}; snapshot save {backup}; del ka"));
-    let restore = format!("keyspace restore default --from {backup} --as before");
+    let restore = format!("recover keyspace default --from {backup} --as before");
     store.script(&format!("{restore}; {restore} --lock-delay 1s --yes"));
-    store.expect("revert k --prefix --from-keyspace before --through 3 --yes", 0, "1 key reverted");
-    store.expect(&format!("lease timetolive {lease} --keys"), 0, "[ka]");
+    store.expect(
+        "recover keys k --prefix --from-keyspace before --through 3 --yes",
+        0,
+        "1 key reverted",
+    );
+    store.expect(&format!("ctl lease timetolive {lease} --keys"), 0, "[ka]");
 }
 
 #[test]
@@ -262,7 +278,7 @@ fn a_copy_that_no_longer_has_the_backup_is_rejected() {
     let backup = store.dir.join("backup").display().to_string();
     store.script(&format!("put ka 1; put kb 1; put other 1; snapshot save {backup}; put ka bad"));
     store.script(&format!(
-        "keyspace restore default --from {backup} --as before; keyspace create empty"
+        "recover keyspace default --from {backup} --as before; keyspace create empty"
     ));
     // The last change before the compaction is a deletion outside the range.
     store.script("--keyspace before del kb");
@@ -270,7 +286,7 @@ fn a_copy_that_no_longer_has_the_backup_is_rejected() {
     let revision = &serde_json::from_str::<Value>(&deleted).unwrap()["header"]["revision"];
     store.script(&format!("--keyspace before compaction {revision} --physical"));
     for source in ["before", "empty"] {
-        let revert = format!("revert k --prefix --from-keyspace {source} --through 5 --yes");
+        let revert = format!("recover keys k --prefix --from-keyspace {source} --through 5 --yes");
         store.expect(&revert, 1, "does not have the state of a backup");
     }
     assert_eq!(store.pairs(), "ka bad kb 1");
@@ -283,13 +299,13 @@ fn changes_between_the_backup_and_the_mistake_are_kept() {
     let backup = store.dir.join("backup").display().to_string();
     let lease = store.lease();
     store.script(&format!("put ka 1; put kb 1; put kc 1; put kd 1; snapshot save {backup}"));
-    store.script(&format!("keyspace restore default --from {backup} --as before"));
+    store.script(&format!("recover keyspace default --from {backup} --as before"));
     // These are the revisions 6 to 9, and the mistake is 10 to 13.
     store.script(&format!("put ka 2; del kb; put ke 2; put kf 2 --lease {lease}"));
     store.script("put kc bad; del kd; put ke bad; put kg bad");
-    let revert = "revert k --prefix --from-keyspace before --through 13";
+    let revert = "recover keys k --prefix --from-keyspace before --through 13";
     store.expect(revert, 1, "skip:leased \"kf\"");
-    store.script("compaction 13");
+    store.script("ctl compaction 13");
     let output = store.call(&format!("{revert} --to-revision 9 --yes"));
     for line in [
         "skip:written-earlier \"ka\"",
@@ -310,12 +326,13 @@ fn a_copy_that_is_older_than_the_last_good_revision_is_no_complete_success() {
         let store = Store::start(&format!("revert-older-{is_compacted}"), &[]);
         let backup = store.dir.join("backup").display().to_string();
         store.script(&format!("put ka old; put kb old; snapshot save {backup}"));
-        store.script(&format!("keyspace restore default --from {backup} --as before"));
+        store.script(&format!("recover keyspace default --from {backup} --as before"));
         store.script("put ka good; del kb; put kc good");
         store.script("put ka bad; put kb bad; del kc");
-        let revert = "revert k --prefix --from-keyspace before --to-revision 6 --through 9 --yes";
+        let revert =
+            "recover keys k --prefix --from-keyspace before --to-revision 6 --through 9 --yes";
         if is_compacted {
-            store.script("compaction 9");
+            store.script("ctl compaction 9");
             store.expect(revert, 5, "changes between the backup and the mistake are lost");
         } else {
             store.expect(revert, 0, "3 keys reverted");
@@ -331,13 +348,13 @@ fn a_copy_that_contains_the_mistake_is_rejected() {
     let store = Store::start("revert-late", &[]);
     let backup = store.dir.join("backup").display().to_string();
     store.script(&format!("put ka good; put ka bad; snapshot save {backup}; compaction 3"));
-    store.script(&format!("keyspace restore default --from {backup} --as late"));
+    store.script(&format!("recover keyspace default --from {backup} --as late"));
     for revisions in ["--to-revision 2 --through 3", "--through 3"] {
-        let revert = format!("revert ka --from-keyspace late {revisions} --yes");
+        let revert = format!("recover keys ka --from-keyspace late {revisions} --yes");
         store.expect(&revert, 1, "already contains the mistake");
     }
-    store.script(&format!("keyspace restore default --from {backup} --as before --to-revision 2"));
-    store.expect("revert ka --from-keyspace before --through 3 --yes", 0, "1 key reverted");
+    store.script(&format!("recover keyspace default --from {backup} --as before --to-revision 2"));
+    store.expect("recover keys ka --from-keyspace before --through 3 --yes", 0, "1 key reverted");
     assert_eq!(store.pairs(), "ka good");
 }
 
@@ -352,16 +369,16 @@ fn shards_are_reverted_one_by_one_through_a_proxy() {
         store.script(&format!("put k{number}/a 1; put k{number}/b 1"));
     }
     let before = store.pairs();
-    store.expect("revert k --prefix --to-revision 2", 128, "--shard NUMBER");
-    store.expect("revert k --prefix --shard 3", 128, "no such shard");
+    store.expect("recover keys k --prefix --to-revision 2", 128, "--shard NUMBER");
+    store.expect("recover keys k --prefix --shard 3", 128, "no such shard");
     for range in ["k --prefix", "k1/ --prefix", "k2/a"] {
         store.script(&format!("del {range} --each-shard"));
-        for line in store.call(&format!("revert {range} --limit 1 -w json")).ok().lines() {
+        for line in store.call(&format!("recover keys {range} --limit 1 -w json")).ok().lines() {
             let last: Value = serde_json::from_str(line).unwrap();
             let shard =
                 last["shard"].as_u64().map(|it| format!(" --shard {it}")).unwrap_or_default();
             let revision = last["revision"].as_u64().unwrap() - 1;
-            store.script(&format!("revert {range}{shard} --to-revision {revision} --yes"));
+            store.script(&format!("recover keys {range}{shard} --to-revision {revision} --yes"));
         }
         assert_eq!(store.pairs(), before, "{range}");
     }
@@ -371,17 +388,24 @@ fn shards_are_reverted_one_by_one_through_a_proxy() {
 #[ignore = "long"]
 fn a_revert_needs_only_the_rights_to_its_range() {
     let store = Store::start("revert-users", &[]);
-    store.script("put ka 1; put kb 1; del k --prefix; user add root:pw; user grant-role root root");
+    store.script(
+        "put ka 1; put kb 1; del k --prefix; ctl user add root:pw; ctl user grant-role root root",
+    );
     for right in ["read", "readwrite"] {
-        store
-            .script(&format!("role add {right}; role grant-permission {right} {right} k --prefix"));
-        store.script(&format!("user add {right}:pw; user grant-role {right} {right}"));
+        store.script(&format!(
+            "ctl role add {right}; ctl role grant-permission {right} {right} k --prefix"
+        ));
+        store.script(&format!("ctl user add {right}:pw; ctl user grant-role {right} {right}"));
     }
     store.script("auth enable");
-    store.expect("revert k --prefix --to-revision 3 --user read:pw", 1, "2 keys to revert");
-    store.expect("revert k --prefix --to-revision 3 --user read:pw --yes", 1, "permission denied");
+    store.expect("recover keys k --prefix --to-revision 3 --user read:pw", 1, "2 keys to revert");
     store.expect(
-        "revert k --prefix --to-revision 3 --user readwrite:pw --yes",
+        "recover keys k --prefix --to-revision 3 --user read:pw --yes",
+        1,
+        "permission denied",
+    );
+    store.expect(
+        "recover keys k --prefix --to-revision 3 --user readwrite:pw --yes",
         0,
         "2 keys reverted",
     );

@@ -4,7 +4,8 @@ use crate::harness::{directory, run, text};
 
 #[test]
 fn ring_prints_shard_placement_and_the_moves_for_a_join() {
-    let output = run(&["ring", "n1", "n2", "n3", "n4", "--join", "n5", "--key", "greeting"]).ok();
+    let output =
+        run(&["sim", "ring", "n1", "n2", "n3", "n4", "--join", "n5", "--key", "greeting"]).ok();
     assert!(output.starts_with("12 shards of 3 replicas on 4 nodes\nn5 joins: "), "{output}");
     assert!(output.contains("\"greeting\" is in slot 1857, shard 1: "), "{output}");
     let joined = output.lines().find(|line| line.starts_with("n5  ")).expect("a row for it");
@@ -15,9 +16,10 @@ fn ring_prints_shard_placement_and_the_moves_for_a_join() {
 
 #[test]
 fn ring_reports_zone_imbalance_and_lists_new_replicas_as_json() {
-    let output = run(&["ring", "n1@a", "n2@a", "n3@a", "n4@b", "--replicas", "2"]).ok();
+    let output = run(&["sim", "ring", "n1@a", "n2@a", "n3@a", "n4@b", "--replicas", "2"]).ok();
     assert!(output.contains("n4 has 2.0 times its share of replicas"), "{output}");
-    let output = run(&["ring", "n1", "n2:2", "n3", "n4", "n5", "--shards", "60", "--json"]).ok();
+    let output =
+        run(&["sim", "ring", "n1", "n2:2", "n3", "n4", "n5", "--shards", "60", "-w=json"]).ok();
     let copies = output.matches("\"instead_of\":null").count();
     assert_eq!(copies, 180, "every replica of a new keyspace is made: {output}");
 }
@@ -27,7 +29,7 @@ fn ring_svg_shows_placement_before_and_after_a_change() {
     let dir = directory("ring");
     std::fs::create_dir_all(&dir).expect("a directory");
     let path = dir.join("ring.svg");
-    let words = ["ring", "a@x", "b@y", "c<&>@z", "d", "--leave", "d", "--svg", text(&path)];
+    let words = ["sim", "ring", "a@x", "b@y", "c<&>@z", "d", "--leave", "d", "--svg", text(&path)];
     run(&words).ok();
     let drawn = std::fs::read_to_string(&path).expect("a picture");
     assert!(drawn.starts_with("<svg ") && drawn.ends_with("</svg>\n"));
@@ -38,15 +40,15 @@ fn ring_svg_shows_placement_before_and_after_a_change() {
 #[test]
 fn invalid_ring_arguments_fail_with_an_explanation() {
     for (words, part) in [
-        (&["ring"][..], "required"),
-        (&["ring", "n1", "n2"], "3 replicas need as many nodes, but only 2 can hold them"),
-        (&["ring", "n1", "n1", "--replicas", "1"], "\"n1\" is listed twice"),
-        (&["ring", "n1:0"], "n1@east:2"),
-        (&["ring", "n1", "--replicas", "0"], "at least one"),
-        (&["ring", "n1", "--replicas", "1", "--shards", "0"], "a keyspace has 1 to 4096"),
-        (&["ring", "n1", "--replicas", "1", "--shards", "4097"], "a keyspace has 1 to 4096"),
-        (&["ring", "n1", "n2", "n3", "--leave", "n4"], "no such node"),
-        (&["ring", "n1", "n2", "n3", "--leave", "n3"], "but only 2 can hold them"),
+        (&["sim", "ring"][..], "required"),
+        (&["sim", "ring", "n1", "n2"], "3 replicas need as many nodes, but only 2 can hold them"),
+        (&["sim", "ring", "n1", "n1", "--replicas", "1"], "\"n1\" is listed twice"),
+        (&["sim", "ring", "n1:0"], "n1@east:2"),
+        (&["sim", "ring", "n1", "--replicas", "0"], "at least one"),
+        (&["sim", "ring", "n1", "--replicas", "1", "--shards", "0"], "a keyspace has 1 to 4096"),
+        (&["sim", "ring", "n1", "--replicas", "1", "--shards", "4097"], "a keyspace has 1 to 4096"),
+        (&["sim", "ring", "n1", "n2", "n3", "--leave", "n4"], "no such node"),
+        (&["sim", "ring", "n1", "n2", "n3", "--leave", "n3"], "but only 2 can hold them"),
     ] {
         let output = run(words);
         assert!(output.code != Some(0) && output.err.contains(part), "{words:?}: {output:?}");

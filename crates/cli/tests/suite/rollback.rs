@@ -33,12 +33,9 @@ impl Servers {
         let mut leader = None;
         wait_until("all vote, and one leads", || {
             let status = servers.ask_all(&["status"]).out;
-            let leads = |node: &usize| {
-                status.lines().any(|it| {
-                    it.starts_with(&format!("n{node} "))
-                        && it.split_whitespace().nth(2) == Some("leader")
-                })
-            };
+            let listed = servers.ask_all(&["member", "list", "-w=json"]).out;
+            let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
+            let leads = |node: &usize| listed["members"][node]["leads"] == "1";
             leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: any one"));
             leader.is_some()
         });
@@ -247,7 +244,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
         servers.stop(leader, Signal::TERM);
         let kept = servers.dir(leader);
         let rescued = servers.home.join("rescued");
-        run(&["unsafe-recover", text(&kept), "--into", text(&rescued)]).ok();
+        run(&["recover", "quorum", text(&kept), "--into", text(&rescued)]).ok();
         let mut alone = command();
         alone.args([
             "server",

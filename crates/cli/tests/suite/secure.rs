@@ -155,14 +155,14 @@ fn secure(cluster: &mut Cluster, shown: &Mutex<Shown>) {
     set(&certs, "ca.crt");
     let root = shown.lock().expect("nobody panics").clone();
     cluster.restart(Stage::Both, &root);
-    let members = root.call(&plain, &["member", "list"]).ok();
+    let members = root.call(&plain, &["ctl", "member", "list"]).ok();
     for line in members.lines() {
         let fields: Vec<&str> = line.split(", ").collect();
         let at = cluster.nodes.iter().position(|it| it.name == fields[2]).expect("a node");
         let url = format!("--peer-urls={}", cluster.urls("https", 3)[at]);
         root.call(&plain, &["member", "update", fields[0], &url]).ok();
     }
-    root.call(&plain, &["user", "add", "root:hidden-word"]).ok();
+    root.call(&plain, &["ctl", "user", "add", "root:hidden-word"]).ok();
     root.call(&plain, &["auth", "enable"]).ok();
     cluster.restart(Stage::Secure, &root);
 }
@@ -285,7 +285,8 @@ fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
         ("one", &backups[1], &[][..], ""),
     ] {
         let data = dir.join(name);
-        let restore = ["snapshot", "restore", text(backup), "--data-dir", text(&data)];
+        let restore =
+            ["recover", "cluster", "--bump-revision=0", text(backup), "--data-dir", text(&data)];
         let restore = [&restore[..], &["--initial-cluster-token", name], flags].concat();
         let restored = run(&restore);
         let warned = restored.err.contains("the new one has none");
@@ -307,7 +308,7 @@ fn open_watch_authenticates_when_auth_is_enabled() {
     let (_server, at) = alone(&dir, "node", &[&flags[0], &flags[1]]);
     let call = |words: &[&str]| run(&[&["--endpoints", &at, "--user", "root:pw"], words].concat());
     wait_until("it serves", || call(&["put", "k", "first"]).code == Some(0));
-    call(&["user", "add", "root:pw"]).ok();
+    call(&["ctl", "user", "add", "root:pw"]).ok();
     let mut watch = command();
     watch.args(["--endpoints", &at, "--user", "root:pw", "watch", "k", "--rev", "1"]);
     let mut watch = Running::start(watch);
@@ -335,9 +336,12 @@ fn large_reads_and_failed_writes_are_audited() {
     assert_ne!(call(&["put", "leased", "v", "--lease", "1234"]).code, Some(0));
     // Rejections by a state machine were logged as "ok".
     call(&["keyspace", "create", "twice"]).ok();
-    for words in
-        ["user delete nobody", "member remove 1234", "compaction 999", "keyspace create twice"]
-    {
+    for words in [
+        "ctl user delete nobody",
+        "member remove 1234",
+        "ctl compaction 999",
+        "keyspace create twice",
+    ] {
         assert_ne!(call(&Vec::from_iter(words.split(' '))).code, Some(0), "{words}");
     }
     for parts in [

@@ -24,8 +24,8 @@ fn at(cluster: &Cluster, words: &[&str]) -> Output {
 
 /// The names of the nodes that hold something.
 fn holders(cluster: &Cluster) -> BTreeSet<String> {
-    let table = at(cluster, &["shard", "ls", "-w", "json"]).ok();
-    let nodes = table.split("\"nodes\":\"").skip(1).filter_map(|rest| rest.split('"').next());
+    let table = at(cluster, &["shard", "list", "-w", "json"]).ok();
+    let nodes = table.split("\"members\":\"").skip(1).filter_map(|rest| rest.split('"').next());
     let moving = |word: &&str| *word != "(moving)";
     nodes.flat_map(|names| names.split(' ').filter(moving).map(str::to_owned)).collect()
 }
@@ -49,13 +49,13 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     // The one that comes gets its share; the one that is drained keeps nothing.
     cluster.dev(&["join"]).ok();
     wait_until("n4 holds shards", || holders(&cluster).contains("n4"));
-    let output = at(&cluster, &["node", "drain", "n1"]).ok();
+    let output = at(&cluster, &["member", "maintenance", "--drain", "n1"]).ok();
     assert!(output.ends_with("n1 is drained\n"), "{output}");
     assert!(!holders(&cluster).contains("n1"));
-    let second = at(&cluster, &["node", "drain", "n2"]);
+    let second = at(&cluster, &["member", "maintenance", "--drain", "n2"]);
     assert!(second.err.contains("a keyspace has 3 replicas"), "{second:?}");
     some(50);
-    at(&cluster, &["node", "undrain", "n1"]).ok();
+    at(&cluster, &["member", "activate", "n1"]).ok();
     // One that dies is replaced when it stays away.
     send(cluster.node("n2").pid.expect("it runs"), Signal::KILL);
     wait_until("the shards of n2 have another home", || !holders(&cluster).contains("n2"));
@@ -127,7 +127,7 @@ fn log_start_file_drops_the_votes_of_deleted_shards() {
     let value = "v".repeat(30_000);
     for name in ["one", "two", "three"] {
         at(&cluster, &["keyspace", "create", name, "--shards", "30"]).ok();
-        at(&cluster, &["keyspace", "rm", name]).ok();
+        at(&cluster, &["keyspace", "remove", name]).ok();
     }
     let newest = |node: &&str| {
         let files = std::fs::read_dir(data_dir::files_in(&cluster.dir.join(node)))
@@ -156,9 +156,9 @@ fn a_keyspace_that_may_have_keys_is_deleted_only_by_force() {
     at(&cluster, &["keyspace", "create", "orders", "--shards", "1", "--replicas", "1"]).ok();
     let holder = holders(&cluster).pop_first().expect("a member holds the shard");
     cluster.dev(&["kill", &holder]).ok();
-    let removal = at(&cluster, &["keyspace", "rm", "orders"]);
+    let removal = at(&cluster, &["keyspace", "remove", "orders"]);
     assert!(removal.err.contains("orders may have keys"), "{removal:?}");
-    at(&cluster, &["keyspace", "rm", "orders", "--force"]).ok();
+    at(&cluster, &["keyspace", "remove", "orders", "--yes"]).ok();
 }
 
 /// The client waited for a linearizable list of the keyspaces.
@@ -171,7 +171,7 @@ fn shard_takes_writes_while_the_voters_have_no_quorum() {
     };
     at("n1", &["keyspace", "create", "orders", "--shards", "1", "--replicas", "1"]);
     at("n1", &["--keyspace", "orders", "put", "key", "before"]);
-    let shards = at("n1", &["shard", "ls", "orders"]);
+    let shards = at("n1", &["shard", "list", "orders"]);
     let names = ["n1", "n2", "n3"];
     let holder = names.into_iter().find(|name| shards.contains(name)).unwrap();
     at(holder, &["--keyspace", "orders", "get", "key"]);

@@ -73,7 +73,7 @@ fn seed_range_summary_is_independent_of_the_job_count() {
 #[test]
 fn sim_run_prints_its_result_as_json() {
     let output =
-        run(&["sim", "run", "--seed", "5", "--time", "300ms", "--nodes", "5", "--json"]).ok();
+        run(&["sim", "run", "--seed", "5", "--time", "300ms", "--nodes", "5", "-w=json"]).ok();
     let run: serde_json::Value = serde_json::from_str(&output).expect("JSON");
     assert_eq!((&run["seed"], &run["passed"]), (&5.into(), &true.into()), "{run}");
     for field in ["operations", "steps_per_cpu_second"] {
@@ -84,7 +84,7 @@ fn sim_run_prints_its_result_as_json() {
 
 #[test]
 fn built_in_scenarios_are_listed_and_replayed() {
-    let named = run(&["sim", "ls"]).ok();
+    let named = run(&["sim", "list"]).ok();
     assert!(named.contains("minority-leader  The leader reaches nobody any more"), "{named}");
     let output = run(&["sim", "replay", "4", "minority-leader"]).ok();
     for told in ["RequestVote", "leads term 1", "is cut off from all others", "leads term 2"] {
@@ -170,7 +170,7 @@ fn three_protocols_are_compared_side_by_side() {
 
 #[test]
 fn json_for_several_protocols_lists_each_with_its_statistics() {
-    let words = ["sim", "run", "quiet", "--time", "500ms", "--protocol", "zab,raft", "--json"];
+    let words = ["sim", "run", "quiet", "--time", "500ms", "--protocol", "zab,raft", "-w=json"];
     let json = run(&words).ok();
     let run: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     let all = run["protocols"].as_array().expect("a list");

@@ -93,17 +93,17 @@ fn only_direct_callers_of_the_socket_are_administrators() {
     let _running = node.start();
     let mut stranger = command();
     stranger.env("TRIMARAN_SOCKET", "off");
-    assert_closed(&call_as(stranger, &format!("--endpoints={} role add a", node.endpoint)));
+    assert_closed(&call_as(stranger, &format!("--endpoints={} ctl role add a", node.endpoint)));
     assert_closed(&call(&node.endpoint, "put key value"));
-    call(&node.endpoint, "endpoint health").ok();
+    call(&node.endpoint, "ctl endpoint health").ok();
     call(&node.socket(), "put key value").ok();
 
-    for line in ["user add ann:secret", "user add root:secret", "auth enable"] {
+    for line in ["ctl user add ann:secret", "ctl user add root:secret", "auth enable"] {
         call(&node.endpoint, line).ok();
     }
-    assert!(call(&node.endpoint, "role add a").err.contains("user name is empty"));
-    assert!(call(&node.socket(), "--user=ann:secret role add a").err.contains("denied"));
-    call(&node.socket(), "role add a").ok();
+    assert!(call(&node.endpoint, "ctl role add a").err.contains("user name is empty"));
+    assert!(call(&node.socket(), "--user=ann:secret ctl role add a").err.contains("denied"));
+    call(&node.socket(), "ctl role add a").ok();
     call(&node.socket(), &format!("put large {}", "v".repeat(100_000))).ok();
     wait_until("it is audited", || {
         fs::read_to_string(dir.join("audit")).unwrap().contains("socket")
@@ -163,7 +163,7 @@ fn the_socket_serves_at_the_limit_of_client_connections() {
         client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
         clients.push(client);
     }
-    call(&node.endpoint, "role add a").ok();
+    call(&node.endpoint, "ctl role add a").ok();
 }
 
 /// `status`, `doctor` and backups dialled the client port of every member.
@@ -189,9 +189,9 @@ fn one_socket_reaches_members_whose_client_ports_the_caller_cannot_use() {
     let at = &nodes[0].socket();
     call(at, "status --wait").ok();
     call(at, "keyspace create spread --shards=3 --replicas=1").ok();
-    assert_eq!(call(at, "endpoint hashkv --cluster").ok().lines().count(), 3);
+    assert_eq!(call(at, "ctl endpoint hashkv --cluster").ok().lines().count(), 3);
     call(at, &format!("snapshot save {dir}/complete")).ok();
-    call(at, "keyspace rm spread --force").ok();
+    call(at, "keyspace remove spread --yes").ok();
     wait_until("doctor is content", || call(at, "doctor").code == Some(0));
 
     running.truncate(1);
@@ -319,23 +319,23 @@ fn a_command_finds_only_the_node_that_it_means_and_trusts() {
         let guessed = call_as(by(PERSON), "member list");
         assert!(guessed.code == Some(0) && guessed.err.contains("only node"), "{guessed:?}");
         assert_hints(0, "member list", &format!("user {PERSON}, add: {named}"));
-        call_as(by(0), &format!("{named} role list")).ok();
+        call_as(by(0), &format!("{named} ctl role list")).ok();
         for line in ["get key", "--endpoints=127.0.0.1:2379 member list", "--user=a:b member list"]
         {
             assert_eq!(call_as(by(PERSON), line).code, Some(2), "{line}");
         }
         assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         socket.ancestors().take(3).for_each(|it| set_mode(it, 0o777));
-        assert_ne!(call_as(by(SERVICE), &format!("{named} role list")).code, Some(0));
+        assert_ne!(call_as(by(SERVICE), &format!("{named} ctl role list")).code, Some(0));
 
         let service =
             ClosedNode { endpoint: "127.0.0.1:2379".into(), ..ClosedNode::new("service".into()) };
         let _service = service.serve_as(by(SERVICE));
-        assert_closed(&call_as(by(PERSON), "role list"));
+        assert_closed(&call_as(by(PERSON), "ctl role list"));
         let distrusted = format!("Unix user {SERVICE},");
-        assert_hints(0, "--endpoints=https://127.0.0.1:2379 role list", &distrusted);
+        assert_hints(0, "--endpoints=https://127.0.0.1:2379 ctl role list", &distrusted);
         set_mode("/run", 0o1777);
-        assert_hints(0, "role list", &distrusted);
+        assert_hints(0, "ctl role list", &distrusted);
         set_mode("/run", 0o755);
 
         // This name lists the real socket a second time.
@@ -344,10 +344,10 @@ fn a_command_finds_only_the_node_that_it_means_and_trusts() {
         let forged = format!("\n0:{}", real.unwrap().split_once(':').unwrap().1);
         let _forged =
             UnixListener::bind_addr(&SocketAddr::from_abstract_name(forged).unwrap()).unwrap();
-        for line in ["user add root:secret", "auth enable"] {
+        for line in ["ctl user add root:secret", "auth enable"] {
             call_as(by(0), line).ok();
         }
-        assert_eq!(call_as(by(SERVICE), "user list").ok(), "root\n");
+        assert_eq!(call_as(by(SERVICE), "ctl user list").ok(), "root\n");
     });
 }
 

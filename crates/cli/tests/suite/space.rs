@@ -82,7 +82,7 @@ impl SmallDisks {
     }
 
     fn status_of(&self, name: &str) -> String {
-        Self::cli_at(&self.cluster.node(name).endpoint, "endpoint status").out
+        Self::cli_at(&self.cluster.node(name).endpoint, "ctl endpoint status").out
     }
 
     fn log(&self, name: &str) -> String {
@@ -219,7 +219,7 @@ fn deleting_keys_frees_disks_that_other_files_have_filled() {
     disks.cluster.dev(&["kill", "n2"]).ok();
     disks.names.iter().for_each(|it| disks.fill(it));
     disks.cluster.dev(&["start", "n2"]).ok();
-    assert!(disks.cli("doctor").out.contains("delete keys, then trimaran compaction"));
+    assert!(disks.cli("doctor").out.contains("delete keys, then trimaran ctl compaction"));
     disks.delete_and_compact("default");
     wait_until("all are free", || disks.names.iter().all(|it| disks.used(it) < 90 * MIB));
     disks.await_health();
@@ -265,7 +265,7 @@ fn a_rebuild_that_does_not_fit_is_refused_with_figures() {
     wait_until("it has measured", || {
         disks.cli("keyspace set o --shards 4 --dry-run").code != Some(0)
     });
-    let restore = format!("keyspace restore o --as copy --from {}", text(&backup));
+    let restore = format!("recover keyspace o --as copy --from {}", text(&backup));
     for line in ["keyspace set o --shards 4", &restore] {
         assert_refused_with_figures(&disks.cli(&format!("{line} --dry-run")), "disk");
         assert_refused_with_figures(&disks.cli(&format!("{line} --yes")), "disk");
@@ -274,13 +274,13 @@ fn a_rebuild_that_does_not_fit_is_refused_with_figures() {
 
     disks.resize("n1", 200 * MIB);
     wait_until("it fits", || disks.cli("keyspace set o --shards 4 --dry-run").code == Some(0));
-    assert!(!disks.cli("keyspace ls").ok().contains("+new"));
+    assert!(!disks.cli("keyspace list").ok().contains("+new"));
     disks.cli("keyspace set o --shards 4 --yes").ok();
 }
 
 /// The holders of the first shard of a keyspace.
 fn holders(disks: &SmallDisks, keyspace: &str) -> Vec<String> {
-    let shards = disks.cli(&format!("shard ls {keyspace}")).ok();
+    let shards = disks.cli(&format!("shard list {keyspace}")).ok();
     let words = shards.lines().nth(1).unwrap().split_whitespace();
     words.skip(4).take(3).map(String::from).collect()
 }
@@ -295,15 +295,15 @@ fn a_recovery_that_does_not_fit_removes_no_member() {
     let holders = holders(&disks, "o");
     disks.resize(&holders[2], disks.used(&holders[2]) + 20 * MIB);
     holders[..2].iter().for_each(|it| drop(disks.cluster.dev(&["kill", it]).ok()));
-    let recover = format!("shard recover o --stopped {} --yes", holders[..2].join(","));
+    let recover = format!("recover shards o --remove {} --yes", holders[..2].join(","));
     wait_until("the loss is seen", || {
-        disks.cli("shard recover o --dry-run").out.contains("To be removed")
+        disks.cli("recover shards o --dry-run").out.contains("To be removed")
     });
     assert_refused_with_figures(&disks.cli(&recover), "disk");
-    assert_eq!(disks.cli("member list").ok().lines().count(), 5);
+    assert_eq!(disks.cli("ctl member list").ok().lines().count(), 5);
 
     disks.resize(&holders[2], 200 * MIB);
-    wait_until("it fits", || disks.cli("shard recover o --dry-run").code == Some(0));
+    wait_until("it fits", || disks.cli("recover shards o --dry-run").code == Some(0));
     disks.cli(&recover).ok();
     assert_eq!(disks.cli("--keyspace o get k --prefix --keys-only").ok().matches('k').count(), 200);
 }
@@ -330,7 +330,7 @@ fn a_member_with_a_full_disk_gets_no_new_shards_and_hands_over_its_vote() {
     wait_until("it says so", || disks.status_of(full).contains(FULL));
 
     disks.cli("keyspace set o --shards 4 --yes").ok();
-    let shards = disks.cli("shard ls o").ok();
+    let shards = disks.cli("shard list o").ok();
     assert!(!shards.split_whitespace().any(|it| it == full), "{shards}");
     wait_until("it has no vote", || row(full).contains("standby"));
 }
@@ -349,7 +349,7 @@ fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
     for name in &disks.names {
         disks.resize(name, disks.used(name) + 42 * MIB);
     }
-    let restore = format!("keyspace restore o --from {} --dry-run", text(&backup));
+    let restore = format!("recover keyspace o --from {} --dry-run", text(&backup));
     wait_until("all have measured", || disks.cli(&restore).code != Some(0));
     assert_refused_with_figures(&disks.cli(&restore), "disk");
 }
@@ -364,8 +364,8 @@ fn a_drain_or_a_move_that_does_not_fit_is_refused_with_figures() {
     let holders = holders(&disks, "o");
     let target = disks.names.iter().find(|it| !holders.contains(it)).unwrap();
     disks.resize(target, disks.used(target) + 15 * MIB);
-    let dry_run = format!("shard rebalance --dry-run --without {}", holders[0]);
-    let drain = format!("node drain {}", holders[0]);
+    let dry_run = format!("shard plan --without {}", holders[0]);
+    let drain = format!("member maintenance --drain {}", holders[0]);
     let remove = format!("member remove {}", holders[0]);
     let by_hand = format!("shard move o 0 {target} {}", holders[1..].join(" "));
     wait_until("it has measured", || disks.cli(&dry_run).code != Some(0));
@@ -427,7 +427,7 @@ fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
     let lone = disks.cluster.node(LONE).endpoint;
     SmallDisks::cli_at(&lone, "--keyspace o put k v").ok();
 
-    disks.cli(&format!("node drain {LONE}")).ok();
+    disks.cli(&format!("member maintenance --drain {LONE}")).ok();
     wait_until("it has freed its disk", || !disks.status_of(LONE).contains(FULL));
     wait_until("it is ready", || disks.page(LONE, "/readyz").ends_with("ok\n"));
 }
@@ -449,7 +449,7 @@ fn deleting_keys_frees_full_disks_after_deletions_have_used_up_the_reserve() {
     };
     let batches = (0..KEYS).step_by(100).map(|first| (first..first + 100).map(put).collect());
     assert!(disks.transact("default", batches));
-    disks.cli("defrag --cluster").ok();
+    disks.cli("ctl defrag --cluster").ok();
     disks.names.iter().for_each(|it| disks.fill(it));
     wait_until("all are full", || disks.names.iter().all(|it| disks.status_of(it).contains(FULL)));
 

@@ -33,7 +33,7 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     cluster.dev(&["kill", &others[0].name]).ok();
     let output = status(&cluster, &[]).ok();
     assert!(output.starts_with("degraded: no node can be lost\n"), "{output}");
-    assert!(output.contains(&format!("  {} is unreachable\n", others[0].name)), "{output}");
+    assert!(output.contains(&format!("  {} is down\n", others[0].name)), "{output}");
 
     send(others[1].pid.expect("it runs"), Signal::KILL);
     wait_until("two are gone", || cluster.pids().len() == 1);
@@ -97,7 +97,7 @@ impl Firewalled {
         }
         let cluster = Self { home, endpoint: c1, servers };
         wait_until("all have published their client URLs", || {
-            cluster.call(&["member", "list"]).out.matches("http://").count() == 6
+            cluster.call(&["ctl", "member", "list"]).out.matches("http://").count() == 6
         });
         cluster
     }
@@ -111,7 +111,7 @@ impl Firewalled {
         wait_until(&format!("{words:?} says {expected:?}"), || {
             let Output { out, err, .. } = self.call(words);
             let output = out + &err;
-            for alarm in ["no quorum", "unsafe-recover", "member remove", "LOST"] {
+            for alarm in ["no quorum", "recover", "quorum", "member remove", "LOST"] {
                 assert!(!output.contains(alarm), "{output}");
             }
             output.contains(expected)
@@ -119,7 +119,7 @@ impl Firewalled {
     }
 }
 
-/// A healthy cluster was said to have no quorum, and `doctor` pointed to `unsafe-recover`.
+/// A healthy cluster was said to have no quorum, and `doctor` pointed to `recover quorum`.
 #[test]
 #[ignore = "long"]
 fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
@@ -134,7 +134,7 @@ fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
     }
 }
 
-/// `shard recover` offered to start such shards empty, and to remove their holders.
+/// `recover shards` offered to start such shards empty, and to remove their holders.
 #[test]
 #[ignore = "long"]
 fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
@@ -144,9 +144,9 @@ fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
     create.args(["--endpoints", &cluster.endpoint, "keyspace", "create", "orders"]);
     create.args(["--shards", "3", "--replicas", "1"]);
     let creating = Running::start(create);
-    wait_until("it exists", || cluster.call(&["keyspace", "ls"]).out.contains("orders"));
+    wait_until("it exists", || cluster.call(&["keyspace", "list"]).out.contains("orders"));
     drop(creating);
-    cluster.never_alarms(&["shard", "recover", "orders", "--dry-run"], "other members hear it");
+    cluster.never_alarms(&["recover", "shards", "orders", "--dry-run"], "other members hear it");
     cluster.never_alarms(&["status"], "orders: it is unknown whether a quorum is reachable");
     cluster.never_alarms(&["doctor"], "shards of orders is unknown");
 }
@@ -197,7 +197,7 @@ fn status_never_reports_no_quorum_while_members_join() {
 fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
     let cluster = Cluster::up("one-id", 3);
     let endpoints = cluster.endpoints();
-    let listed = run(&["--endpoints", &endpoints[0], "member", "list"]).ok();
+    let listed = run(&["--endpoints", &endpoints[0], "ctl", "member", "list"]).ok();
     let ids: Vec<&str> = listed.lines().filter_map(|line| line.split(',').next()).collect();
     let names = listed.lines().filter_map(|line| line.split(", ").nth(2));
     let numbers = page(&endpoints[0], "/metrics");
@@ -244,7 +244,7 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     status(&cluster, &["--wait"]).ok();
     let old = cluster.node("n1").endpoint;
     let new = cluster.node("n3").endpoint;
-    let members = run(&["--endpoints", &old, "member", "list"]).ok();
+    let members = run(&["--endpoints", &old, "ctl", "member", "list"]).ok();
     let peer =
         members.lines().find(|line| line.contains(", n3, ")).and_then(|it| it.split(", ").nth(3));
     let peer = peer.expect("its peer URL");
@@ -253,7 +253,7 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let left = cluster.dir.join("n3");
     let data = directory("status-split-new");
     let into = ["--into", text(&data), "--name", "n3", "--initial-advertise-peer-urls", peer];
-    let recovered = run(&[&["unsafe-recover", text(&left)][..], &into].concat());
+    let recovered = run(&[&["recover", "quorum", text(&left)][..], &into].concat());
     assert!(recovered.code == Some(0) && recovered.err.contains("second cluster"), "{recovered:?}");
     let mut server = command();
     server.args(["server", "--data-dir", text(&data), "--listen-peer-urls", peer]);

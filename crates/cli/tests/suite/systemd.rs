@@ -132,7 +132,7 @@ fn the_start_timeout_is_extended_while_a_log_or_a_checkpoint_is_copied_and_only_
 
     let url = format!("http://127.0.0.1:{peer}");
     run(&format!(
-        "snapshot restore backup --name restored --data-dir restored --initial-cluster restored={url} --initial-advertise-peer-urls {url}"
+        "recover cluster --bump-revision=0 backup --name restored --data-dir restored --initial-cluster restored={url} --initial-advertise-peer-urls {url}"
     ));
     let _restored = Unit::start(&dir, "restored", &own).detach();
     assert_join_extends(&dir, "by-checkpoint", client);

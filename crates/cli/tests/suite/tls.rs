@@ -62,12 +62,12 @@ fn generated_keys_have_mode_0600_and_are_overwritten_only_with_force() {
     let again = certs(&dir, &["client", "app"]);
     assert!(again.code != Some(0) && again.err.contains("already exists"), "{again:?}");
     assert_eq!(fs::read(dir.join("app.key")).expect("a key"), before);
-    let table = certs(&dir, &["ls"]).ok();
+    let table = certs(&dir, &["list"]).ok();
     let lines: Vec<Vec<&str>> = table.lines().map(|it| it.split_whitespace().collect()).collect();
     assert_eq!(lines[1][..1], ["ca"], "{table}");
     assert_eq!(lines[2][..2], ["app", "7"], "{table}");
     assert!(lines[3].contains(&"10.0.0.1,") && lines[3].contains(&"n1.example"), "{table}");
-    certs(&dir, &["client", "app", "--force"]).ok();
+    certs(&dir, &["client", "app", "--yes"]).ok();
     assert_ne!(fs::read(dir.join("app.key")).expect("a key"), before);
     assert!(certs(&dir, &["client", "../app"]).err.contains("is not a valid certificate name"));
 }
@@ -113,10 +113,10 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     let root =
         |words: &[&str]| output(showing(command(), &dir, "root"), &[&at[..], words].concat());
     assert!(app(&["get", "k"]).err.contains("permission denied"));
-    root(&["user", "add", "app", "--no-password"]).ok();
-    root(&["role", "add", "app"]).ok();
-    root(&["role", "grant-permission", "app", "readwrite", "app/", "--prefix"]).ok();
-    root(&["user", "grant-role", "app", "app"]).ok();
+    root(&["ctl", "user", "add", "app", "--no-password"]).ok();
+    root(&["ctl", "role", "add", "app"]).ok();
+    root(&["ctl", "role", "grant-permission", "app", "readwrite", "app/", "--prefix"]).ok();
+    root(&["ctl", "user", "grant-role", "app", "app"]).ok();
     assert_eq!(app(&["put", "app/port", "80"]).ok(), "OK\n");
     assert!(app(&["get", "k"]).err.contains("permission denied"));
     // Its password is as good as its certificate, and better than that of somebody else.
@@ -144,7 +144,7 @@ fn a_revoked_client_is_cut_off_while_the_server_runs() {
     for name in ["old", "good", "bad"] {
         certs(&dir, &["client", name]).ok();
     }
-    // After --force, only the new certificate was revoked, and the leaked one stayed valid.
+    // After --yes, only the new certificate was revoked, and the leaked one stayed valid.
     let replace = |name: &str| {
         for end in ["crt", "key"] {
             std::fs::copy(
@@ -153,12 +153,12 @@ fn a_revoked_client_is_cut_off_while_the_server_runs() {
             )
             .expect("a copy");
         }
-        certs(&dir, &["client", name, "--force"]).ok();
+        certs(&dir, &["client", name, "--yes"]).ok();
     };
     ["old", "good"].into_iter().for_each(replace);
     certs(&dir, &["revoke", "old"]).ok();
     certs(&dir, &["revoke", "good", "--replaced"]).ok();
-    assert_eq!(certs(&dir, &["ls"]).out.matches("revoked").count(), 3);
+    assert_eq!(certs(&dir, &["list"]).out.matches("revoked").count(), 3);
     let file = |flag: &str, name: &str| format!("--{flag}={}", text(&dir.join(name)));
     let [address, _] = free();
     let (_server, log) = server(

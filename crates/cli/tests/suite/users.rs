@@ -21,7 +21,7 @@ fn has_request(endpoint: &str) -> bool {
 fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     let cluster = Cluster::up("forgotten-users", 3);
     let [first, second, empty] = ["n1", "n2", "n3"].map(|name| cluster.node(name));
-    call(&first.endpoint, "user add root:pw").ok();
+    call(&first.endpoint, "ctl user add root:pw").ok();
     call(&first.endpoint, "auth enable").ok();
     send(empty.pid.expect("it runs"), Signal::KILL);
     wait_until("it is gone", || cluster.node("n3").pid.is_none());
@@ -31,7 +31,7 @@ fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     let disabled = thread::scope(|scope| {
         // The command waits for the node to be ready.
         scope.spawn(|| cluster.dev(&["start", "n3"]));
-        wait_until("it listens", || call(&empty.endpoint, "endpoint status").code == Some(0));
+        wait_until("it listens", || call(&empty.endpoint, "ctl endpoint status").code == Some(0));
         let disable = scope.spawn(|| call(&empty.endpoint, "auth disable"));
         wait_until("the request waits", || disable.is_finished() || has_request(&empty.endpoint));
         others.iter().for_each(|pid| send(*pid, Signal::CONT));
@@ -48,7 +48,7 @@ fn wiped_node_rejects_an_unauthenticated_auth_disable() {
 fn removing_a_member_replaces_the_key_that_signs_tokens() {
     let cluster = Cluster::up("removed-signer", 3);
     let endpoint = cluster.node("n1").endpoint;
-    call(&endpoint, "user add root:pw").ok();
+    call(&endpoint, "ctl user add root:pw").ok();
     call(&endpoint, "auth enable").ok();
     let port = endpoint.rsplit(':').next().unwrap().parse().unwrap();
     let login = r#"{"name":"root","password":"pw"}"#;

@@ -65,13 +65,14 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
     let all = cluster.endpoints().join(",");
     let trimaran = |words: &[&str]| run(&[&["--endpoints", &all], words].concat()).ok();
     trimaran(&["keyspace", "create", "orders", "--shards", "1"]);
-    let shards = trimaran(&["shard", "ls", "orders", "-w", "json"]);
+    let shards = trimaran(&["shard", "list", "orders", "-w", "json"]);
     let field = |name: &str| {
         let value =
             shards.split(&format!("\"{name}\":\"")).nth(1).and_then(|it| it.split('"').next());
         value.expect("the shard is listed").to_owned()
     };
-    let relay = nodes.iter().find(|it| !field("nodes").contains(&it.name)).expect("three hold it");
+    let relay =
+        nodes.iter().find(|it| !field("members").contains(&it.name)).expect("three hold it");
     let leader = cluster.node(&field("leader")).pid.expect("it runs");
     Runtime::new().expect("a runtime").block_on(async {
         let client = Client::builder([&relay.endpoint]).timeout(PATIENCE).build();
@@ -98,7 +99,7 @@ fn member_without_the_shard_relays_watches_and_ranges_across_a_failover() {
         let received = events(&mut watch, 2).await;
         send(leader, Signal::CONT);
         assert_eq!(received, written);
-        trimaran(&["keyspace", "rm", "orders", "--force"]);
+        trimaran(&["keyspace", "remove", "orders", "--yes"]);
         let end = watch.next().await.expect_err("the watch ends").to_string();
         assert!(end.contains("keyspace"), "{end}");
     });

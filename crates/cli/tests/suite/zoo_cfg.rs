@@ -69,7 +69,7 @@ fn with_users_enabled_only_root_creates_the_keyspace() {
     let as_root = |words: &[&str]| {
         run(&[&["--endpoints", &url, "--user", "root:pw", "--command-timeout=60s"], words].concat())
     };
-    wait_until("root can log in", || as_root(&["keyspace", "ls"]).code == Some(0));
+    wait_until("root can log in", || as_root(&["keyspace", "list"]).code == Some(0));
     assert_eq!(connect(client), None);
     logged(&dir.join("log"), "trimaran keyspace create zookeeper");
     as_root(&["keyspace", "create", "zookeeper"]).ok();
@@ -140,7 +140,9 @@ fn a_volume_at_version_2_is_refused_unless_the_node_keeps_its_data_on_it() {
         output(std::process::Command::new("mount"), &["--bind", "volume", "data/version-2"]).ok();
         fs::write("zoo.cfg", "dataDir=data\nclientPort=2181\nclientPortAddress=127.0.0.1").unwrap();
         let start = ["doctor", "--", "server", "--zookeeper-config", "zoo.cfg"];
-        for line in [&start[..], &start[2..], &["import", "--zookeeper-config", "zoo.cfg"]] {
+        for line in
+            [&start[..], &start[2..], &["snapshot", "import", "--zookeeper-config", "zoo.cfg"]]
+        {
             let ended = run(line);
             assert_ne!(ended.code, Some(0), "{line:?}");
             assert!((ended.out + &ended.err).contains("separate volume"), "{line:?}");

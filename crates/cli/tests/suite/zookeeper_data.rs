@@ -56,7 +56,7 @@ fn three_members_serve_an_imported_zookeeper_tree() {
             // As after a crash during the snapshot.
             fs::write(home.join("data/version-2/snapshot.15"), "ZKSN").unwrap();
         }
-        let imported = trimaran(&home, "import --zookeeper-config zoo.cfg");
+        let imported = trimaran(&home, "snapshot import --zookeeper-config zoo.cfg");
         assert!(imported.err.contains("is 0x2a, and the tree matches"), "{imported:?}");
         assert!(imported.err.contains("ephemeral znodes (2) are left out"), "{imported:?}");
         assert_eq!(imported.err.contains("An older snapshot was used"), id == 2);
@@ -93,16 +93,16 @@ fn an_import_refuses_files_that_may_lack_writes_and_leaves_nothing() {
         assert!(result.code == Some(1) && result.err.contains(why), "{result:?}");
         assert!(!dir.join("data/trimaran").exists());
     };
-    refused("import data --zookeeper-config zoo.cfg", "no transaction logs");
+    refused("snapshot import data --zookeeper-config zoo.cfg", "no transaction logs");
     let log = fs::File::options().append(true).open(dir.join("logs/version-2/log.16")).unwrap();
-    refused("import --zookeeper-config zoo.cfg", "stop ZooKeeper");
+    refused("snapshot import --zookeeper-config zoo.cfg", "stop ZooKeeper");
     drop(log);
     // A new file, because a process that another test is starting may still have inherited the old one.
     fs::remove_file(dir.join("logs/version-2/log.16")).unwrap();
     fs::copy(Path::new(GOLDEN).join("log.16"), dir.join("logs/version-2/log.16")).unwrap();
     fs::remove_file(dir.join("logs/version-2/log.1")).unwrap();
     fs::remove_file(dir.join("data/version-2/snapshot.15")).unwrap();
-    refused("import --zookeeper-config zoo.cfg", "after zxid 0x0 are missing");
+    refused("snapshot import --zookeeper-config zoo.cfg", "after zxid 0x0 are missing");
 }
 
 #[test]
@@ -127,14 +127,18 @@ fn restore_keeps_the_tree_and_a_revision_bump_admits_newer_zxids() {
     (0..10).for_each(|_| drop(old.create("/lost-", "", SEQUENTIAL).unwrap()));
     drop(node);
 
-    trimaran(&dir, "snapshot restore backup.snap --data-dir plain").ok();
+    trimaran(&dir, "recover cluster --bump-revision=0 backup.snap --data-dir plain").ok();
     let node = start("plain");
     let mut resumed = Client::connect(port, saved_at, Some(&old.session));
     assert_eq!((resumed.get("/kept"), resumed.get("/lock").err()), (kept.clone(), None));
     drop(node);
 
     let bump = "--bump-revision 1000 --mark-compacted";
-    trimaran(&dir, &format!("snapshot restore backup.snap --data-dir bumped {bump}")).ok();
+    trimaran(
+        &dir,
+        &format!("recover cluster --bump-revision=0 backup.snap --data-dir bumped {bump}"),
+    )
+    .ok();
     let _node = start("bumped");
     assert_eq!(Client::connect(port, old.zxid, Some(&old.session)).session[..8], [0; 8]);
     let mut new = Client::connect(port, old.zxid, None);

@@ -6,8 +6,8 @@ use crate::zookeeper_data::{GOLDEN, install, serve, trimaran};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const IMPORT: &str = "import --zookeeper-config zoo.cfg";
-const EXPORT: &str = "export --zookeeper-config zoo.cfg";
+const IMPORT: &str = "snapshot import --zookeeper-config zoo.cfg";
+const EXPORT: &str = "snapshot export --zookeeper-config zoo.cfg";
 const LOG: &str = "logs/version-2/log.16";
 const FENCE: &str = "logs/version-2/log.7fffffffffffffff";
 const NOTES: [&str; 2] = ["data/version-2/log.README", "logs/version-2/log.README"];
@@ -193,10 +193,10 @@ fn an_import_from_another_directory_is_compared_with_the_members_own() {
     let machine = Machine::new("zookeeper-other");
     machine.write("copy/snapshot.15", golden("snapshot.15"));
     machine.write("copy/log.16", torn_log());
-    machine.refuses("import copy --zookeeper-config zoo.cfg", "own files go on to 0x2a");
+    machine.refuses("snapshot import copy --zookeeper-config zoo.cfg", "own files go on to 0x2a");
     machine.remove(LOG);
     machine.write("data/version-2/acceptedEpoch", "3");
-    machine.run("import copy --zookeeper-config zoo.cfg");
+    machine.run("snapshot import copy --zookeeper-config zoo.cfg");
     machine.write(LOG, golden("log.16"));
     machine.refuses_start("version-2: ZooKeeper has run");
     machine.remove(LOG);
@@ -219,9 +219,9 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     machine.refuses(EXPORT, "the node still runs");
     drop(node);
 
-    machine.run("export backup.snap --into fresh");
-    machine.refuses("export backup.snap --into fresh/version-2", "nothing was changed");
-    machine.refuses("export fresh --into other", "no data directory of Trimaran");
+    machine.run("snapshot export backup.snap --into fresh");
+    machine.refuses("snapshot export backup.snap --into fresh/version-2", "nothing was changed");
+    machine.refuses("snapshot export fresh --into other", "no data directory of Trimaran");
     machine.write(LOG, golden("log.16"));
     assert!(machine.run(EXPORT).contains("ephemeral znodes (1) are left out"));
     assert!(machine.has("logs/before-export-1/log.16") && !machine.has(LOG) && !machine.has(FENCE));
@@ -232,7 +232,7 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     machine.refuses(EXPORT, "nothing was changed");
 
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
-    machine.run("snapshot restore backup.snap --zookeeper-config zoo.cfg");
+    machine.run("recover cluster --bump-revision=0 backup.snap --zookeeper-config zoo.cfg");
     machine.refuses_start("which this node has not imported");
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
     machine.run(IMPORT);

@@ -196,8 +196,6 @@ pub struct AuditConfig {
     pub writes: bool,
     /// Log only reads and writes of keys with this prefix.
     pub prefix: Vec<u8>,
-    /// Log only reads and writes by these users; empty means all.
-    pub users: Vec<String>,
 }
 
 /// Names allowed in peer certificates. If empty, a certificate must cover a host in the node's peer URLs.

@@ -7,7 +7,7 @@
 use crate::files;
 use bytes::Bytes;
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY,
+    ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::request::Parts;
@@ -67,6 +67,23 @@ pub fn has_path(path: &str) -> bool {
     path == "/ui" || path.starts_with("/ui/")
 }
 
+/// Whether a person has opened the root of the port in a browser. Other callers get a 404 there, as in etcd.
+pub fn is_browser_at_root(parts: &Parts) -> bool {
+    let accepted = parts.headers.get(ACCEPT).and_then(|it| it.to_str().ok());
+    parts.method == Method::GET
+        && parts.uri.path() == "/"
+        && accepted.is_some_and(|it| it.contains("text/html"))
+}
+
+/// Sends a browser from `/` or `/ui` to the dashboard's page.
+pub fn redirect() -> Response<Bytes> {
+    let mut response = Response::new(Bytes::new());
+    *response.status_mut() = StatusCode::FOUND;
+    // Relative, so that it also works behind a path prefix.
+    response.headers_mut().insert(LOCATION, HeaderValue::from_static("ui/"));
+    response
+}
+
 impl Site {
     /// Sorts a request whose path is the dashboard's.
     pub fn route(&self, parts: &Parts) -> Route {
@@ -102,13 +119,7 @@ impl Site {
         if ![Method::GET, Method::HEAD].contains(&parts.method) {
             return error(StatusCode::METHOD_NOT_ALLOWED, "use GET");
         }
-        let Some(path) = parts.uri.path().strip_prefix("/ui/") else {
-            let mut response = Response::new(Bytes::new());
-            *response.status_mut() = StatusCode::FOUND;
-            // Relative, so that it also works behind a path prefix.
-            response.headers_mut().insert(LOCATION, HeaderValue::from_static("ui/"));
-            return response;
-        };
+        let Some(path) = parts.uri.path().strip_prefix("/ui/") else { return redirect() };
         files::get(path, &parts.headers, self.is_dev)
             .unwrap_or_else(|| error(StatusCode::NOT_FOUND, "the dashboard has no such file"))
     }

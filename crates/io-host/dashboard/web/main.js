@@ -71,7 +71,7 @@ function content() {
     current.view?.close?.();
     current.view = current.address = undefined;
     return notice("info", "This cluster is closed, and has no users.", CLOSED[current.entry.data],
-      " To log in here, run ", h("code", "trimaran user add root"), " and ", h("code", "trimaran auth enable"),
+      " To log in here, run ", h("code", "trimaran auth user add root"), " and ", h("code", "trimaran auth enable"),
       " on a member's machine. The clients of all APIs then need credentials.");
   }
   current.view ??= new current.View();

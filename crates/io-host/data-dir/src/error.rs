@@ -90,7 +90,7 @@ pub fn fault(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
 fn way_in(store: &str, path: &Path) -> String {
     match store {
         "etcd" => format!(
-            "trimaran import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/etcd/move.md)",
+            "trimaran snapshot import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/etcd/move.md)",
             path.display()
         ),
         "ZooKeeper" => "--zookeeper-config FILE without --data-dir (docs/zookeeper/move.md)".into(),
@@ -106,7 +106,7 @@ pub enum LayoutError {
     /// Somebody has put this file beside those of the node, probably to restore it.
     #[error(
         "{} is not one of the node's files, and copying a file there restores nothing\n  \
-         try: move it away; to restore it, remove the folder `member` and use `trimaran snapshot restore`",
+         try: move it away; to restore it, remove the folder `member` and use `trimaran recover cluster`",
         .0.display()
     )]
     Stray(PathBuf),

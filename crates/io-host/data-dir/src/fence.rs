@@ -16,12 +16,12 @@ const NOTE: &str = "log.README";
 const TEXT: &str = "\
 Trimaran has taken the place of this ZooKeeper, and keeps its data elsewhere: by default in DATADIR/trimaran.
 
-A COPY OF THIS DIRECTORY IS NO BACKUP. Use `trimaran snapshot save` and `trimaran snapshot restore`.
+A COPY OF THIS DIRECTORY IS NO BACKUP. Use `trimaran snapshot save` and `trimaran recover cluster`.
 
 The files log.7fffffffffffffff and log.README keep ZooKeeper from serving an old or an empty tree.
 If ZooKeeper had files here, they are in before-trimaran-N, beside or inside this directory.
 
-To go back to ZooKeeper, stop Trimaran and run: trimaran export --zookeeper-config FILE
+To go back to ZooKeeper, stop Trimaran and run: trimaran snapshot export --zookeeper-config FILE
 To go back without Trimaran's writes, as after a rehearsal, stop Trimaran. Then, in dataDir and in dataLogDir,
 move ZooKeeper's files back into version-2, and only then delete those two files.
 ";

@@ -21,6 +21,16 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
+/// A limit in the unit in which it was probably given: `2 GiB` or `512 MiB` if that is exact, and otherwise as [`size`] does.
+pub fn limit(bytes: u64) -> String {
+    for (unit, shift) in [("GiB", 30), ("MiB", 20)] {
+        if bytes > 0 && bytes.trailing_zeros() >= shift {
+            return format!("{} {unit}", bytes >> shift);
+        }
+    }
+    size(bytes)
+}
+
 /// `720h`, `1m30s`: rounded up to seconds, as a flag takes it.
 pub fn span(ms: u64) -> String {
     let seconds = ms.div_ceil(1_000);

@@ -41,8 +41,8 @@ pub struct ProxyArgs {
     /// reads, by two-choices]
     #[arg(long, value_name = "POLICY")]
     policy: Option<Policy>,
-    /// Memory for the messages of all clients; one connection gets a fifth [default: 1073741824]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(16 << 20..1 << 40))]
+    /// Memory for the messages of all clients; one connection gets a fifth [default: 1GiB]
+    #[arg(long, value_name = "SIZE", value_parser = buffer_size)]
     buffer_bytes: Option<u64>,
     /// Listen beyond this machine without verifying clients
     #[arg(long)]
@@ -52,6 +52,15 @@ pub struct ProxyArgs {
     pub log_level: String,
     #[command(flatten)]
     tls: TlsArgs,
+}
+
+fn buffer_size(text: &str) -> Result<u64, String> {
+    let bytes = crate::value::size(text)?;
+    if (16 << 20..1 << 40).contains(&bytes) {
+        Ok(bytes)
+    } else {
+        Err("expected at least 16MiB, and less than 1TiB".into())
+    }
 }
 
 /// The certificates of a proxy or an agent.

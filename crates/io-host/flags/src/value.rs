@@ -1,4 +1,4 @@
-//! Parses booleans and integers as the flags of Go programs do.
+//! Parses booleans and integers as the flags of Go programs do, and sizes with units.
 
 /// `true`, `t`, `1`, their opposites, and some capitalised forms.
 pub fn boolean(text: &str) -> Option<bool> {
@@ -29,9 +29,26 @@ pub fn integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     T::try_from(number).map_err(|_| "the number is out of range".to_owned())
 }
 
+/// A number of bytes with an optional unit, such as `4096`, `1.5GiB` or `500MB`. As in Kubernetes, `Gi` is binary and `G` decimal.
+pub fn size<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
+    let bytes =
+        parse_size::parse_size(text).map_err(|_| "expected a size, such as 4096, 64MiB or 2GB")?;
+    T::try_from(bytes).map_err(|_| "the size is too large".to_owned())
+}
+
 #[cfg(test)]
 mod tests {
-    use super::integer;
+    use super::{integer, size};
+
+    #[test]
+    fn sizes_take_binary_and_decimal_units() {
+        for (text, bytes) in [("7", 7), ("1GiB", 1 << 30), ("1.5Ki", 1536), ("2MB", 2_000_000)] {
+            assert_eq!(size::<u64>(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "GiB", "-1", "1 apple", "99EiB"] {
+            assert!(size::<u64>(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn integers_have_the_bases_of_go() {

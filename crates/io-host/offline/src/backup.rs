@@ -22,6 +22,7 @@ use node::state::machine::GroupMachine;
 use node::state::restore::StateRestore;
 use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
 pub use recovery::backup::{DIRECTORY, Head, ShardOf, end, missing};
+use recovery::bump::RevisionBump;
 use recovery::import::{ImportOptions, Importer};
 use startup::ClusterToken;
 use std::fs::File;
@@ -42,8 +43,8 @@ pub struct Selection<'a> {
     pub allow_missing: bool,
     /// Whether the backup of an encrypted cluster may become a plain directory.
     pub allow_plaintext: bool,
-    /// Raises every revision by this much and discards the history, unless it is zero.
-    pub bump: u64,
+    /// How far to raise every revision.
+    pub bump: RevisionBump,
     /// Whether the data of a cluster of several members may become a cluster of one.
     pub allow_alone: bool,
     /// Whether a file of etcd may lack its SHA-256, or have a wrong one, and whether ZooKeeper's digest is ignored.
@@ -165,7 +166,7 @@ pub(super) fn read_etcd(
     let users = if selection.users { database.take_users() } else { Ok(Users::default()) };
     let users = users.map_err(|why| unfit(path, why))?;
     let (machine, orphans) =
-        database.into_machine(selection.bump == 0).map_err(|why| unfit(path, why))?;
+        database.into_machine(!selection.bump.raises()).map_err(|why| unfit(path, why))?;
     remarks.extend((orphans > 0).then(|| {
         format!("{orphans} keys name a lease that does not exist. They never expire, as in etcd.")
     }));
@@ -364,9 +365,18 @@ fn import_options(
     contents: &[u8],
 ) -> ImportOptions {
     let Selection { keyspace, users, bump, .. } = selection;
+    let bump_id = match bump {
+        RevisionBump::By(amount) => amount,
+        RevisionBump::To(target) => !target,
+    };
     let source = hash64(
-        &[contents, &bump.to_le_bytes(), &[users.into()], keyspace.unwrap_or_default().as_bytes()]
-            .concat(),
+        &[
+            contents,
+            &bump_id.to_le_bytes(),
+            &[users.into()],
+            keyspace.unwrap_or_default().as_bytes(),
+        ]
+        .concat(),
     );
     // Only members that must find each other need the same id.
     let source = if config.initial_cluster.len() == 1 { random() } else { source };

@@ -33,7 +33,7 @@ pub(super) fn read(
     }
     if data_dir::has_node(path) || path.join(node::lane::boot::IDENTITY_FILE).exists() {
         let why = "it holds the files of a Trimaran node, which are no snapshot\n  try: `trimaran snapshot save` while \
-                   the node runs, or `trimaran unsafe-recover` with its data directory";
+                   the node runs, or `trimaran recover quorum` with its data directory";
         return Err(unfit(path, why));
     }
     let member =

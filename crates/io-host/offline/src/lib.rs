@@ -11,3 +11,18 @@ pub mod rescue;
 pub mod upload;
 pub mod zookeeper_export;
 mod zookeeper_files;
+
+pub use recovery::bump::RevisionBump;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The default bump of every restore and recovery: to the number of microseconds since 2025.
+///
+/// The late epoch keeps revisions below 2^53, which JSON parsers represent exactly, for centuries.
+#[must_use]
+pub fn safe_bump() -> RevisionBump {
+    const START_OF_2025: Duration = Duration::from_secs(1_735_689_600);
+    /// For a machine whose clock is not set.
+    const LOWEST: u64 = 1_000_000_000;
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH + START_OF_2025).unwrap_or_default();
+    RevisionBump::To(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX).max(LOWEST))
+}

@@ -62,20 +62,20 @@ pub fn exchange(one: &Path, other: &Path) -> Result<(), RescueFault> {
     data_dir::exchange(one, other).map_err(fault)
 }
 
-/// Creates the data directory of a new single-member cluster from the best copies, with revisions raised by `raise`.
+/// Creates the data directory of a new single-member cluster from the best copies, with revisions raised by `bump`.
 /// No node starts in the directory before everything is durable.
 pub fn make(
     survivors: &[Survivor],
     into: &Path,
     member: MemberSpec,
-    raise: u64,
+    bump: crate::RevisionBump,
     drops_lost_values: bool,
     master_keys: Option<MasterKeys>,
 ) -> Result<Rescued, RescueFault> {
     let directory = NewDirectory::begin(into)?;
     let options = RescueOptions {
         member,
-        raise,
+        bump,
         drops_lost_values,
         segment_bytes: base::limits::SEGMENT_BYTES,
         seed: random(),

@@ -60,7 +60,7 @@ pub enum ServerError {
     #[error(
         "the data directory {0} is a copy of a member's, or older than that: {why}\n  try: start the member on its own \
          directory; if that is lost, remove the member, and let a node with an empty directory join\n  or, for a separate \
-         cluster with this data: trimaran unsafe-recover {0} --in-place",
+         cluster with this data: trimaran recover quorum {0} --in-place",
         path.display()
     )]
     Copy {
@@ -112,7 +112,7 @@ pub enum ServerError {
     #[error(
         "--root-password-file cannot enable authentication, because it is disabled in a cluster whose users or roles were \
          already changed\n  \
-         try: at a member that runs without this flag, review `trimaran user list`, create root if it is missing, and run \
+         try: at a member that runs without this flag, review `trimaran auth user list`, create root if it is missing, and run \
          `trimaran auth enable`; or remove the flag to run without authentication. Without the flag, a listener beyond \
          loopback needs client certificates or --insecure"
     )]
@@ -128,7 +128,7 @@ pub enum ServerError {
     #[error(
         "this node has bootstrapped a new, empty cluster, but a member of its earlier cluster still runs at {caller}\n  try: \
          move the data directory away, and start with --join HOST:PORT, the client address of such a member\n  or, if that cluster has lost \
-         most of its voters: trimaran unsafe-recover, with the directories of its remaining members\n  or, to give \
+         most of its voters: trimaran recover quorum, with the directories of its remaining members\n  or, to give \
          up the earlier cluster: stop all its members, and delete {}",
         marker.display()
     )]

@@ -64,11 +64,16 @@ impl<T: Codec> Format<Option<T>> for Trailing {
 /// A keyspace without the fields that are set at its creation, such as groups and holders.
 pub(crate) struct Planned;
 
+/// A flag in the byte of the service. Release 0.2 rejects such a keyspace, instead of looking for its keys in the wrong shards.
+const SKIPS_LEADING_DELIMITER: u8 = 0x80;
+
 impl Format<Keyspace> for Planned {
     fn put(keyspace: &Keyspace, out: &mut Vec<u8>) {
         keyspace.name.put(out);
         out.extend([keyspace.partition.delimiter, keyspace.partition.depth]);
-        out.extend([keyspace.protocol as u8, keyspace.service as u8]);
+        let flag =
+            if keyspace.partition.skips_leading_delimiter { SKIPS_LEADING_DELIMITER } else { 0 };
+        out.extend([keyspace.protocol as u8, keyspace.service as u8 | flag]);
         Varint::put(&keyspace.replicas, out);
         keyspace.has_automatic_replicas.put(out);
         ZeroAsNone::<Usual>::put(&keyspace.quota, out);
@@ -77,14 +82,18 @@ impl Format<Keyspace> for Planned {
 
     fn take(reader: &mut Reader) -> Read<Keyspace> {
         let name = Name::take(reader)?;
-        let service =
-            |got: u8| ServiceKind::from_u8(got).map_or_else(|| invalid("service", got), Ok);
+        let delimiter = reader.u8()?;
+        let depth = reader.u8()?;
+        let protocol = Codec::take(reader)?;
+        let byte = reader.u8()?;
+        let service = ServiceKind::from_u8(byte & !SKIPS_LEADING_DELIMITER);
+        let skips_leading_delimiter = byte & SKIPS_LEADING_DELIMITER != 0;
         Ok(Keyspace {
             id: KeyspaceId::named(&name),
             name,
-            partition: Partition { delimiter: reader.u8()?, depth: reader.u8()? },
-            protocol: Codec::take(reader)?,
-            service: service(reader.u8()?)?,
+            partition: Partition { delimiter, depth, skips_leading_delimiter },
+            protocol,
+            service: service.map_or_else(|| invalid("service", byte), Ok)?,
             replicas: Varint::take(reader)?,
             has_automatic_replicas: Flag::take(reader)?,
             quota: ZeroAsNone::<Usual>::take(reader)?,

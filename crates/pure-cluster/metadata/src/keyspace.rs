@@ -196,7 +196,7 @@ pub enum KeyspaceError {
     /// Without the node, fewer nodes could hold shards than a shard has replicas.
     #[error(
         "a keyspace has {replicas} replicas, and the other nodes are too few to hold them: add or \
-         undrain a node first"
+         activate a member first"
     )]
     TooFewHolders {
         /// The largest replication factor of any keyspace.
@@ -228,7 +228,7 @@ pub enum KeyspaceError {
     Away(NodeId),
     /// A rebuild is running, and only one may at a time.
     #[error(
-        "a keyspace is being rebuilt: wait for that, or cancel it; `trimaran keyspace ls` shows it"
+        "a keyspace is being rebuilt: wait for that, or cancel it; `trimaran keyspace list` shows it"
     )]
     Rebuilding,
     /// That rebuild has ended, or is past the point at which this change is possible.
@@ -243,6 +243,11 @@ pub enum KeyspaceError {
     /// A shard that is to be recovered could still have a quorum.
     #[error("a shard has a leader, or its remaining holders are a quorum, so it is not lost")]
     NotLost,
+    /// The client would choose the keys of a lost shard from a backup by the wrong hashing rule.
+    #[error(
+        "this client is too old for the partitioning of this keyspace: use the command of the current release"
+    )]
+    OutdatedClient,
     /// The new shards of a rebuild would not fit on a member that must hold some.
     #[error("the new shards need {}", .0.describe(.0.node))]
     NoRoom(Shortfall),

@@ -9,6 +9,7 @@ extern crate alloc;
 
 pub mod backup;
 pub mod bolt;
+pub mod bump;
 pub mod import;
 pub mod messages;
 pub mod rescue;

@@ -18,13 +18,21 @@ pub const fn log_end(ballot: Ballot, index: Index) -> wire::LogEnd {
 /// `None` unless the delimiter and the depth each fit in a byte.
 pub fn from_wire(partition: wire::Partition) -> Option<Partition> {
     let delimiter = partition.delimiter.try_into().ok()?;
-    Some(Partition { delimiter, depth: partition.depth.try_into().ok()? })
+    Some(Partition {
+        delimiter,
+        depth: partition.depth.try_into().ok()?,
+        skips_leading_delimiter: partition.skips_leading_delimiter,
+    })
 }
 
 /// Describes a keyspace and its shards.
 pub fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
-    let Partition { delimiter, depth } = keyspace.partition;
-    let partition = wire::Partition { delimiter: delimiter.into(), depth: depth.into() };
+    let Partition { delimiter, depth, skips_leading_delimiter } = keyspace.partition;
+    let partition = wire::Partition {
+        delimiter: delimiter.into(),
+        depth: depth.into(),
+        skips_leading_delimiter,
+    };
     let shard = |shard: metadata::keyspace::Shard| wire::Shard {
         group: shard.group.0,
         nodes: shard.nodes.iter().map(|node| node.0).collect(),

@@ -4,6 +4,7 @@
 //!   depth 0           orders/7/line/1    all of it
 //!   '/', depth 1      orders/7/line/1    orders/
 //!   '/', depth 2      orders/7/line/1    orders/7/
+//!   '/', depth 1      /orders/7/line     /orders/
 //! ```
 
 use crate::map::{SLOTS, slot};
@@ -16,6 +17,9 @@ pub struct Partition {
     /// The number of components that are hashed, including their delimiters. The whole key is hashed if it has fewer
     /// components or if this is 0.
     pub depth: u8,
+    /// Whether a delimiter at the start of a key is not counted. Most etcd keys start with `/`, so counting it puts all of
+    /// them in one shard. Keyspaces that were partitioned before cluster version 3 count it, because their keys are placed already.
+    pub skips_leading_delimiter: bool,
 }
 
 impl Partition {
@@ -28,7 +32,9 @@ impl Partition {
     /// The length of the hashed prefix; `None` if the key has no complete prefix.
     fn end(&self, key: &[u8]) -> Option<usize> {
         let last = usize::from(self.depth).checked_sub(1)?;
-        let mut ends = key.iter().enumerate().filter(|(_, byte)| **byte == self.delimiter);
+        let first = usize::from(self.skips_leading_delimiter);
+        let mut ends =
+            key.iter().enumerate().skip(first).filter(|(_, byte)| **byte == self.delimiter);
         ends.nth(last).map(|(at, _)| at + 1)
     }
 
@@ -57,9 +63,18 @@ mod tests {
     use crate::map::ShardMap;
     use crate::place::Placed;
 
-    const WHOLE: Partition = Partition { delimiter: b'/', depth: 0 };
-    const ONE: Partition = Partition { delimiter: b'/', depth: 1 };
-    const TWO: Partition = Partition { delimiter: b'/', depth: 2 };
+    const WHOLE: Partition = Partition { delimiter: b'/', depth: 0, skips_leading_delimiter: true };
+    const ONE: Partition = Partition { depth: 1, ..WHOLE };
+    const TWO: Partition = Partition { depth: 2, ..WHOLE };
+
+    #[test]
+    fn a_leading_delimiter_counts_only_under_the_old_rule() {
+        assert_eq!(ONE.part(b"/orders/7"), b"/orders/");
+        assert_eq!(ONE.common(b"/orders/", b"/orders0"), Some(&b"/orders/"[..]));
+        assert_eq!(ONE.common(b"/", b"0"), None, "these keys are in many shards");
+        let old = Partition { skips_leading_delimiter: false, ..ONE };
+        assert_eq!(old.part(b"/orders/7"), b"/");
+    }
 
     #[test]
     fn the_depth_selects_the_key_prefix_that_is_hashed() {
@@ -78,7 +93,7 @@ mod tests {
         assert_eq!(ONE.common(b"a", b"b"), None);
         assert_eq!(TWO.common(b"a/", b"a0"), None);
         assert_eq!(WHOLE.common(b"a/", b"a0"), None);
-        let high = Partition { delimiter: 0xff, depth: 1 };
+        let high = Partition { delimiter: 0xff, ..ONE };
         assert_eq!(
             high.common(b"a\xff", b"b"),
             None,

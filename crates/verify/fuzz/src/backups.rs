@@ -11,6 +11,7 @@ use journal::checkpoint::{Chunk, Contents};
 use journal::memory::MemoryDisk;
 use metadata::bootstrap::MemberSpec;
 use recovery::backup::{self, Found, Reading};
+use recovery::bump::RevisionBump;
 use recovery::import::{ImportOptions, Importer};
 
 pub(crate) fn run(input: &[u8]) -> Option<()> {
@@ -79,7 +80,7 @@ fn import(backups: &[Vec<Found>], bump: u64) -> Option<()> {
         incarnation: 1,
         keyspace: None,
         users: bump == 0,
-        bump,
+        bump: RevisionBump::By(bump),
         master_keys: None,
     };
     let mut disk = MemoryDisk::new();

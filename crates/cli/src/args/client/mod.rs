@@ -4,6 +4,8 @@ pub(crate) mod options;
 pub(crate) mod transport;
 
 use clap::Args;
+use flags::env::{Environment, resolve_option};
+use std::path::PathBuf;
 
 /// The endpoints, credentials and output format. Repeated `--endpoints` add up, as in etcdctl; for every other option
 /// the last value counts.
@@ -68,10 +70,22 @@ pub(crate) struct ClientArgs {
     pub(crate) tls: TlsArgs,
 }
 
+impl ClientArgs {
+    /// Whether a flag or a variable says where the cluster is.
+    pub(crate) fn has_endpoints(&self, environment: &dyn Environment) -> bool {
+        !self.endpoints.is_empty()
+            || resolve_option(None, "endpoints", "ETCDCTL_", environment).is_some()
+            || options::ClientOptions::resolve(self, environment).given("discovery-srv").is_some()
+    }
+}
+
 /// The TLS options of a client.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Client options")]
 pub(crate) struct TlsArgs {
+    /// Directory with ca.crt, USER.crt and USER.key, in place of the next three; USER is that of --user, or root
+    #[arg(long, global = true, value_name = "DIR")]
+    pub(crate) certs_dir: Option<PathBuf>,
     /// CA certificates that verify servers [default: the system's]
     #[arg(id = "tls-cacert", long = "cacert", global = true, value_name = "FILE")]
     pub(crate) cacert: Option<String>,

@@ -16,10 +16,20 @@ pub(crate) struct ClientOptions(BTreeMap<&'static str, String>);
 impl ClientOptions {
     pub(crate) fn resolve(args: &ClientArgs, environment: &dyn Environment) -> Self {
         let endpoints = (!args.endpoints.is_empty()).then(|| args.endpoints.join(","));
+        let user = resolve_option(args.user.as_deref(), "user", "ETCDCTL_", environment)
+            .unwrap_or_default();
+        let user = user.split(':').next().filter(|it| !it.is_empty()).unwrap_or("root");
+        let in_certs_dir = |flag: &Option<String>, file: &str| {
+            flag.clone()
+                .or_else(|| Some(args.tls.certs_dir.as_ref()?.join(file).display().to_string()))
+        };
+        let cacert = in_certs_dir(&args.tls.cacert, "ca.crt");
+        let cert = in_certs_dir(&args.tls.cert, &format!("{user}.crt"));
+        let key = in_certs_dir(&args.tls.key, &format!("{user}.key"));
         let options = [
             ("auth-jwt-token", &args.auth_jwt_token, ""),
-            ("cacert", &args.tls.cacert, ""),
-            ("cert", &args.tls.cert, ""),
+            ("cacert", &cacert, ""),
+            ("cert", &cert, ""),
             ("command-timeout", &args.command_timeout, "5s"),
             ("debug", &args.debug, "false"),
             ("dial-timeout", &args.dial_timeout, "2s"),
@@ -32,7 +42,7 @@ impl ClientOptions {
             ("insecure-transport", &args.tls.insecure_transport, "true"),
             ("keepalive-time", &args.keepalive_time, "2s"),
             ("keepalive-timeout", &args.keepalive_timeout, "6s"),
-            ("key", &args.tls.key, ""),
+            ("key", &key, ""),
             ("keyspace", &args.keyspace, ""),
             ("max-recv-bytes", &args.max_recv_bytes, "0"),
             ("max-request-bytes", &args.max_request_bytes, "0"),
@@ -78,7 +88,8 @@ impl ClientOptions {
 
     /// A size limit; 0 means none.
     pub(crate) fn limit(&self, name: &str) -> Result<usize, Failure> {
-        self.parsed(name, value::integer).map(|bytes| if bytes == 0 { usize::MAX } else { bytes })
+        self.parsed(name, |text| value::integer(text).or_else(|_| value::size(text)))
+            .map(|bytes| if bytes == 0 { usize::MAX } else { bytes })
     }
 
     fn parsed<T>(&self, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, Failure> {

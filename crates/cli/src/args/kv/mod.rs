@@ -9,6 +9,36 @@ use key_range::RangeFlags;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+/// The everyday commands for keys, which are the same under `trimaran` and `trimaran ctl`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum KeyCommand {
+    /// Write a key
+    ///
+    /// Without VALUE, the value is read from stdin.
+    Put(PutArgs),
+    /// Read a key or a range of keys
+    ///
+    /// A range includes KEY and excludes RANGE_END.
+    Get(GetArgs),
+    /// Delete a key or a range of keys
+    ///
+    /// A range includes KEY and excludes RANGE_END. Prints the number of deleted keys.
+    Del(DelArgs),
+    /// Print changes to a key or a range of keys as they happen
+    ///
+    /// If COMMAND is given, it runs once for each event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE
+    /// and ETCD_WATCH_REVISION in its environment.
+    Watch(WatchArgs),
+    /// Acquire a distributed lock, and optionally run a command under it
+    ///
+    /// Without COMMAND, prints the lock key and holds the lock until interrupted.
+    ///
+    /// COMMAND gets ETCD_LOCK_KEY, ETCD_LOCK_REV and TRIMARAN_FENCE in its environment. TRIMARAN_FENCE is a fencing
+    /// token: it is higher than that of every earlier holder. If the lock is lost, the command gets SIGTERM, and then
+    /// SIGKILL.
+    Lock(LockArgs),
+}
+
 /// `put`.
 #[derive(Args, Debug)]
 pub(crate) struct PutArgs {
@@ -94,7 +124,7 @@ pub(crate) struct DelArgs {
     pub(crate) each_shard: bool,
 }
 
-/// `revert`.
+/// `recover keys`.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("source").multiple(true)))]
 pub(crate) struct RevertArgs {
@@ -108,7 +138,7 @@ pub(crate) struct RevertArgs {
     /// The last revision of the mistake [default: the first change of the range after --to-revision]
     #[arg(long, value_name = "REVISION", requires = "source")]
     pub(crate) through: Option<i64>,
-    /// Read the good keys from this keyspace, as `keyspace restore --as` made it; without a revision, only put back all missing keys
+    /// Read the good keys from this keyspace, as `recover keyspace --as` made it; without a revision, only put back all missing keys
     #[arg(long, value_name = "NAME", group = "source")]
     pub(crate) from_keyspace: Option<String>,
     /// Select only the keys of this shard, and use its revisions
@@ -117,6 +147,9 @@ pub(crate) struct RevertArgs {
     /// Write the changes
     #[arg(long, requires = "source")]
     pub(crate) yes: bool,
+    /// Show the changes, and write nothing
+    #[arg(long, conflicts_with = "yes")]
+    pub(crate) dry_run: bool,
     /// Number of revisions to list, for each shard
     #[arg(long, value_name = "COUNT", default_value = "20", conflicts_with = "source", value_parser = value_parser!(u16).range(1..))]
     pub(crate) limit: u16,

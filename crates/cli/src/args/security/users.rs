@@ -1,4 +1,4 @@
-//! Defines the arguments of `auth`, `user` and `role`, as in etcdctl.
+//! Defines the arguments of `auth`, `user` and `role`. They are those of etcdctl, except that our tree says `remove`.
 
 use crate::args::kv::key_range::RangeFlags;
 use clap::{ArgAction, Args, Subcommand};
@@ -8,16 +8,29 @@ use std::ffi::OsString;
 /// `auth`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AuthCommand {
+    #[command(flatten)]
+    Switch(AuthSwitchCommand),
+    /// Open a closed cluster, which gives every client full access while authentication is disabled
+    ///
+    /// Each member whose settings for ZooKeeper or Consul close the cluster must run with --open first.
+    Open,
+    /// Manage users
+    #[command(subcommand, mut_subcommand("delete", hidden))]
+    User(UserCommand),
+    /// Manage roles and their permissions
+    #[command(subcommand, mut_subcommand("delete", hidden))]
+    Role(RoleCommand),
+}
+
+/// The subcommands that `auth` shares with `ctl auth`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum AuthSwitchCommand {
     /// Enable authentication
     ///
     /// The user `root` must exist. It is granted the role `root` if it lacks it.
     Enable,
     /// Disable authentication, which gives every client full access unless the cluster is closed
     Disable,
-    /// Open a closed cluster, which gives every client full access while authentication is disabled
-    ///
-    /// Each member whose settings for ZooKeeper or Consul close the cluster must run with --open first.
-    Open,
     /// Show whether authentication is enabled, and whether the cluster is closed
     Status,
 }
@@ -34,6 +47,8 @@ pub(crate) enum UserCommand {
     List,
     /// Delete a user
     Delete(Name),
+    /// Remove a user
+    Remove(Name),
     /// Change the password of a user
     Passwd(PasswdArgs),
     /// Grant a role to a user
@@ -54,6 +69,8 @@ pub(crate) enum RoleCommand {
     List,
     /// Delete a role
     Delete(Name),
+    /// Remove a role
+    Remove(Name),
     /// Grant a permission to a role
     ///
     /// PERMISSION is read, write or readwrite.
@@ -128,4 +145,9 @@ pub(crate) struct RevokePermissionArgs {
     pub(crate) words: Vec<OsString>,
     #[command(flatten)]
     pub(crate) reach: RangeFlags,
+}
+
+/// Hides a subcommand that exists only for the other command tree.
+pub(crate) fn hidden(command: clap::Command) -> clap::Command {
+    command.hide(true)
 }

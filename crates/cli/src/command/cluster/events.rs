@@ -2,13 +2,13 @@
 
 use super::fan_out::{Reached, query_members};
 use crate::args::EventsArgs;
-use crate::command::context::ClientContext;
+use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
 use crate::output::write;
 use crate::print::{self, MemberEvent};
 use client::own::RecentEventsRequest;
 use client::wire::MemberListRequest;
-use diagnosis::summary::with_names;
+use diagnosis::summary::{with_names, with_shard_names};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -42,6 +42,7 @@ async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
     let query =
         async |it: Reached| it.client.send(RecentEventsRequest {}).await.ok().map(|it| it.events);
     let responses = query_members(context, &members, query).await;
+    let keyspaces = context.try_send(&context.client, KNOWN_KEYSPACES).await.map(|it| it.keyspaces);
     let mut all = Vec::new();
     for (member, events) in members.iter().zip(responses) {
         let events = events.unwrap_or_default();
@@ -49,7 +50,10 @@ async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
             at_ms: event.at_ms,
             node: member.name.clone(),
             code: event.code,
-            text: with_names(&event.text, &members),
+            text: with_names(
+                &with_shard_names(&event.text, keyspaces.as_deref().unwrap_or_default()),
+                &members,
+            ),
         }));
     }
     all.sort_by_key(|event| event.at_ms);

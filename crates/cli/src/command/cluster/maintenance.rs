@@ -52,7 +52,7 @@ async fn name_other_alarms(context: &ClientContext) {
     let others = status.keyspaces.iter().filter(|it| it.name != listed.current);
     for keyspace in others.filter(|it| status.shards_of(it).any(|held| held.read_only)) {
         let name = &keyspace.name;
-        note!("keyspace {name} has an alarm; try: trimaran --keyspace {name} alarm list");
+        note!("keyspace {name} has an alarm; try: trimaran --keyspace {name} ctl alarm list");
     }
 }
 

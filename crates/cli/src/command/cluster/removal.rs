@@ -52,7 +52,7 @@ pub(crate) async fn remove(
     let list = ListKeyspacesRequest { serializable: without.is_err(), lock_lifetimes: false };
     let Ok(after) = context.client.send(list).await else { return without };
     if without.is_err() && after.drained.contains(&id) {
-        write(format!("{name} stays drained; to undo that: trimaran node undrain {name}\n"))?;
+        write(format!("{name} stays drained; to undo that: trimaran member activate {name}\n"))?;
     }
     let without = without?;
     let mut lacking = 0;
@@ -82,7 +82,7 @@ async fn report_progress(id: u64, name: &str, context: &ClientContext) -> Result
     while !context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         sleep(POLL_INTERVAL).await;
     }
-    let hint = format!("to cancel: trimaran node undrain {name}");
+    let hint = format!("to cancel: trimaran member activate {name}");
     write(format!("draining the shards of {name} first; {hint}\n"))?;
     let left = |cluster_status: &_| {
         Ok(Progress { line: shards_left(name, id, cluster_status), done: false })

@@ -69,8 +69,8 @@ fn stuck(leaderless: &[String]) -> String {
     let seconds = STALL_TIMEOUT.as_secs();
     let (why, hint) = match leaderless {
         [] => (String::new(), "trimaran events"),
-        [one] => (format!(": {one} has no known leader"), "trimaran shard ls"),
-        all => (format!(": {} have no known leader", all.join(", ")), "trimaran shard ls"),
+        [one] => (format!(": {one} has no known leader"), "trimaran shard list"),
+        all => (format!(": {} have no known leader", all.join(", ")), "trimaran shard list"),
     };
     format!("no progress for {seconds} s{why}; still waiting\n  try: {hint}\n")
 }
@@ -84,7 +84,7 @@ mod tests {
         let output = stuck(&["orders 11".into()]);
         assert_eq!(
             output,
-            "no progress for 30 s: orders 11 has no known leader; still waiting\n  try: trimaran shard ls\n"
+            "no progress for 30 s: orders 11 has no known leader; still waiting\n  try: trimaran shard list\n"
         );
         assert!(stuck(&[]).starts_with("no progress for 30 s; still waiting"));
         assert!(stuck(&["a 0".into(), "a 1".into()]).contains("a 0, a 1 have no known leader"));

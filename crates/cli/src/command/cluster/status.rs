@@ -55,10 +55,29 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
 
 /// Requests the status of every member, each within the dial timeout.
 pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
-    let (mut members, source) = members(context).await?;
+    let (members, source) = members(context).await?;
+    let (health, clusters) =
+        tokio::join!(health_of(members.clone(), context), clusters(context, &members));
+    let source_node = health.nodes.iter().find(|it| it.member.id == source);
+    if let Some(error) = source_node.and_then(NodeHealth::awaited_admission) {
+        let remedy = error.remedy.unwrap_or_default();
+        return Err(Failure::error(format!("{}\n  try: {remedy}", error.problem)));
+    }
+    // Without a quorum these requests would only time out.
+    let (has_users, upgrade) = if health.cluster_status.as_ref().is_some_and(|it| !it.is_stale) {
+        let upgrade = context.try_send(&context.client, UpgradeStatusRequest {});
+        tokio::join!(has_users(&context.client), upgrade)
+    } else {
+        (None, None)
+    };
+    let health = health.with_member_list_from(source).with_clusters(&clusters);
+    Ok(ClusterHealth { has_users, upgrade: upgrade.as_ref().map(Upgrade::new), ..health })
+}
+
+/// Asks each of these members for its status and its replicas.
+pub(super) async fn health_of(mut members: Vec<Member>, context: &ClientContext) -> ClusterHealth {
     sort_members(&mut members);
-    let reaching = join_all(members.iter().map(|member| reach(context, member)));
-    let (responses, clusters) = tokio::join!(reaching, clusters(context, &members));
+    let responses = join_all(members.iter().map(|member| reach(context, member))).await;
     // The members report only now, so that they have had as long as this command to notice a silent one.
     let reports =
         responses.iter().map(async |it| shards::report(context, it.as_ref().ok()?, false).await);
@@ -75,26 +94,9 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
             }
             Err(url) => node.misrouted_url = url,
         }
-        if node.member.id == source
-            && let Some(error) = node.awaited_admission()
-        {
-            let remedy = error.remedy.unwrap_or_default();
-            return Err(Failure::error(format!("{}\n  try: {remedy}", error.problem)));
-        }
         nodes.push(node);
     }
-    // Without a quorum these requests would only time out.
-    let (has_users, upgrade) = if cluster_status.as_ref().is_some_and(|it| !it.is_stale) {
-        let upgrade = context.try_send(&context.client, UpgradeStatusRequest {});
-        tokio::join!(has_users(&context.client), upgrade)
-    } else {
-        (None, None)
-    };
-    let protocol = protocol.as_deref().unwrap_or("unknown");
-    let health = ClusterHealth::new(nodes, protocol, cluster_status)
-        .with_member_list_from(source)
-        .with_clusters(&clusters);
-    Ok(ClusterHealth { has_users, upgrade: upgrade.as_ref().map(Upgrade::new), ..health })
+    ClusterHealth::new(nodes, protocol.as_deref().unwrap_or("unknown"), cluster_status)
 }
 
 /// The clusters that answer at the endpoints and at the members' client URLs. A member's loopback

@@ -35,7 +35,7 @@ pub(in crate::command) async fn run(
     let token = &args.token;
     let api = &mut Api::new(context, token)?;
     match &args.command {
-        ServiceCommand::Ls => {
+        ServiceCommand::List => {
             let names: BTreeMap<String, IgnoredAny> = api.get("/v1/catalog/services").await?;
             let mut all = BTreeMap::new();
             for name in names.into_keys() {
@@ -46,7 +46,7 @@ pub(in crate::command) async fn run(
         }
         ServiceCommand::Show { name } => match instances(api, name).await?.as_slice() {
             [] => Err(Failure::error(format!(
-                "the service {name:?} has no instance that you may read\n  try: trimaran service ls"
+                "the service {name:?} has no instance that you may read\n  try: trimaran service list"
             ))),
             instances => write(services::instances(context.format, instances)),
         },

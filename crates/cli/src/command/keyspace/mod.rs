@@ -1,30 +1,28 @@
-//! `keyspace`, `shard` and `node`: manage keyspaces and the placement of their shards.
+//! `keyspace` and `shard`: manage keyspaces and the placement of their shards.
 
 mod rebuild;
-mod recover;
+pub(super) mod recover;
 mod reshape;
-mod restore;
+pub(super) mod restore;
 
 use super::cluster::member::find;
-use super::cluster::removal::BlockerNote;
-use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
+use super::cluster::settle::{POLL_INTERVAL, Progress, settle};
 use super::cluster::shards::{cluster_status, collect_status, require_room};
 use crate::args::{
-    KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceSetArgs, NodeCommand, ShardCommand,
+    KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRemoveArgs, KeyspaceSetArgs, ShardCommand,
 };
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::write;
 use crate::print;
-use client::Cause;
 use client::own::{
-    CreateKeyspaceRequest, DrainRequest, OfflineRequest, Partition, PlaceRequest,
-    RemoveKeyspaceRequest, ReplicateRequest, SetQuotaRequest, Shard,
+    CreateKeyspaceRequest, Partition, PlaceRequest, RemoveKeyspaceRequest, ReplicateRequest,
+    SetQuotaRequest, Shard,
 };
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::plan::rebalance;
 use diagnosis::plan::room::{shortfall_of_drain, shortfall_of_move};
-use diagnosis::size::{counted, size};
+use diagnosis::size::{counted, limit};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -34,15 +32,14 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn run(command: &KeyspaceCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
         KeyspaceCommand::Create(args) => create(args, context).await,
-        KeyspaceCommand::Ls => {
+        KeyspaceCommand::List => {
             let cluster_status = cluster_status(context).await?;
             rebuild::note_state(&cluster_status);
             write(print::keyspaces(context.format, &cluster_status))
         }
-        KeyspaceCommand::Restore(args) => restore::run(args, context).await,
         KeyspaceCommand::Cancel { name } => rebuild::cancel(name, context).await,
         KeyspaceCommand::AllowLocks { name } => rebuild::allow_locks(name, context).await,
-        KeyspaceCommand::Rm(args) => remove(args, context).await,
+        KeyspaceCommand::Remove(args) => remove(args, context).await,
         KeyspaceCommand::Show { name } => {
             let cluster_status = only(cluster_status(context).await?, name)?;
             rebuild::note_state(&cluster_status);
@@ -85,7 +82,7 @@ async fn set_quota(name: &str, bytes: u64, context: &ClientContext) -> Result<()
         ));
     }
     context.client.send(SetQuotaRequest { name: name.into(), bytes }).await?;
-    let quota = if bytes == 0 { "--quota-backend-bytes".into() } else { size(bytes) };
+    let quota = if bytes == 0 { "--quota-backend-bytes".into() } else { limit(bytes) };
     write(format!("{name}: the quota is {quota}\n"))
 }
 
@@ -99,7 +96,7 @@ fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, 
 }
 
 fn unknown(name: &str) -> Failure {
-    Failure::error(format!("keyspace {name:?} does not exist\n  try: trimaran keyspace ls"))
+    Failure::error(format!("keyspace {name:?} does not exist\n  try: trimaran keyspace list"))
 }
 
 fn vanished(what: &str) -> Failure {
@@ -142,7 +139,7 @@ async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<()
         if most_led.is_stuck(led, Instant::now()) {
             return Err(Failure::error(format!(
                 "{name} was created, but only {led} of its {count} shards have a leader so far\n  \
-                 try: trimaran shard ls {name}"
+                 try: trimaran shard list {name}"
             )));
         }
         sleep(POLL_INTERVAL).await;
@@ -165,23 +162,33 @@ impl MostLed {
     }
 }
 
-async fn remove(args: &KeyspaceRmArgs, context: &ClientContext) -> Result<(), Failure> {
+async fn remove(args: &KeyspaceRemoveArgs, context: &ClientContext) -> Result<(), Failure> {
     let cluster_status = cluster_status(context).await?;
     let keys =
         cluster_status.keyspace(&args.name).map_or(0, |keyspace| cluster_status.keys(keyspace));
-    if keys > 0 && !args.force {
+    if args.consent.dry_run {
+        let keyspace = cluster_status.keyspace(&args.name).ok_or_else(|| unknown(&args.name))?;
+        let shards = counted(keyspace.shards.len(), "shard");
+        return write(format!(
+            "would remove {}: {} in {shards}\n",
+            args.name,
+            counted(keys, "key")
+        ));
+    }
+    let is_confirmed = args.consent.yes;
+    if keys > 0 && !is_confirmed {
         let name = &args.name;
         let them = if keys == 1 { "it" } else { "them" };
         let keys = counted(keys, "key");
         return Err(Failure::error(format!(
-            "{name} has {keys}\n  try: --force to delete {them} permanently"
+            "{name} has {keys}\n  try: --yes to delete {them} permanently"
         )));
     }
     let shards = cluster_status.keyspace(&args.name).into_iter().flat_map(|it| &it.shards);
     let unknown = shards.filter(|shard| cluster_status.of(shard.group).is_none()).count();
-    if unknown > 0 && !args.force {
+    if unknown > 0 && !is_confirmed {
         return Err(Failure::error(format!(
-            "{} may have keys: no member reports on {unknown} of its shards\n  try: --force to delete it permanently",
+            "{} may have keys: no member reports on {unknown} of its shards\n  try: --yes to delete it permanently",
             args.name
         )));
     }
@@ -191,12 +198,9 @@ async fn remove(args: &KeyspaceRmArgs, context: &ClientContext) -> Result<(), Fa
 
 /// `shard`.
 pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Result<(), Failure> {
-    let recovers = matches!(command, ShardCommand::Recover(_));
-    let all = collect_status(context, recovers)
-        .await
-        .map_err(|why| if recovers { recover::without_metadata(&why) } else { why })?;
+    let all = cluster_status(context).await?;
     match command {
-        ShardCommand::Ls { keyspace, top } => {
+        ShardCommand::List { keyspace, top } => {
             let shown = match keyspace {
                 Some(name) => only(all, name)?,
                 None => all,
@@ -208,8 +212,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
                 None => write(print::shards(context.format, &shown)),
             }
         }
-        ShardCommand::Recover(args) => recover::run(args, &all, context).await,
-        ShardCommand::Rebalance { without, .. } => {
+        ShardCommand::Plan { without } => {
             let mut drained = all.drained.clone();
             for it in without {
                 drained.push(find(it, &all.members)?);
@@ -233,7 +236,7 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
             if rebalance::would_undo(&all, shard.group, &to) {
                 return Err(Failure::error(format!(
                     "nothing was moved: the cluster would move {name} {number} away again, to even out members or zones\n  \
-                     try: members with fewer shards (`trimaran node ls`), or another --weight or --zone for them"
+                     try: members with fewer shards (`trimaran member list`), or another --weight or --zone for them"
                 )));
             }
             context.client.send(PlaceRequest { group: shard.group, members: to.clone() }).await?;
@@ -253,73 +256,6 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
     }
 }
 
-/// `node`.
-pub(super) async fn node(command: &NodeCommand, context: &ClientContext) -> Result<(), Failure> {
-    match command {
-        NodeCommand::Ls => {
-            let cluster_status = cluster_status(context).await?;
-            write(print::nodes(context.format, &cluster_status))
-        }
-        NodeCommand::Offline { node } => {
-            let id = find(node, &context.members().await?)?;
-            context.client.send(OfflineRequest { member: id, on: true }).await?;
-            write(format!(
-                "{node} keeps its vote and shards while it is down; afterwards: trimaran node online {node}\n"
-            ))
-        }
-        NodeCommand::Online { node } => {
-            let id = find(node, &context.members().await?)?;
-            context.client.send(OfflineRequest { member: id, on: false }).await?;
-            write(format!("{node} is replaced again if it stays silent\n"))
-        }
-        NodeCommand::Undrain { node } => {
-            let id = find(node, &context.members().await?)?;
-            context.client.send(DrainRequest { member: id, on: false }).await?;
-            write(format!("{node} may hold shards again\n"))
-        }
-        NodeCommand::Drain { node } => {
-            let id = find(node, &context.members().await?)?;
-            let status = cluster_status(context).await?;
-            require_room(&status, shortfall_of_drain(&status, &[id]))?;
-            let progress = |status: &ClusterStatus| {
-                let is_moving = status.drained.contains(&id) && status.shards_at(id) > 0;
-                let line = if is_moving { shards_left(node, id, status) } else { String::new() };
-                Ok(Progress { line, done: false })
-            };
-            tokio::select! {
-                biased;
-                drained = drain(id, context) => drained?,
-                Err(why) = settle(context, progress) => return Err(why),
-            }
-            write(format!("{node} is drained\n"))
-        }
-    }
-}
-
-/// Drains a member, without a time limit.
-async fn drain(id: u64, context: &ClientContext) -> Result<(), Failure> {
-    let mut blocker = BlockerNote::default();
-    loop {
-        match context.client.send(DrainRequest { member: id, on: true }).await {
-            Ok(_) => break,
-            Err(client::Error::UnknownOutcome { .. }) => {}
-            Err(why) if why.has_cause(Cause::ChangeUnderWay) => blocker.print(&why),
-            Err(why) => return Err(why.into()),
-        }
-    }
-    // A member of release 0.1 answers when the drain begins.
-    loop {
-        let status = cluster_status(context).await?;
-        if status.shards_at(id) == 0 {
-            return Ok(());
-        }
-        if status.members.iter().any(|it| it.id == id) && !status.drained.contains(&id) {
-            return Err(Failure::error("cancelled: the member was undrained"));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
 /// `/` or `/:2`.
 fn partition(text: &str) -> Result<Partition, Failure> {
     let bad = || {
@@ -336,7 +272,7 @@ fn partition(text: &str) -> Result<Partition, Failure> {
     if !(1..=255).contains(&depth) {
         return Err(bad());
     }
-    Ok(Partition { delimiter: sign.into(), depth })
+    Ok(Partition { delimiter: sign.into(), depth, skips_leading_delimiter: true })
 }
 
 #[cfg(test)]
@@ -369,8 +305,14 @@ mod tests {
     #[test]
     fn partition_flag_is_parsed_as_delimiter_and_depth() {
         let delimiter = u32::from(b'/');
-        assert_eq!(partition("/").ok(), Some(Partition { delimiter, depth: 1 }));
-        assert_eq!(partition("/:2").ok(), Some(Partition { delimiter, depth: 2 }));
+        assert_eq!(
+            partition("/").ok(),
+            Some(Partition { delimiter, depth: 1, skips_leading_delimiter: true })
+        );
+        assert_eq!(
+            partition("/:2").ok(),
+            Some(Partition { delimiter, depth: 2, skips_leading_delimiter: true })
+        );
         for text in ["", "ab", "/:", "/:0", "/:256", "/:x"] {
             assert!(partition(text).is_err(), "{text:?}");
         }

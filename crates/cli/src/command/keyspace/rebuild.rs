@@ -1,4 +1,4 @@
-//! What `keyspace set`, `keyspace restore` and `shard recover` share: confirms, begins, follows and cancels a rebuild.
+//! What `keyspace set`, `recover keyspace` and `recover shards` share: confirms, begins, follows and cancels a rebuild.
 
 use crate::args::ConsentArgs;
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
@@ -87,7 +87,7 @@ pub(super) fn size_to_copy(
     uploaded: RebuildSize,
 ) -> RebuildSize {
     let mut size = uploaded;
-    for shard in &keyspace.shards {
+    for (number, shard) in keyspace.shards.iter().enumerate() {
         let held = match plan.lost.iter().find(|it| it.group == shard.group) {
             Some(lost) if lost.uploaded => None,
             Some(_) => status.best_survivor(shard.group).map(|(_, held)| held),
@@ -95,8 +95,7 @@ pub(super) fn size_to_copy(
         };
         if held.is_some_and(|it| it.live.is_none()) {
             note!(
-                "Warning: it is not known whether shard g{} fits: its member has an older release.",
-                shard.group
+                "Warning: it is not known whether shard {number} fits: its member has an older release."
             );
         }
         size.add_shard(held.and_then(|it| it.live).unwrap_or_default());
@@ -229,7 +228,7 @@ pub(super) fn require_leaders(status: &ClusterStatus, keyspace: &Keyspace) -> Re
     match keyspace.shards.len() - status.led(keyspace) {
         0 => Ok(()),
         count => Err(Failure::error(format!(
-            "nothing was changed: no leader for {} of {name}\n  try: trimaran status; if their quorum is lost for good: trimaran shard recover {name}",
+            "nothing was changed: no leader for {} of {name}\n  try: trimaran status; if their quorum is lost for good: trimaran recover shards {name}",
             counted(count, "shard")
         ))),
     }
@@ -251,7 +250,7 @@ pub(super) fn check_no_other(
         return Ok(());
     };
     Err(Failure::error(format!(
-        "nothing was changed, because one rebuild runs at a time\n  {}\n  try: again when `trimaran keyspace ls` no longer lists {name}{STAGING}, or: trimaran keyspace cancel {name}",
+        "nothing was changed, because one rebuild runs at a time\n  {}\n  try: again when `trimaran keyspace list` no longer lists {name}{STAGING}, or: trimaran keyspace cancel {name}",
         describe(other)
     )))
 }
@@ -261,15 +260,18 @@ fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> 
     let wanted = &order.shape;
     let has_shape = |it: &Keyspace| {
         let has_protocol = wanted.protocol.is_empty() || it.protocol == wanted.protocol;
+        // The cluster decides whether a leading delimiter counts.
+        let [has, wants] = [it.partition, wanted.partition].map(Option::unwrap_or_default);
         has_protocol
             && it.shards.len() == wanted.shards as usize
-            && it.partition.unwrap_or_default() == wanted.partition.unwrap_or_default()
+            && (has.delimiter, has.depth) == (wants.delimiter, wants.depth)
     };
-    // Its members are removed already.
+    // Its members are removed already, and the default margin follows the clock.
     let is_same = |it: &RebuildPlan| {
         *it == RebuildPlan {
             removed: it.removed.clone(),
             non_voting: it.non_voting.clone(),
+            margin: if order.plan.margin > 0 { it.margin.max(1) } else { 0 },
             ..order.plan.clone()
         }
     };
@@ -361,7 +363,7 @@ async fn send_patiently<C: Call + Clone>(
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
     let listed = send_patiently(CURRENT_KEYSPACES, context).await;
-    listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace ls")))
+    listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace list")))
 }
 
 async fn upload(
@@ -426,7 +428,7 @@ async fn follow(
             None if first == rebuild.first_group => return Ok(listed),
             None => {
                 return Err(Failure::error(format!(
-                    "another command has replaced or deleted the shards of {name} meanwhile\n  try: trimaran keyspace ls"
+                    "another command has replaced or deleted the shards of {name} meanwhile\n  try: trimaran keyspace list"
                 )));
             }
             // A member reads the keyspaces before the stage, so they may be from before the switch.
@@ -500,7 +502,7 @@ pub(super) async fn cancel(name: &str, context: &ClientContext) -> Result<(), Fa
             Err(Failure::error(format!("too late: {name} has switched to its new shards")))
         }
         Err(why) => Err(Failure::error(format!(
-            "it is not known whether the rebuild is cancelled: {why}\n  try: trimaran keyspace ls"
+            "it is not known whether the rebuild is cancelled: {why}\n  try: trimaran keyspace list"
         ))),
     }
 }

@@ -1,12 +1,12 @@
-//! `shard recover`.
+//! `recover shards`.
 
 use super::rebuild::{
     RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
     first_group, shape_of, size_to_copy,
 };
-use super::restore::{find, plan_of, warnings, with_backup};
+use super::restore::{find, margin, plan_of, warnings, with_backup};
 use super::unknown;
-use crate::args::ShardRecoverArgs;
+use crate::args::RecoverShardsArgs;
 use crate::command::cluster::member::is_called;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::failure;
@@ -24,7 +24,7 @@ use diagnosis::size::{counted, size};
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
 
-const OF_METADATA: &str = "the metadata and `default` are not recovered in a running cluster\n  try: start their voters; if those are lost for good: trimaran unsafe-recover --help";
+const OF_METADATA: &str = "the metadata and `default` are not recovered in a running cluster\n  try: start their voters; if those are lost for good: trimaran recover quorum --help";
 
 /// A shard without a quorum, and where its data comes from.
 struct LostShardSource {
@@ -36,15 +36,16 @@ struct LostShardSource {
     source: Option<String>,
 }
 
-pub(super) fn without_metadata(why: &Failure) -> Failure {
+fn without_metadata(why: &Failure) -> Failure {
     Failure::error(format!("{}\n  If no member answers or has a leader: {OF_METADATA}", why.text()))
 }
 
-pub(super) async fn run(
-    args: &ShardRecoverArgs,
-    status: &ClusterStatus,
+pub(in crate::command) async fn run(
+    args: &RecoverShardsArgs,
     context: &ClientContext,
 ) -> Result<(), Failure> {
+    let status =
+        &super::collect_status(context, true).await.map_err(|why| without_metadata(&why))?;
     let name = &args.name;
     if name == "default" {
         return Err(Failure::arguments(OF_METADATA));
@@ -82,6 +83,7 @@ pub(super) async fn run(
     if let Some((saved, scope)) = &upload {
         plan = with_backup(plan, saved, scope);
     }
+    plan.margin = margin(&args.loss, status, Some(old), &plan)?;
     let names = missing.iter().map(|id| status.name(*id)).collect::<Vec<_>>().join(",");
     let mut lines = describe(old, &lost, &names);
     if let Some((saved, _)) = &upload {
@@ -129,25 +131,25 @@ fn over_quota(status: &ClusterStatus, keyspace: &Keyspace) -> Option<String> {
 
 /// What the operator has yet to say. `names` are those of the `missing` holders.
 fn obstacle(
-    args: &ShardRecoverArgs,
+    args: &RecoverShardsArgs,
     status: &ClusterStatus,
     lost: &[LostShardSource],
     missing: &BTreeSet<u64>,
     names: &str,
 ) -> Option<String> {
     // Those that an earlier recovery has removed may be named again.
-    let is_named = |it: &&Member| args.stopped.iter().any(|word| is_called(it, word));
+    let is_named = |it: &&Member| args.remove.iter().any(|word| is_called(it, word));
     let stopped: BTreeSet<u64> = status.members.iter().filter(is_named).map(|it| it.id).collect();
     if lost.iter().any(|it| it.source.is_none()) && !args.allow_missing_shards {
         Some("a shard would start empty\n  try: --from BACKUP, or --allow-missing-shards".into())
     } else if stopped != *missing {
         let flag = if missing.is_empty() {
-            "without --stopped, and with".into()
+            "without --remove, and with".into()
         } else {
-            format!("with --stopped {names}")
+            format!("with --remove {names}")
         };
         Some(format!(
-            "--stopped must name exactly the missing holders\n  try: make sure that they are stopped for good, and run the same command {flag} --yes"
+            "--remove must name exactly the missing holders\n  try: make sure that they are stopped for good, and run the same command {flag} --yes"
         ))
     } else {
         None
@@ -263,7 +265,7 @@ fn describe_survivor(status: &ClusterStatus, id: u64, held: &Held) -> String {
     text += ". May be lost: any write after that, even if it was acknowledged.";
     if let Some(newer) = newer_unusable_survivor(status, held.group) {
         text += &format!(
-            " Warning: {} has a newer log, which this command cannot use before `trimaran upgrade finish` or from a replaced disk. `unsafe-recover` can.",
+            " Warning: {} has a newer log, which this command cannot use before `trimaran upgrade finish` or from a replaced disk. `recover quorum` can.",
             status.name(newer)
         );
     }

@@ -26,7 +26,7 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
     if args.shards.is_some() || args.protocol.is_some() || args.partition.is_some() {
         if name == "default" {
             return Err(Failure::arguments(
-                "default has one shard, and the protocol of the cluster\n  try: trimaran keyspace restore default --from FILE --as NEW",
+                "default has one shard, and the protocol of the cluster\n  try: trimaran recover keyspace default --from FILE --as NEW",
             ));
         }
         let status = status_after_elections(name, context).await?;
@@ -58,7 +58,13 @@ fn order(
     let mut shape = shape_of(old);
     shape.shards = args.shards.unwrap_or(shape.shards);
     shape.protocol = args.protocol.clone().unwrap_or(shape.protocol);
-    shape.partition = args.partition.as_deref().map(partition).transpose()?.or(shape.partition);
+    if let Some(text) = &args.partition {
+        let mut wanted = partition(text)?;
+        if let Some(before) = old.partition.filter(|it| it.depth > 0) {
+            wanted.skips_leading_delimiter = before.skips_leading_delimiter;
+        }
+        shape.partition = Some(wanted);
+    }
     if shape == shape_of(old) {
         let is_rebuilt = status.rebuild.as_ref().is_some_and(|it| it.name == old.name);
         return if is_rebuilt { check_no_other(status, None).map(|()| None) } else { Ok(None) };

@@ -1,10 +1,10 @@
-//! `keyspace restore`.
+//! `recover keyspace`.
 
 use super::rebuild::{
     RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
     first_group, require_leaders, shape_of, status_after_elections, unchanged,
 };
-use crate::args::{IdentityArgs, KeyspaceRestoreArgs, LossArgs};
+use crate::args::{IdentityArgs, LossArgs, RecoverKeyspaceArgs};
 use crate::command::consul::policy::allows_by_default;
 use crate::command::context::ClientContext;
 use crate::command::snapshot::{failure, restore::progress};
@@ -16,20 +16,18 @@ use client::own::{Exposure, Keyspace, Rebuild, RebuildPlan, UpgradeStatusRequest
 use client::wire::AuthStatusRequest;
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::size::counted;
+use offline::RevisionBump;
 use offline::upload::{PastShard, SavedKeyspace, UploadScope, UploadSurvey};
 use std::path::Path;
 
-/// Revisions that a keyspace is assumed not to have used since its newest copy.
-const DEFAULT_MARGIN: u64 = 1_000_000_000;
-
-pub(super) async fn run(
-    args: &KeyspaceRestoreArgs,
+pub(in crate::command) async fn run(
+    args: &RecoverKeyspaceArgs,
     context: &ClientContext,
 ) -> Result<(), Failure> {
     let name = args.new_name.as_ref().unwrap_or(&args.name);
     if name == "default" {
         return Err(Failure::arguments(
-            "default cannot be replaced in a running cluster\n  try: --as NEW, or `trimaran snapshot restore` for a new cluster",
+            "default cannot be replaced in a running cluster\n  try: --as NEW, or `trimaran recover cluster` for a new cluster",
         ));
     }
     let saved = find(&args.from, &args.decryption, &args.name, name)?;
@@ -48,8 +46,9 @@ pub(super) async fn run(
     let mut plan =
         with_backup(plan_of(Kind::Restore, old.map_or(0, first_group), &args.loss), &saved, &scope);
     // No client has seen a revision under a new name.
-    if old.is_none() && *name != args.name && args.loss.margin.is_none() {
-        plan.margin = 0;
+    let is_new_name = old.is_none() && *name != args.name;
+    if !is_new_name || args.loss.bump_revision.is_some_and(RevisionBump::raises) {
+        plan.margin = margin(&args.loss, &status, old, &plan)?;
     }
     let keys = counted(saved.parts.iter().map(|it| it.keys).sum::<u64>(), "key");
     let mut lines = vec![format!(
@@ -75,16 +74,17 @@ pub(super) async fn run(
             .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
     );
     let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
-    check_version(&survey, context).await?;
+    // Without its hashing rule, the copy would split partitions differently from the original.
+    let has_new_hashing = shape.partition.is_some_and(|it| it.skips_leading_delimiter);
+    check_version(survey.needed_version.max(if has_new_hashing { 3 } else { 0 }), context).await?;
     lines.extend(check_acls(args, &survey, old, &status, context).await?);
     let size = RebuildSize::of_upload(&survey);
     let order = RebuildOrder { shape, plan, size, upload: Some((saved, scope)) };
     check_no_other(&status, Some(&order))?;
     if order.plan.margin > 0 {
         lines.extend(describe_loss(&order, survey.lock_lifetime_ms, &status, &args.consent)?);
-        lines.extend(old.is_none().then(|| "If it was deleted, --margin must exceed the writes since the backup, and any --bump-revision.".into()));
     } else {
-        lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --margin {DEFAULT_MARGIN}."));
+        lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --bump-revision {}.", offline::safe_bump()));
     }
     lines.extend(
         old.is_none()
@@ -97,8 +97,7 @@ pub(super) async fn run(
 }
 
 /// Rejects a backup with data that members of the previous release could not read, as long as a rollback is possible.
-async fn check_version(survey: &UploadSurvey, context: &ClientContext) -> Result<(), Failure> {
-    let needed = survey.needed_version;
+async fn check_version(needed: u32, context: &ClientContext) -> Result<(), Failure> {
     if needed > 1 && context.client.send(UpgradeStatusRequest {}).await?.cluster_version < needed {
         return Err(Failure::error(format!(
             "nothing was changed: the backup has data that needs cluster version {needed}\n  try: trimaran upgrade finish"
@@ -110,7 +109,7 @@ async fn check_version(survey: &UploadSurvey, context: &ClientContext) -> Result
 /// Refuses a backup whose ACLs are weaker or would protect nothing, or returns a warning. `--yes` is not enough, because every
 /// restore needs that. The members guard only Consul's bootstrap and default policy, and only from cluster version 2 on.
 async fn check_acls(
-    args: &KeyspaceRestoreArgs,
+    args: &RecoverKeyspaceArgs,
     survey: &UploadSurvey,
     old: Option<&Keyspace>,
     status: &ClusterStatus,
@@ -181,12 +180,27 @@ pub(super) fn warnings(saved: &SavedKeyspace) -> impl Iterator<Item = String> {
 /// A plan after which acknowledged writes may be missing.
 pub(super) fn plan_of(kind: Kind, replaces: u64, loss: &LossArgs) -> RebuildPlan {
     let lock_delay_ms = loss.lock_delay.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-    RebuildPlan {
-        kind: kind.into(),
-        replaces,
-        margin: loss.margin.unwrap_or(DEFAULT_MARGIN),
-        lock_delay_ms,
-        ..RebuildPlan::default()
+    RebuildPlan { kind: kind.into(), replaces, lock_delay_ms, ..RebuildPlan::default() }
+}
+
+/// How far the revisions must rise above the highest that the cluster or the backup has.
+pub(super) fn margin(
+    loss: &LossArgs,
+    status: &ClusterStatus,
+    old: Option<&Keyspace>,
+    plan: &RebuildPlan,
+) -> Result<u64, Failure> {
+    // The cluster adds the margin to this too. Leaving it out would put the revision ahead of the clock.
+    let earlier = status.rebuild.as_ref().map_or(0, |it| it.highest_revision);
+    let shards = old.into_iter().flat_map(|it| status.shards_of(it));
+    let highest = shards
+        .map(|it| it.revision.cast_unsigned())
+        .fold(plan.backup_revision.max(earlier), u64::max);
+    match loss.bump_revision.unwrap_or_else(offline::safe_bump).amount(highest) {
+        0 => Err(Failure::arguments(
+            "--bump-revision must be above 0 here, because clients may have seen later revisions",
+        )),
+        margin => Ok(margin),
     }
 }
 
@@ -199,7 +213,7 @@ pub(super) fn with_backup(
     RebuildPlan { upload: saved.source(scope), backup_revision, quota: saved.shape.quota, ..plan }
 }
 
-fn past(args: &KeyspaceRestoreArgs, saved: &SavedKeyspace) -> Result<Option<PastShard>, Failure> {
+fn past(args: &RecoverKeyspaceArgs, saved: &SavedKeyspace) -> Result<Option<PastShard>, Failure> {
     let Some(revision) = args.to_revision else { return Ok(None) };
     let count = saved.parts.len();
     let number = args.shard.or((count == 1).then_some(0)).filter(|it| *it < count);

@@ -11,10 +11,8 @@ use std::path::Path;
 
 pub(in crate::command) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let of_file = |file: &String| {
-        node::restored(&RestoreArgs {
-            zookeeper_config: Some(file.clone()),
-            ..RestoreArgs::default()
-        })
+        let args = RestoreArgs { zookeeper_config: Some(file.clone()), ..RestoreArgs::default() };
+        node::restored(&args, None)
     };
     let config = args.zookeeper_config.as_ref().map(of_file).transpose()?;
     // With a backup as the source, nothing else would notice that.

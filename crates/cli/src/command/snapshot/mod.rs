@@ -1,52 +1,101 @@
-//! `snapshot`, `import` and `export`: create, inspect and restore backups.
+//! `snapshot` and `recover cluster`: create, inspect and restore backups, and migrate data.
 
-pub(super) mod export;
+mod export;
+mod member_commands;
 mod output;
 pub(super) mod restore;
 mod save;
 mod schedule;
 
 use super::cluster::fan_out::{Reached, query_members};
-use crate::args::{BackupFileCommand, FileFormat, SaveArgs, SnapshotCommand};
+use crate::args::{BackupFileCommand, CtlSnapshotCommand, FileFormat, SaveArgs, SnapshotCommand};
 use crate::args::{FileArgs, RecipientArgs};
+use crate::command::consul;
 use crate::command::context::{ClientContext, KNOWN_KEYSPACES};
 use crate::failure::Failure;
 use crate::output::{note, write};
-use crate::print;
+use crate::print::{self, Format, Lines};
 use client::own::ConfirmBackupRequest;
 use client::wire::MemberListRequest;
 use flags::Program;
 use offline::backup::{self, BackupFault, ShardOf};
+use restore::Purpose;
+use std::io::{IsTerminal, stdout};
 use std::path::Path;
 
 pub(super) async fn run(command: &SnapshotCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
         SnapshotCommand::Save(args) => save(args, context).await,
         SnapshotCommand::Schedule(args) => schedule::run(args, context).await,
-        SnapshotCommand::File(BackupFileCommand::Status(args)) => status(args, context),
-        SnapshotCommand::File(BackupFileCommand::Restore(args)) => {
-            restore::run(restore::Purpose::Restore, args, context)
+        // The simple format is etcd's, which has no headings.
+        SnapshotCommand::Status(args)
+            if context.format == Format::Lines(Lines::Simple) && stdout().is_terminal() =>
+        {
+            status(args, Format::Table)
+        }
+        SnapshotCommand::Status(args) => status(args, context.format),
+        SnapshotCommand::Import(args) => match consul::import::source(args)? {
+            Some(export) => consul::import::run(export, args, context).await,
+            None => restore::run(Purpose::Import, &args.restore, context),
+        },
+        SnapshotCommand::Export(args) => export::run(args),
+    }
+}
+
+pub(super) async fn run_ctl(
+    command: &CtlSnapshotCommand,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    match command {
+        CtlSnapshotCommand::Save(args) if args.words.len() == 1 && context.endpoints.len() != 1 => {
+            let given = context.endpoints.join(" ");
+            Err(save_failure(Failure::arguments(format!(
+                "snapshot must be requested to one selected node, not multiple [{given}]"
+            ))))
+        }
+        CtlSnapshotCommand::Save(args) => save(args, context).await,
+        CtlSnapshotCommand::File(BackupFileCommand::Status(args)) => status(args, context.format),
+        CtlSnapshotCommand::File(BackupFileCommand::Restore(args)) => {
+            restore::run(Purpose::Etcd, args, context)
         }
     }
+}
+
+/// etcdctl has one exit code for every failure of a backup.
+fn save_failure(failure: Failure) -> Failure {
+    if Program::current() == Program::Etcdctl { Failure { code: 5, ..failure } } else { failure }
+}
+
+/// Narrows several endpoints to the first that has a quorum, or else to the first that responds. A backup from a member that is
+/// cut off would be partial.
+async fn choose_source(context: &ClientContext) -> Result<ClientContext, Failure> {
+    if context.endpoints.len() == 1 {
+        return Ok(context.clone());
+    }
+    for linearizable in [true, false] {
+        for endpoint in &context.endpoints {
+            let single = context.at(endpoint)?;
+            if context.try_send(&single.client, MemberListRequest { linearizable }).await.is_some()
+            {
+                return Ok(single);
+            }
+        }
+    }
+    // The attempt to save reports why it fails.
+    context.at(context.endpoints.first().map_or("", String::as_str))
 }
 
 async fn save(args: &SaveArgs, context: &ClientContext) -> Result<(), Failure> {
     let [path] = &args.words[..] else {
         return Err(Failure::arguments("snapshot save expects one argument <filename>"));
     };
+    let context = &choose_source(context).await?;
     let is_etcdctl = Program::current() == Program::Etcdctl;
-    // etcdctl has one exit code for every failure of a backup.
-    let failed = |failure| if is_etcdctl { Failure { code: 5, ..failure } } else { failure };
-    if context.endpoints.len() != 1 {
-        let given = context.endpoints.join(" ");
-        return Err(failed(Failure::arguments(format!(
-            "snapshot must be requested to one selected node, not multiple [{given}]"
-        ))));
-    }
     let default = if is_etcdctl { FileFormat::Etcd } else { FileFormat::Trimaran };
     let format = args.format.unwrap_or(default);
-    let saved =
-        save::save(context, Path::new(path), format, &args.recipients).await.map_err(failed)?;
+    let saved = save::save(context, Path::new(path), format, &args.recipients)
+        .await
+        .map_err(save_failure)?;
     warn_if_plain(context, &args.recipients).await;
     if saved.warning().is_none() {
         confirm(context, format).await;
@@ -91,13 +140,13 @@ async fn confirm(context: &ClientContext, format: FileFormat) {
     query_members(context, &list.members, tell).await;
 }
 
-fn status(args: &FileArgs, context: &ClientContext) -> Result<(), Failure> {
+fn status(args: &FileArgs, format: Format) -> Result<(), Failure> {
     let [path] = &args.words[..] else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
     let backup =
         backup::look(Path::new(path), args.decryption.identity.as_deref()).map_err(failure)?;
-    write(print::snapshot_status(context.format, &backup))?;
+    write(print::snapshot_status(format, &backup))?;
     backup.remarks.iter().for_each(|remark| note!("{remark}"));
     if backup.missing.is_empty() {
         return Ok(());

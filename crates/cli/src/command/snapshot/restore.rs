@@ -1,7 +1,7 @@
-//! `snapshot restore` and `import`: create a member's data directory from a backup or another store's data.
+//! `recover cluster` and `import`: create a member's data directory from a backup or another store's data.
 
 use super::save::PROGRESS_INTERVAL;
-use super::{failure, shard_names};
+use super::{failure, member_commands, shard_names};
 use crate::args::RestoreArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -10,7 +10,8 @@ use crate::{print, server as node};
 use config::ServerFile;
 use config::ZOOKEEPER_KEYSPACE;
 use data_dir::has_node;
-use diagnosis::size::size;
+use diagnosis::size::{counted, size};
+use offline::RevisionBump;
 use offline::backup::{self, Backup, Restored, Selection, Stage};
 use std::path::Path;
 use std::time::Instant;
@@ -18,8 +19,10 @@ use std::time::Instant;
 /// How a restore was asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::command) enum Purpose {
-    /// Without --initial-cluster it makes a cluster of one, as in etcd.
-    Restore,
+    /// `recover cluster`, which raises the revisions by default. Without --initial-cluster it makes a cluster of one.
+    Recover,
+    /// The same with the defaults of etcd's tools.
+    Etcd,
     /// The whole cluster is to go on here.
     Import,
 }
@@ -29,7 +32,17 @@ pub(in crate::command) fn run(
     args: &RestoreArgs,
     context: &ClientContext,
 ) -> Result<(), Failure> {
-    let config = node::restored(args)?;
+    let needs_bump = purpose == Purpose::Recover
+        && args.bump_revision.is_none()
+        && args.mark_compacted != Some(false);
+    let listed =
+        member_commands::listed_members(args.initial_cluster.as_deref().unwrap_or_default());
+    if needs_bump && listed.len() > 1 {
+        return member_commands::print(args);
+    }
+    let own = listed.iter().find(|(name, _)| Some(*name) == args.name.as_deref());
+    let listed_urls = own.filter(|_| purpose != Purpose::Etcd).map(|(_, urls)| urls.join(","));
+    let config = node::restored(args, listed_urls)?;
     let founds = config.server_file.as_ref().is_none_or(ServerFile::is_founder);
     if !founds && has_node(&config.data_dir) {
         let directory = config.data_dir.display();
@@ -71,7 +84,13 @@ pub(in crate::command) fn run(
             "--wal-dir is refused: the log is always in the data directory",
         ));
     }
-    if (args.bump_revision > 0) != args.mark_compacted.unwrap_or(false) {
+    if needs_bump && config.initial_cluster.len() > 1 {
+        return member_commands::print(args);
+    }
+    let bump =
+        if needs_bump { offline::safe_bump() } else { args.bump_revision.unwrap_or_default() };
+    let marks_compacted = args.mark_compacted.unwrap_or(purpose != Purpose::Etcd && bump.raises());
+    if bump.raises() != marks_compacted {
         return Err(Failure::arguments("--bump-revision and --mark-compacted need each other"));
     }
     let selection = Selection {
@@ -79,10 +98,10 @@ pub(in crate::command) fn run(
         users: !args.without_users,
         allow_missing: args.allow_missing_shards,
         allow_plaintext: args.allow_plaintext,
-        allow_alone: purpose == Purpose::Restore
+        allow_alone: purpose != Purpose::Import
             || args.initial_cluster.is_some()
             || config.initial_cluster.len() > 1,
-        bump: args.bump_revision,
+        bump,
         skip_hash_check: args.skip_hash_check.unwrap_or(false),
         log_dir,
         identity: args.decryption.identity.as_deref(),
@@ -93,14 +112,16 @@ pub(in crate::command) fn run(
     let name = &config.name;
     let cluster = restored.cluster;
     let count = config.initial_cluster.len();
-    write(format!("Restored {contents} to {directory}, of member {name} (1 of {count}) in the new cluster {cluster}
-"))?;
-    advise(&restored, count, args, path);
+    let members = counted(count, "member");
+    write(format!(
+        "Restored {contents} to {directory}, for member {name} of the new cluster {cluster}, which has {members}\n"
+    ))?;
+    advise(&restored, count, bump, path);
     Ok(())
 }
 
 /// Says what the operator must know before the start of a cluster of `count` members.
-fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
+fn advise(restored: &Restored, count: usize, bump: RevisionBump, path: &Path) {
     let Backup { parts, missing, remarks, members, .. } = &restored.backup;
     remarks.iter().for_each(|remark| note!("{remark}"));
     if count > 1 {
@@ -115,27 +136,27 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
     }
     if *members > 1 && path.is_dir() {
         note!(
-            "If other members ran longer than this one, they hold acknowledged writes that it lacks.
-  \
+            "If other members ran longer than this one, they hold acknowledged writes that it lacks.\n  \
              try: `trimaran snapshot status DIR` on each, and import the one with the highest revision"
         );
     }
-    if args.bump_revision > 0 {
+    if let RevisionBump::To(revision) = bump {
+        note!("Revisions continue at {revision} or above, and all earlier ones are compacted.");
+    } else if bump.raises() {
         note!(
-            "Revisions continue {} higher, and all earlier ones are compacted. They repeat if the old cluster has added \
-             more since this snapshot, as any restore or recovery may have (docs/guides/backup.md).",
-            args.bump_revision
+            "Revisions continue {bump} higher, and all earlier ones are compacted. They repeat if the old cluster has added \
+             more since this snapshot, as any restore or recovery may have (docs/guides/backup.md)."
         );
     } else if !path.is_dir() {
         note!(
             "If the old cluster took writes after this snapshot, their revisions will be used again: watchers such as \
              Kubernetes' then miss changes without an error, and fencing tokens repeat.\n  \
-             try: --bump-revision N --mark-compacted, where N is a hundred million for each second of the snapshot's age (docs/guides/backup.md)"
+             try: `trimaran recover cluster` without --bump-revision, which chooses a safe value"
         );
     }
     if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {
-        match args.bump_revision {
-            0 => {
+        match bump {
+            RevisionBump::By(0) => {
                 note!("Without that, a ZooKeeper client that has seen a later zxid cannot connect.")
             }
             _ => note!(

@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod faults;
+pub(crate) mod logs;
 pub(crate) mod node;
 pub(crate) mod plan;
 pub(crate) mod ports;

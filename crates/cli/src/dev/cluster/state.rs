@@ -134,7 +134,7 @@ impl ClusterDir {
         self.dir.join(format!("{}.log", node.name))
     }
 
-    /// Refuses to give a new node the data or the log of something else: `dev rm` would delete them.
+    /// Refuses to give a new node the data or the log of something else: `dev remove` would delete them.
     pub(crate) fn check_unused(&self, node: &DevNode) -> Result<(), Failure> {
         let data = self.data(node);
         let log = self.log(node);
@@ -223,7 +223,7 @@ impl ClusterDir {
             "a dev cluster is already running in {}\n  \
              try: `{}`, `{}`, or `--dir DIR --ports auto` for a second cluster",
             self.dir.display(),
-            self.command("ps"),
+            self.command("list"),
             self.command("stop"),
         ))
     }

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 /// Create and revoke TLS certificates
 ///
 /// Use this if you have no certificate authority (CA) of your own. Each certificate consists of NAME.crt and NAME.key.
-/// Anyone with ca.key can issue certificates, so keep it off the nodes: they need only ca.crt.
+/// Anyone with ca.key can issue certificates, so keep it off the nodes: a node needs ca.crt, crl.pem and its own two
+/// files, in the directory that you pass to `trimaran server --certs-dir`.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran certs", args_override_self = true)]
 pub(crate) struct CertsArgs {
@@ -46,13 +47,12 @@ pub(crate) enum CertsCommand {
         making: IssueArgs,
     },
     /// List all certificates, with the days until they expire
-    #[command(alias = "list")]
-    Ls,
+    List,
     /// Add all certificates of a name to the revocation list (CRL), crl.pem
     Revoke {
         /// Name of the certificate
         name: String,
-        /// Revoke only certificates that --force has replaced, and keep the current one
+        /// Revoke only certificates that a newer one has replaced, and keep the current one
         #[arg(long)]
         replaced: bool,
     },
@@ -64,7 +64,7 @@ pub(crate) struct IssueArgs {
     /// Validity in days [default: 3650 for a CA, otherwise 365]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) days: Option<u16>,
-    /// Replace existing files
+    /// Confirm that existing files are replaced
     #[arg(long)]
-    pub(crate) force: bool,
+    pub(crate) yes: bool,
 }

@@ -21,7 +21,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let text = match args.command {
         CertsCommand::Init { name, making } => {
             let name = name.unwrap_or_else(new_name);
-            store.init(&name, making.days.unwrap_or(AUTHORITY_DAYS), making.force)?;
+            store.init(&name, making.days.unwrap_or(AUTHORITY_DAYS), making.yes)?;
             let dir = store.dir.display();
             format!(
                 "{dir}/ca.crt: the CA's certificate. Copy it to every node and client\n\
@@ -30,14 +30,14 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
             )
         }
         CertsCommand::Node { name, hosts, making } => {
-            store.node(&name, hosts, making.days.unwrap_or(DAYS), making.force)?;
+            store.node(&name, hosts, making.days.unwrap_or(DAYS), making.yes)?;
             made(&store, &name)
         }
         CertsCommand::Client { name, making } => {
-            store.client(&name, making.days.unwrap_or(DAYS), making.force)?;
+            store.client(&name, making.days.unwrap_or(DAYS), making.yes)?;
             made(&store, &name)
         }
-        CertsCommand::Ls => table(&store)?,
+        CertsCommand::List => table(&store)?,
         CertsCommand::Revoke { name, replaced } => {
             let list = store.revoke(&name, replaced)?;
             let which = if replaced { "the replaced certificates of " } else { "" };

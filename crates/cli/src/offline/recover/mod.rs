@@ -1,23 +1,19 @@
-//! `trimaran unsafe-recover`: creates a new cluster from the data of one that has permanently lost its majority.
+//! `trimaran recover quorum`: creates a new cluster from the data of one that has permanently lost its majority.
 
-pub(crate) mod args;
 mod outcome;
 
+use crate::args::RecoverQuorumArgs;
 use crate::failure::Failure;
-use crate::help;
 use crate::output::{note, write};
 use crate::print::{self, Format};
-use args::RecoverArgs;
 use diagnosis::address::{address_of, is_loopback, joining};
 use encryption::KeySource;
 use flags::env::ProcessEnv;
 use offline::rescue::{self, LostValues, MemberSpec, RescueFault, Survivor};
-use std::ffi::OsString;
 use std::path::Path;
 
-pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
-    let args = help::parse::<RecoverArgs>(words)?;
-    let format = Format::parse(args.write_out.as_deref())?.text()?;
+pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failure> {
+    let bump = args.bump_revision.unwrap_or_else(offline::safe_bump);
     let keys = args.keys.load(&ProcessEnv).map_err(Failure::error)?;
     let survivors = rescue::look(&args.directories, keys.as_ref()).map_err(failure)?;
     let plan = rescue::choose(&survivors).map_err(failure)?;
@@ -36,18 +32,17 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     };
     let member =
         MemberSpec { name: args.name.clone(), peer_urls: args.initial_advertise_peer_urls.clone() };
-    let made = rescue::make(&survivors, into, member, args.raise, args.drop_lost_values, keys)
+    let made = rescue::make(&survivors, into, member, bump, args.drop_lost_values, keys)
         .map_err(failure)?;
     let report = format!(
-        "{}\n{outcome}\n\nCreated by `trimaran unsafe-recover` from cluster {}, as the first member of cluster {}.\n\
-         Revisions were increased by {}.\n",
+        "{}\n{outcome}\n\nCreated by `trimaran recover quorum` from cluster {}, as the first member of cluster {}.\n\
+         Revisions were raised with --bump-revision {bump}.\n",
         String::from_utf8_lossy(&print::survivors(Format::parse(None)?, &plan.shards)),
         survivors.first().map(Survivor::cluster).unwrap_or_default(),
         made.cluster,
-        args.raise,
     );
     let losses: String = made.lost.iter().map(describe_losses).collect();
-    let mut steps = next_steps(&args, into);
+    let mut steps = next_steps(args, into);
     if let Some(directory) = in_place {
         rescue::exchange(directory, into).map_err(failure)?;
         steps = format!("with its usual command. The old data is in {}", into.display());
@@ -83,7 +78,7 @@ fn describe_losses(LostValues { keyspace, keys, skipped_writes }: &LostValues) -
 }
 
 /// The commands that start the new member and add further nodes.
-fn next_steps(args: &RecoverArgs, into: &Path) -> String {
+fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
     let url = args.initial_advertise_peer_urls.first().map_or("", String::as_str);
     let start = format!("trimaran server --name {} --data-dir {}", args.name, into.display());
     let start = match args.keys.source() {

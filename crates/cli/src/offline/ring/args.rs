@@ -1,15 +1,11 @@
-//! Defines the arguments of `ring`.
+//! Defines the arguments of `sim ring`.
 
 use super::node::Spec;
-use clap::Parser;
+use clap::Args;
 use std::path::PathBuf;
 
-/// Plan shard placement without a cluster
-///
-/// Shows where the shards of a keyspace would be placed, and which replicas move when nodes join or leave. For a
-/// running cluster, use `trimaran shard ls`.
-#[derive(Parser, Debug)]
-#[command(name = "trimaran ring", args_override_self = true)]
+/// `sim ring`.
+#[derive(Args, Debug)]
 pub(crate) struct RingArgs {
     /// Nodes, as NAME, NAME@ZONE or NAME@ZONE:WEIGHT. A zone is a failure domain; by default each node is its own
     #[arg(required = true, value_name = "NODE", value_parser = Spec::parse)]
@@ -32,7 +28,8 @@ pub(crate) struct RingArgs {
     /// Write a diagram of the placement to this file
     #[arg(long, value_name = "FILE")]
     pub(super) svg: Option<PathBuf>,
-    /// Print JSON
-    #[arg(long)]
+    /// Output format
+    #[arg(short = 'w', long = "write-out", value_name = "FORMAT", default_value = "simple")]
+    #[arg(action = clap::ArgAction::Set, value_parser = crate::args::is_json())]
     pub(super) json: bool,
 }

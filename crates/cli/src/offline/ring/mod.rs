@@ -1,4 +1,4 @@
-//! `trimaran ring`: plans shard placement offline.
+//! `trimaran sim ring`: plans shard placement offline.
 
 pub(crate) mod args;
 mod change;
@@ -8,15 +8,12 @@ mod picture;
 mod text;
 
 use crate::failure::Failure;
-use crate::help;
 use crate::output::{note, write};
 use args::RingArgs;
 use change::RingChange;
-use std::ffi::OsString;
 
-pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
-    let args = help::parse::<RingArgs>(words)?;
-    let change = RingChange::of(&args)?;
+pub(crate) fn run(args: &RingArgs) -> Result<(), Failure> {
+    let change = RingChange::of(args)?;
     if let Some(path) = &args.svg {
         let text = picture::svg(&change);
         std::fs::write(path, &text).map_err(|error| Failure::file("write", path, &error))?;

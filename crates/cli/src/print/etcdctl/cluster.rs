@@ -69,11 +69,11 @@ fn member_row(member: &Member) -> [String; 6] {
     ]
 }
 
-pub(super) fn header_json(header: Option<&ResponseHeader>, hex: bool) -> Object {
+pub(in crate::print) fn header_json(header: Option<&ResponseHeader>, hex: bool) -> Object {
     Object::default().with("header", json::header_with_ids(header, hex))
 }
 
-pub(super) fn member_json(member: &Member, hex: bool) -> Object {
+pub(in crate::print) fn member_json(member: &Member, hex: bool) -> Object {
     Object::default()
         .omit_empty("ID", json::id(member.id, hex))
         .omit_empty("name", &member.name)

@@ -68,7 +68,7 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     fleet.wait_until_whole();
     report(&fleet, "repaired");
     let events = fleet.output(&["events", "--limit", "0"]).ok();
-    for step in ["n3 is declared dead", "the vote of", "n3 is removed"] {
+    for step in ["n3 has been down for", "the vote of", "n3 is removed"] {
         assert!(events.contains(step), "{step}: {events}");
     }
     assert!(fleet.output(&["doctor"]).out.contains("add nodes in a further zone"));
@@ -144,16 +144,22 @@ impl Fleet {
     }
 
     fn has_its_members(&self) -> bool {
-        let nodes = self.output(&["node", "ls"]).out;
-        let rows: Vec<Vec<&str>> =
-            nodes.lines().skip(1).map(|it| it.split_whitespace().collect()).collect();
-        let zones: BTreeSet<&str> = rows.iter().map(|row| row[1]).collect();
-        let votes =
-            |zone: &&str| rows.iter().filter(|row| row[1] == *zone && row[3] == "voter").count();
-        let votes: Vec<usize> = zones.iter().map(votes).collect();
-        let has_shards = rows.iter().any(|row| row[4] != "0");
+        let listed = self.output(&["member", "list", "-w=json"]).out;
+        let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
+        let rows = listed["members"].as_array().cloned().unwrap_or_default();
+        let zones: BTreeSet<Option<&str>> = rows.iter().map(|row| row["zone"].as_str()).collect();
+        let voters = rows.iter().filter(|row| row["role"] == "voter");
+        let votes = |zone| voters.clone().filter(|row| row["zone"].as_str() == zone).count();
+        let votes: Vec<usize> = zones.iter().copied().map(votes).collect();
+        // A voter also holds `default`.
+        let holds = |row: &serde_json::Value| {
+            row["shards"] != if row["role"] == "voter" { "1" } else { "0" }
+        };
+        let has_shards = rows.iter().any(holds);
         rows.len() == self.servers.len()
-            && rows.iter().all(|row| row[6] == "active" && (row[4] != "0") == has_shards)
+            && rows.iter().all(|row| {
+                row["health"] == "up" && row["mode"] == "active" && holds(row) == has_shards
+            })
             && votes.iter().sum::<usize>() == self.voters.min(rows.len())
             && votes.iter().all(|most| votes.iter().all(|least| *most <= least + 1))
     }
@@ -170,7 +176,7 @@ impl Fleet {
                 && !line.contains("(moving)")
                 && nodes.iter().map(|it| it % 3).collect::<BTreeSet<_>>() == zones
         };
-        let shards = self.output(&["shard", "ls"]);
+        let shards = self.output(&["shard", "list"]);
         shards.code == Some(0) && shards.out.lines().skip(1).all(is_spread)
     }
 }

@@ -135,8 +135,8 @@ impl Life {
             }
             // Each of the first nodes may hold a replica of ZooKeeper's and Consul's keyspaces, so a drain needs one more.
             4 if nodes.len() > self.size => {
-                self.output(&["node", "drain", name]);
-                self.output(&["node", "undrain", name]);
+                self.output(&["member", "maintenance", "--drain", name]);
+                self.output(&["member", "activate", name]);
                 "drained"
             }
             5 => {
@@ -169,7 +169,7 @@ impl Life {
             let nodes = line.split_whitespace().filter(|word| word.starts_with('n')).count();
             nodes == 4 && !line.contains("(moving)")
         };
-        let all = || self.output(&["shard", "ls", NAME]);
+        let all = || self.output(&["shard", "list", NAME]);
         wait_until("all shards are whole", || all().lines().skip(1).all(whole));
     }
 }

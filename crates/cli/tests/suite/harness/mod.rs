@@ -213,7 +213,7 @@ pub(crate) fn send(pid: i32, signal: Signal) {
     kill_process(Pid::from_raw(pid).expect("a pid"), signal).expect("the signal is sent");
 }
 
-/// A line of `dev ps`.
+/// A line of `dev list`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(crate) name: String,
@@ -263,7 +263,7 @@ impl Cluster {
     }
 
     pub(crate) fn ps(&self) -> Vec<Node> {
-        let table = self.dev(&["ps"]).ok();
+        let table = self.dev(&["list"]).ok();
         table.lines().skip(1).filter(|line| !line.starts_with("network:")).map(parse_line).collect()
     }
 
@@ -307,7 +307,7 @@ impl Drop for Cluster {
         }
         let _ = self.dev(&["stop"]);
         if !std::thread::panicking() {
-            let _ = self.dev(&["rm"]);
+            let _ = self.dev(&["remove"]);
         }
     }
 }

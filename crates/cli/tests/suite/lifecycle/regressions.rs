@@ -158,7 +158,9 @@ fn restored_node(name: &str) -> Fleet {
     fleet.empty(1);
     let peer = etcd::peer_url(&fleet, 1);
     let mut restore = harness::command();
-    restore.args(["snapshot", "restore", "backup", "--data-dir"]).arg(fleet.data_dir(1));
+    restore
+        .args(["recover", "cluster", "--bump-revision=0", "backup", "--data-dir"])
+        .arg(fleet.data_dir(1));
     let member =
         format!("--name n1 --initial-advertise-peer-urls {peer} --initial-cluster n1={peer}");
     run_tool(restore, &member).expect("it is restored");

@@ -1,4 +1,4 @@
-//! Trimaran's own dialect: `--join`, `member`, `node drain`, `/readyz` and `status --wait`, with a sharded keyspace.
+//! Trimaran's own dialect: `--join`, `member`, `member maintenance --drain`, `/readyz` and `status --wait`, with a sharded keyspace.
 
 use super::etcd::{self, ADDED, PROMOTED, peer_url};
 use super::fleet::{self, Attempt, Dialect, Fleet, SERVER_NAME, Step, VOTERS_MAX, fetch, run_tool};
@@ -117,9 +117,9 @@ fn drain(fleet: &mut Fleet) {
     if fleet.voters.len() == VOTERS_MAX {
         victims.push(fleet.pick_other(server));
     }
-    call(fleet, at, &format!("node drain n{server}"));
+    call(fleet, at, &format!("member maintenance --drain n{server}"));
     fleet.write_without(&victims);
-    call(fleet, at, &format!("node undrain n{server}"));
+    call(fleet, at, &format!("member activate n{server}"));
 }
 
 fn replace(fleet: &mut Fleet) {

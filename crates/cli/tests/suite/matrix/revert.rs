@@ -1,4 +1,4 @@
-//! `trimaran revert` undoes a mistake in each keyspace of etcd.
+//! `trimaran recover keys` undoes a mistake in each keyspace of etcd.
 
 use super::driver::Keyspace;
 use super::site::Site;
@@ -28,11 +28,11 @@ impl Range {
         client.write("/undo/b", "old");
         self.call("del /undo/ --prefix").ok();
         client.write("/undo/b", "later");
-        let listed = self.call("revert /undo/ --prefix --min-keys=2 --limit=1 -w=json").ok();
+        let listed = self.call("recover keys /undo/ --prefix --min-keys=2 --limit=1 -w=json").ok();
         let mistake: Value = serde_json::from_str(&listed).unwrap();
         assert_eq!(mistake["deleted"], 2);
         let before = mistake["revision"].as_u64().unwrap() - 1;
-        format!("revert /undo/ --prefix --to-revision={before} --yes")
+        format!("recover keys /undo/ --prefix --to-revision={before} --yes")
     }
 
     fn values(&self) -> String {
@@ -58,11 +58,11 @@ pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_room(site: &Site) {
     let backup = site.agent.path("undo.snap");
     // It has the keys that the row before has put back.
     site.cli(&["snapshot", "save", text(&backup)]);
-    let revert = "revert /undo/ --prefix --from-keyspace=before --yes";
+    let revert = "recover keys /undo/ --prefix --from-keyspace=before --yes";
     for keyspace in [Keyspace::OneShard, Keyspace::ManyShards] {
         let first = Range { keyspace, port: site.port("n1", "client") };
         first.make_mistake();
-        site.cli(&["keyspace", "restore", keyspace.name(), "--as=before", "--from", text(&backup)]);
+        site.cli(&["recover", "keyspace", keyspace.name(), "--as=before", "--from", text(&backup)]);
         site.while_full(keyspace, || {
             for (way, port) in site.ways_in(keyspace) {
                 let range = Range { keyspace, port };
@@ -77,12 +77,12 @@ pub(super) fn a_full_keyspace_stops_a_revert_until_it_has_room(site: &Site) {
         assert_eq!(first.values(), "later\n");
         wait_until("the same command ends", || {
             // A member that had yet to learn of the new quota may have raised the alarm again.
-            first.call("alarm disarm").ok();
+            first.call("ctl alarm disarm").ok();
             let output = first.call(revert);
             assert!(output.code == Some(0) || output.err.contains("space"), "{output:?}");
             output.code == Some(0)
         });
         assert_eq!(first.values(), "old\nlater\n");
-        site.cli(&["keyspace", "rm", "before", "--force"]);
+        site.cli(&["keyspace", "remove", "before", "--yes"]);
     }
 }

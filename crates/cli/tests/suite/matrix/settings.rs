@@ -57,7 +57,7 @@ pub(super) fn consul_members_and_only_passing_hold_at_every_way_in(site: &Site) 
 pub(super) fn every_member_requires_the_login_of_zookeeper(site: &Site) {
     site.agent.write("jaas", "Server { a.Module required user_ann=pw; };");
     // A cluster that has etcd keys can be closed only while it has users.
-    site.cli(&["user", "add", "root:pw"]);
+    site.cli(&["ctl", "user", "add", "root:pw"]);
     site.cli(&["auth", "enable"]);
     site.cluster.dev(&["stop"]).ok();
     site.start_with(&[

@@ -124,7 +124,13 @@ impl Site {
                 format!("--protocol={protocol}"),
                 format!("--{key}"),
             ];
-            let restore = ["snapshot", "restore", text(backup), "--initial-cluster-token=dev"];
+            let restore = [
+                "recover",
+                "cluster",
+                "--bump-revision=0",
+                text(backup),
+                "--initial-cluster-token=dev",
+            ];
             run(&[&restore[..], &flags.each_ref().map(String::as_str)].concat()).ok();
         }
         self.flags.push(format!("--with={key}"));
@@ -142,7 +148,7 @@ impl Site {
         self.cli(&["keyspace", "set", keyspace.name(), "--quota=3", "--yes"]);
         let checked = catch_unwind(AssertUnwindSafe(check));
         self.cli(&["keyspace", "set", keyspace.name(), "--quota=0"]);
-        self.cli(&["--keyspace", keyspace.name(), "alarm", "disarm"]);
+        self.cli(&["--keyspace", keyspace.name(), "ctl", "alarm", "disarm"]);
         checked.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
@@ -171,17 +177,19 @@ impl Site {
     pub(super) fn placement(&self, keyspace: Keyspace) -> Placement {
         let text = |it: &Value| it.as_str().unwrap().to_owned();
         if keyspace == Keyspace::Default {
-            let nodes = self.table(&["node", "ls"]);
-            let voters = nodes.iter().filter(|it| it["role"] == "voter");
-            let holders = voters.map(|it| text(&it["node"])).collect();
+            let listed: Value =
+                serde_json::from_str(&self.cli(&["member", "list", "-w=json"])).unwrap();
+            let voters =
+                listed["members"].as_array().unwrap().iter().filter(|it| it["role"] == "voter");
+            let holders = voters.map(|it| text(&it["name"])).collect();
             return Placement { leader: self.cluster.leader().name, holders };
         }
         let mut found = None;
         wait_until("the shard has a leader and does not move", || {
-            let shards = self.table(&["shard", "ls", keyspace.name()]);
+            let shards = self.table(&["shard", "list", keyspace.name()]);
             // The other shards have no keys.
             let shard = shards.iter().max_by_key(|it| it["keys"] != "0").unwrap();
-            let holders = text(&shard["nodes"]).split(' ').map(String::from).collect();
+            let holders = text(&shard["members"]).split(' ').map(String::from).collect();
             let found = found.insert(Placement { leader: text(&shard["leader"]), holders });
             found.leader != "-" && !found.holders.contains(&"(moving)".to_owned())
         });
@@ -192,7 +200,7 @@ impl Site {
     pub(super) fn with_three_replicas(&self, keyspace: Keyspace) -> Placement {
         self.cli(&["keyspace", "set", keyspace.name(), "--replicas=3"]);
         wait_until("the shards are balanced", || {
-            let plan = self.cli(&["shard", "rebalance", "--dry-run"]);
+            let plan = self.cli(&["shard", "plan"]);
             (plan.contains("nothing to move") || plan.contains("to copy: 0"))
                 && self.placement(keyspace).holders.len() == 3
         });

@@ -28,7 +28,7 @@ fn a_host_of_the_same_ca_that_no_file_lists_waits_for_the_command_that_it_prints
     fleet.found(1);
     let as_root =
         |fleet: &Fleet, line: &str| trimaran::call(fleet, 1, &format!("--user root:secret {line}"));
-    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+    for line in ["ctl user add root:secret", "ctl user grant-role root root", "auth enable"] {
         trimaran::call(&fleet, 1, line);
     }
     let host = fleet.new_voter();
@@ -36,7 +36,7 @@ fn a_host_of_the_same_ca_that_no_file_lists_waits_for_the_command_that_it_prints
     let command = admitting_command(|| fleet.log(host)).expect("the stranger must not join");
     fleet.retry("ruok", || zookeeper::expect(&fleet, host, "ruok", "imok"));
     assert!(zookeeper::expect(&fleet, host, "srvr", "Mode: ").is_err());
-    let list = trimaran::attempt(&fleet, 1, "--user root:secret member list").unwrap();
+    let list = trimaran::attempt(&fleet, 1, "--user root:secret ctl member list").unwrap();
     assert_eq!(list.lines().count(), 1, "{list}");
 
     as_root(&fleet, &command);

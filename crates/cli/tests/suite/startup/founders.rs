@@ -206,7 +206,7 @@ fn an_emptied_founder_of_a_recovered_cluster_is_replaced() {
     trimaran::call(&fleet, 1, &format!("put key {VALUE}"));
     stop_all(&mut fleet);
     let recover = format!(
-        "unsafe-recover {} --in-place --name n1 --initial-advertise-peer-urls {}",
+        "recover quorum {} --in-place --name n1 --initial-advertise-peer-urls {}",
         fleet.data_dir(1).display(),
         etcd::peer_url(&fleet, 1)
     );

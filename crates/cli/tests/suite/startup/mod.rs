@@ -54,7 +54,7 @@ fn assert_serves(fleet: &Fleet) {
 
 /// The lines of `member list`.
 fn members(fleet: &Fleet) -> String {
-    fleet.retry("member list", || trimaran::attempt(fleet, fleet.voters[0], "member list"))
+    fleet.retry("member list", || trimaran::attempt(fleet, fleet.voters[0], "ctl member list"))
 }
 
 /// Waits until the cluster lists each voter at its present peer and client URL.

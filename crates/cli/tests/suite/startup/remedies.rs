@@ -86,7 +86,9 @@ fn with_authentication_the_printed_member_update_works_only_on_the_nodes_machine
             command
         };
         // A log records that an entry is committed only together with a later one.
-        for line in ["user add root:secret", "auth enable", "--user=root:secret role add later"] {
+        for line in
+            ["ctl user add root:secret", "auth enable", "--user=root:secret ctl role add later"]
+        {
             perform(on_its_machine(), &format!("--endpoints {} {line}", fleet.client_url(1))).ok();
         }
         stop_without_a_witness(&mut fleet);
@@ -133,7 +135,7 @@ fn a_node_that_moves_with_a_full_disk_says_so_and_serves_once_it_has_space() {
         wait_until_logged(&fleet, 1, "No space left");
         wait_for_doctor(&fleet, 1, "cannot store its move");
         assert_first_waits(&fleet);
-        assert!(!trimaran::attempt(&fleet, 2, "member list").unwrap().contains(&fleet.ip(1)));
+        assert!(!trimaran::attempt(&fleet, 2, "ctl member list").unwrap().contains(&fleet.ip(1)));
         fs::remove_file(filler).unwrap();
         assert_serves(&fleet);
         wait_until_recorded(&fleet);
@@ -179,7 +181,7 @@ fn a_node_that_moves_before_it_has_a_vote_prints_how_to_start_again() {
     fleet.kill(2);
     fleet.kill(3);
     fleet.start(new);
-    fleet.retry("it runs", || trimaran::attempt(&fleet, new, "endpoint status"));
+    fleet.retry("it runs", || trimaran::attempt(&fleet, new, "ctl endpoint status"));
     fleet.change_ip(new);
     fleet.start(new);
     wait_until_logged(&fleet, new, "before it had got its vote");
@@ -238,7 +240,7 @@ fn a_cluster_whose_majority_was_emptied_says_how_to_begin_again() {
     fleet.write();
 }
 
-/// The first member names no other in its flags. When it was restarted without its peers, it advised `unsafe-recover`.
+/// The first member names no other in its flags. When it was restarted without its peers, it advised `recover quorum`.
 #[test]
 #[ignore = "long"]
 fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
@@ -256,7 +258,7 @@ fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
         let is_last = started.elapsed() > Duration::from_secs(10);
         // The list may lack n3: n1 can have stopped before it recorded that the last join was committed.
         let report = wait_for_doctor(&fleet, 1, "n1 is cut off from n2");
-        assert!(!report.contains("unsafe-recover"), "{report}");
+        assert!(!report.contains("recover quorum"), "{report}");
         if is_last {
             break;
         }

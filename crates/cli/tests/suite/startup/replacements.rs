@@ -24,7 +24,7 @@ fn late_member_keeps_its_id(name: &str, flags: &[&str]) -> bool {
         line.split(',').next().unwrap().to_owned()
     };
     let original = id_of_late(&fleet.retry("list the initial members", || {
-        crate::lifecycle::trimaran::attempt(&fleet, first, "member list --consistency s")
+        crate::lifecycle::trimaran::attempt(&fleet, first, "ctl member list --consistency s")
     }));
     fleet.is_founded = true;
     let mut command = (fleet.dialect.command)(&fleet, late);

@@ -49,10 +49,11 @@ fn replace_values(fleet: &Fleet, at: &Targets, old: &str, new: &str) {
 
 fn member_with_role(fleet: &Fleet, role: &str) -> usize {
     fleet.retry(&format!("find a {role}"), || {
-        let table = trimaran::attempt(fleet, 1, "node ls -w=json")?;
-        let rows: Vec<serde_json::Value> = serde_json::from_str(&table).unwrap();
+        let table = trimaran::attempt(fleet, 1, "member list -w=json")?;
+        let listed: serde_json::Value = serde_json::from_str(&table).unwrap();
+        let rows = listed["members"].as_array().unwrap();
         let row = rows.iter().find(|it| it["role"] == role).ok_or(table)?;
-        Ok(row["node"].as_str().unwrap()[1..].parse().unwrap())
+        Ok(row["name"].as_str().unwrap()[1..].parse().unwrap())
     })
 }
 

@@ -51,7 +51,7 @@ impl Trial {
             // A cluster that has etcd keys can be closed only while it has users.
             site.enable_users();
             site.start_closing_founder();
-            for line in ["auth disable", "user delete root"] {
+            for line in ["auth disable", "ctl user delete root"] {
                 site.administer(line);
             }
         }
@@ -149,7 +149,7 @@ impl Trial {
         // The third member has the same listeners as the second.
         let mut entrances = Entrance::all(&self.site);
         entrances.retain(|it| it.listener.process != "n3");
-        let held = self.change_keyspaces("rm --force", &self.site.way.keyspaces()).await;
+        let held = self.change_keyspaces("remove --yes", &self.site.way.keyspaces()).await;
         self.finish(held, "the removal").await;
         self.sweep(&entrances, "removed", Scope::Disturbed).await;
     }

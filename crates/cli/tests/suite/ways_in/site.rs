@@ -206,12 +206,12 @@ impl Site {
         self.start_founder(flag);
         // The node asks its cluster to close before it becomes ready, but may serve its socket earlier.
         wait_until("the founder is ready", || {
-            output(self.at_socket(FOUNDER, "endpoint health"), &[]).code == Some(0)
+            output(self.at_socket(FOUNDER, "ctl endpoint health"), &[]).code == Some(0)
         });
     }
 
     pub(super) fn enable_users(&self) {
-        for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+        for line in ["ctl user add root:pw", "ctl user grant-role root root", "auth enable"] {
             self.administer(line);
         }
     }
@@ -263,7 +263,8 @@ impl Site {
         self.processes.clear();
         self.listeners.retain(|it| it.process == FOUNDER);
         std::fs::remove_dir_all(self.dir.join(FOUNDER)).unwrap();
-        let line = format!("snapshot restore {file} {}", self.identity_flags(FOUNDER));
+        let line =
+            format!("recover cluster --bump-revision=0 {file} {}", self.identity_flags(FOUNDER));
         output(self.command(&line), &[]).ok();
     }
 

@@ -3,7 +3,7 @@
 use super::Survey;
 use crate::report::{EVENTS_MAX, FailoverRecord};
 use diagnosis::cluster_status::{DEFAULT, METADATA};
-use diagnosis::summary::with_names;
+use diagnosis::summary::{with_names, with_shard_names};
 use proto::trimaranpb::Event;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -25,29 +25,13 @@ fn shards(survey: &Survey) -> Shards<'_> {
     shards
 }
 
-/// Replaces the groups in the text of an event, such as `g17`, with what they hold.
-fn with_shards(text: &str, shards: &Shards<'_>) -> String {
-    let named = |word: &str| {
-        let bare = word.trim_end_matches([':', ',', ' ']);
-        let group = bare.strip_prefix('g')?.parse().ok()?;
-        let name = match *shards.get(&group)? {
-            (None, _) => "the metadata".into(),
-            (Some(keyspace), _) if group == DEFAULT => keyspace.into(),
-            (Some(keyspace), number) => format!("shard {number} of {keyspace}"),
-        };
-        Some(word.replacen(bare, &name, 1))
-    };
-    text.split_inclusive(' ').map(|word| named(word).unwrap_or_else(|| word.into())).collect()
-}
-
 pub(super) fn events(survey: &Survey) -> Value {
     let mut all = Vec::new();
     for (id, (_, report)) in &survey.reports {
         all.extend(report.events.iter().map(|event| (*id, event)));
     }
     all.sort_by_key(|(_, event)| event.at_ms);
-    let shards = shards(survey);
-    let event = |(id, Event { at_ms, code, text }): (u64, &Event)| json!({ "at_ms": at_ms, "node": survey.name(id), "code": code, "text": with_names(&with_shards(text, &shards), &survey.members) });
+    let event = |(id, Event { at_ms, code, text }): (u64, &Event)| json!({ "at_ms": at_ms, "node": survey.name(id), "code": code, "text": with_names(&with_shard_names(text, &survey.keyspaces), &survey.members) });
     all.into_iter().rev().take(EVENTS_MAX).map(event).collect()
 }
 
@@ -114,16 +98,6 @@ mod tests {
         let survey =
             Survey { reports: reporters.iter().map(report).collect(), ..Survey::default() };
         best_records(&survey).iter().map(|it| it.outage_us).collect()
-    }
-
-    #[test]
-    fn events_name_shards_and_not_groups() {
-        let shards =
-            Shards::from([(0, (None, 0)), (1, (Some("default"), 0)), (17, (Some("orders"), 15))]);
-        assert_eq!(
-            with_shards("g0, g1 goes g17: g170", &shards),
-            "the metadata, default goes shard 15 of orders: g170"
-        );
     }
 
     #[test]

@@ -197,6 +197,6 @@ mod tests {
             Survey { me: 1, members, reports: [(1, (0, report))].into(), ..Survey::default() };
         let view = survey.view();
         assert!(view.contains("unknown: n1 is cut off"), "{view}");
-        assert!(!view.contains("no quorum") && !view.contains("unsafe-recover"), "{view}");
+        assert!(!view.contains("no quorum") && !view.contains("recover quorum"), "{view}");
     }
 }

@@ -7,7 +7,7 @@ use diagnosis::cluster_status::{DEFAULT, Liveness};
 use diagnosis::doctor::facts::ClusterFacts;
 use diagnosis::encryption::Stage;
 use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
-use diagnosis::summary::NodeSummary;
+use diagnosis::summary::MemberSummary;
 use proto::trimaranpb::{Keyspace, Load, Shard};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -35,7 +35,8 @@ fn positions(survey: &Survey) -> BTreeMap<u64, usize> {
 pub(super) fn nodes(survey: &Survey, facts: &ClusterFacts) -> Value {
     let positions = positions(survey);
     let node = |node: &NodeHealth| {
-        let NodeSummary { address, state, shards, leads, behind } = facts.health.summarize(node);
+        let MemberSummary { address, role, health, mode, shards, leads, behind } =
+            facts.health.summarize(node);
         let member = &node.member;
         let report = survey.report(member.id);
         let metrics = facts.metrics.get(&member.id);
@@ -46,7 +47,9 @@ pub(super) fn nodes(survey: &Survey, facts: &ClusterFacts) -> Value {
             "address": address,
             "zone": Some(&member.zone).filter(|it| !it.is_empty()),
             "weight": member.weight.max(1),
-            "state": state,
+            "role": role.word(),
+            "health": health.word(),
+            "mode": mode.word(),
             "is_up": report.is_some() || node.liveness == Liveness::Heard,
             "is_voter": !member.is_learner && !member.is_standby,
             "shards": shards,

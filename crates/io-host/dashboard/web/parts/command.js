@@ -64,7 +64,7 @@ function request(verb, operands, flags, quote = (word) => word) {
 }
 
 function transaction(keyspace, comparison, words) {
-  const lines = [`${trimaran(["txn"], keyspace)} <<'END'`, comparison ?? [], "", words.join(" "), "", "", "END"];
+  const lines = [`${trimaran(["ctl", "txn"], keyspace)} <<'END'`, comparison ?? [], "", words.join(" "), "", "", "END"];
   return lines.flat().join("\n");
 }
 

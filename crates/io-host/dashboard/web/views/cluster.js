@@ -81,7 +81,7 @@ export default class Cluster {
       "aria-pressed": this.#nodeId === node.id },
     node.is_up ? h("i.swatch") : icon("bad"),
     h("b", node.name),
-    h("span.share", node.is_up ? `leads ${number(leads)} · holds ${number(holds)}` : node.state),
+    h("span.share", node.is_up ? `leads ${number(leads)} · holds ${number(holds)}` : node.health),
     meter(node.is_up ? leads / shards.length : 0));
   }
 
@@ -100,7 +100,7 @@ export default class Cluster {
         shards.length > 1 && choice("Shards", filters, this.#filter, (it) => ([this.#filter, this.#first] = [it, 0]))],
       rows.length === 0 ? empty("No such shard")
         : table("Shards", columns, rows.slice(first, first + PAGE_SHARDS), rowProps),
-      command(trimaran(name === "default" ? ["status"] : ["shard", "ls", name])));
+      command(trimaran(name === "default" ? ["status"] : ["shard", "list", name])));
   }
 }
 
@@ -155,10 +155,9 @@ function note(text) {
   return Boolean(text) && h("div.muted.small", text);
 }
 
-function nodeState({ state, is_up }) {
-  if (!is_up) return badge("bad", capital(state));
-  if (state.startsWith("leader")) return badge("info", capital(state), "leader");
-  return badge(state.startsWith("no leader") ? "warn" : "plain", capital(state));
+function nodeState({ role, health, mode }) {
+  const tone = { up: "plain", down: "bad" }[health] ?? "warn";
+  return [badge(tone, capital(health)), note(mode === "active" ? role : `${role}, ${mode}`)];
 }
 
 function links(node, nodes, showsAll) {

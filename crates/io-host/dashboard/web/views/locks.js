@@ -113,7 +113,7 @@ export default class Locks {
     return card("Leases", numberedPager(this.#first, PAGE_LEASES, total, (it) => this.#turnTo(it)),
       leases.length === 0 ? empty("No leases found")
         : table("Leases", columns.filter(Boolean), leases, (it) => ({ key: it.id, class: ["lease"] })),
-      command(trimaran(["lease", "list"], this.#keyspace)));
+      command(trimaran(["ctl", "lease", "list"], this.#keyspace)));
   }
 
   #keysOf({ keys, isRefused }) {
@@ -167,7 +167,7 @@ class Revocation {
           keys.slice(0, KEYS_IN_DIALOG).map((it) => h("li", escaped(it))),
           keys.length > KEYS_IN_DIALOG && h("li.muted", `and ${number(keys.length - KEYS_IN_DIALOG)} more`)),
       ],
-      command(trimaran(["lease", "revoke", leaseName(this.id)], this.keyspace)),
+      command(trimaran(["ctl", "lease", "revoke", leaseName(this.id)], this.keyspace)),
       writeError(this.#error),
       h("div.actions", button("Cancel", this.close, { autofocus: true }),
         button("Revoke", () => this.#revoke(), { kind: "danger", isOff: !keys || this.#isBusy })));

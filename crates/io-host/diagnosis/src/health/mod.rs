@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 /// What to do if the members of two clusters are mixed up.
 pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
- (after unsafe-recover: the old one), and remove their addresses from all clients";
+ (after recover quorum: the old one), and remove their addresses from all clients";
 
 /// What to do if the member list comes from a member that has stopped serving.
 pub const INCOMPLETE_REMEDY: &str = "repeat the command with --endpoints of another member";
@@ -169,7 +169,7 @@ impl ClusterHealth {
             (_, Some(remedy), _) => Some(remedy.to_owned()),
             (_, _, Some(cut_off)) => Some(cut_off.remedy()),
             (Some(locked), ..) if state == HealthState::Degraded => Some(locked.remedy),
-            _ => hint(state, &nodes),
+            _ => hint(state, &nodes, cluster_status.as_ref().map_or(&[], |it| &it.drained)),
         };
         Self {
             state,
@@ -272,7 +272,7 @@ impl ClusterHealth {
 
 /// The first remedy to try. It never risks data: unsafe recovery is only for an operator who knows that the loss is
 /// permanent.
-fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
+fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<String> {
     let silent =
         |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url() && !node.may_run();
     let silent: Vec<&NodeHealth> = nodes.iter().filter(silent).collect();
@@ -292,12 +292,14 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         (HealthState::NoLeader | HealthState::Unknown, []) if !has_damaged_log => {
             "trimaran status --wait".into()
         }
-        (HealthState::Degraded, [one, ..]) if one.member.is_offline => {
-            format!("start {}, then: trimaran node online {}", one.name(), one.argument())
+        (HealthState::Degraded, [one, ..])
+            if one.member.is_offline || drained.contains(&one.member.id) =>
+        {
+            format!("start {}, then: trimaran member activate {}", one.name(), one.argument())
         }
         (HealthState::Degraded, [one, ..]) if one.member.is_dead && one.member.is_standby => {
             format!(
-                "start {}, or let the cluster replace what is dead: trimaran events",
+                "start {}, or let the cluster replace what is down: trimaran events",
                 names.join(", ")
             )
         }
@@ -586,7 +588,7 @@ mod tests {
         let (state, spare, problems) = judged(nodes(5, 4), Some(cluster_status(&[1, 2, 5])));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
         let expected =
-            ["default: a replica is missing", "orders: a replica is missing", "n5 is unreachable"];
+            ["default: a replica is missing", "orders: a replica is missing", "n5 is down"];
         assert_eq!(problems, expected);
         let (state, _, problems) = judged(nodes(3, 1), None);
         assert_eq!(state, HealthState::NoQuorum);
@@ -685,7 +687,7 @@ mod tests {
         for node in &mut nodes[..2] {
             node.status.as_mut().unwrap().errors = vec![LOG_DAMAGED.into()];
         }
-        assert!(hint(HealthState::NoLeader, &nodes).unwrap().contains("trimaran doctor"));
+        assert!(hint(HealthState::NoLeader, &nodes, &[]).unwrap().contains("trimaran doctor"));
     }
 
     /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
@@ -876,7 +878,7 @@ mod tests {
     /// The group was stuck in a joint configuration, and the only advice was to wait.
     #[test]
     fn hint_names_the_silent_member_of_a_group_without_a_leader() {
-        let hint = hint(HealthState::NoLeader, &nodes(3, 2));
+        let hint = hint(HealthState::NoLeader, &nodes(3, 2), &[]);
         assert_eq!(hint, Some("start n3, then: trimaran status --wait".into()));
     }
 

@@ -43,11 +43,11 @@ impl NodeHealth {
             None if self.may_run() && !self.member.client_urls.is_empty() => {
                 Some("cannot be queried")
             }
-            None if self.member.is_offline => Some("is offline"),
-            None if self.member.is_dead => Some("is dead"),
+            None if self.member.is_offline => Some("is down for maintenance"),
+            None if self.member.is_dead => Some("is down, and is being replaced"),
             None if self.misrouted_url.is_some() => Some("cannot be queried"),
             None if self.has_no_usable_url() => Some("has no known client URL"),
-            None => Some("is unreachable"),
+            None => Some("is down"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Predicts the moves that the cluster's own planner would make, for `shard rebalance --dry-run` and `shard move`.
+//! Predicts the moves that the cluster's own planner would make, for `shard plan` and `shard move`.
 
 use crate::cluster_status::ClusterStatus;
 use placement::place::{Node, NodeId, Placed, domains};

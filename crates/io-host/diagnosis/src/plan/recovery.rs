@@ -1,4 +1,4 @@
-//! Decides for `shard recover` whether shards are certainly lost, and where their data comes from.
+//! Decides for `recover shards` whether shards are certainly lost, and where their data comes from.
 
 use crate::cluster_status::{ClusterStatus, recency};
 use proto::etcdserverpb::Member;

@@ -52,7 +52,7 @@ pub(super) fn resolve(config: &mut ServerConfig, settings: &Settings<'_>) -> Res
     let ttl = settings.parse("consul-session-ttl-min", "a duration from 100ms to 24h", ttl)?;
     shared.session_ttl_min = ttl.unwrap_or(shared.session_ttl_min);
     shared.value_bytes_max =
-        settings.number("consul-max-value-bytes", VALUE_BYTES)?.unwrap_or(shared.value_bytes_max);
+        settings.size("consul-max-value-bytes", VALUE_BYTES)?.unwrap_or(shared.value_bytes_max);
     resolve_names(shared, settings)
 }
 

@@ -60,7 +60,7 @@ pub struct Resolved {
 
 /// Checks all settings of a node. It reads the data directory, and changes nothing.
 pub fn resolve(settings: &Settings<'_>) -> Result<Resolved, String> {
-    crate::sources::removed::reject(settings)?;
+    crate::sources::removed::reject(|name| settings.find(name))?;
     let mut config = config(settings)?;
     let join = settings.of("join");
     let validity = security::validity(settings)?;
@@ -253,8 +253,9 @@ fn check_exposure(config: &ServerConfig) -> Result<(), String> {
 
 /// The sizes of the data, the memory, requests, checkpoints, the cache and segments.
 fn sizes(config: &mut ServerConfig, settings: &Settings<'_>) -> Result<(), String> {
-    let expected = "a number of bytes, for example 8589934592";
-    let quota = settings.parse("quota-backend-bytes", expected, |it| it.parse::<i64>().ok())?;
+    let expected = "a number of bytes, for example 8GiB";
+    let size = |text: &str| text.parse::<i64>().ok().or_else(|| crate::value::size(text).ok());
+    let quota = settings.parse("quota-backend-bytes", expected, size)?;
     // As in etcd, 0 selects the default, and a negative number means no limit.
     if let Some(bytes) = quota.filter(|it| *it != 0) {
         config.quota = u64::try_from(bytes).ok();
@@ -651,6 +652,22 @@ mod tests {
         for other in ["http://10.0.0.1:1", "http://127.0.0.1:2"] {
             assert!(peer_urls(other).is_err_and(|it| it.contains("must be the same")), "{other}");
         }
+    }
+
+    #[test]
+    fn address_is_advertised_with_the_port_of_an_overridden_listener() {
+        let advertised = |flags: &[&str]| {
+            let config = resolved(&[&["--insecure", "--address=10.0.0.1"], flags].concat(), &[]);
+            config.map(|it| {
+                [it.advertise_client_urls, it.initial_advertise_peer_urls].concat().join(" ")
+            })
+        };
+        assert_eq!(advertised(&[]).unwrap(), "http://10.0.0.1:2379 http://10.0.0.1:2380");
+        let other = ["--listen-client-urls=http://127.0.0.1:1,http://0.0.0.0:2", "--peer-auto-tls"];
+        assert_eq!(advertised(&other).unwrap(), "http://10.0.0.1:2 https://10.0.0.1:2380");
+        assert!(advertised(&["--address="]).is_err());
+        let ignored = resolved(&[], &[("ETCD_ADDRESS", "a:1"), ("ETCD_CERTS_DIR", "")]);
+        assert_eq!(ignored.unwrap().advertise_client_urls, ["http://localhost:2379"]);
     }
 
     #[test]

@@ -71,9 +71,7 @@ fn audit(settings: &Settings<'_>) -> Result<Option<AuditConfig>, String> {
     };
     let file = (file != "-").then(|| PathBuf::from(file));
     let prefix = settings.text("audit-prefix", "").into_bytes();
-    let users = settings.text("audit-users", "");
-    let users = users.split(',').filter(|user| !user.is_empty()).map(str::to_owned).collect();
-    Ok(Some(AuditConfig { file, reads, writes, prefix, users }))
+    Ok(Some(AuditConfig { file, reads, writes, prefix }))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub(super) fn note_lowered_limits(config: &mut ServerConfig, settings: &Settings
         ("max-txn-ops", config.request_limits.txn_ops),
         (MAX_BUFFER, config.zookeeper.settings.max_buffer_bytes),
     ] {
-        if settings.of(flag).is_some_and(|it| it.parse() != Ok(limit)) {
+        if settings.of(flag).is_some_and(|it| crate::value::size(&it) != Ok(limit)) {
             let why = format!("it is lowered to {limit}, and larger requests are refused");
             let remedy = "make sure that no client sends more, and set that value";
             config.notices.warn(format!("--{flag}"), &why, remedy);

@@ -33,7 +33,7 @@ fn warn_of_backup_jobs(config: &mut ServerConfig) {
             "dataDir",
             "this new node keeps no data in version-2, so jobs that copy that directory back up nothing, and their \
              copies restore nothing",
-            "use `trimaran snapshot save` and `trimaran snapshot restore`; this warning ends at the next start",
+            "use `trimaran snapshot save` and `trimaran recover cluster`; this warning ends at the next start",
         );
     }
 }

@@ -6,9 +6,9 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Parser};
 use std::collections::BTreeMap;
 
-/// Run a node
+/// Run a member of a cluster
 ///
-/// The flags are those of etcd, and a link named `etcd` runs this command. etcd's other flags are accepted and logged if
+/// `-h` shows only the flags of a typical cluster. Most flags are those of etcd, and a symlink named `etcd` runs this command. etcd's other flags are accepted and logged if
 /// they only tune it, and otherwise refused: see docs/reference/etcd-flags.md.
 ///
 /// Each flag can also be set in the environment: --data-dir is TRIMARAN_DATA_DIR or ETCD_DATA_DIR. A flag takes

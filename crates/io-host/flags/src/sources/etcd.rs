@@ -173,7 +173,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
         "force-new-cluster?",
         Refused {
             why: "it can lose acknowledged writes without a word",
-            remedy: "use `trimaran unsafe-recover`",
+            remedy: "use `trimaran recover quorum`",
         },
     ),
     (

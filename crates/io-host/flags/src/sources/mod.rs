@@ -9,6 +9,7 @@ pub(crate) mod jaas;
 mod reference;
 pub(crate) mod removed;
 pub(crate) mod settings;
+mod shorthands;
 mod table;
 pub(crate) mod urls;
 pub(crate) mod zoo_cfg;

@@ -5,10 +5,11 @@ use super::etcd::{EXPERIMENTAL, Flag, boolean};
 use super::urls;
 use super::zoo_cfg::jvm::Launch;
 use super::zoo_cfg::{self, GivenFlags, TLS_FLAGS, ZooCfg};
-use super::{file, table};
+use super::{file, shorthands, table};
 use crate::duration;
 use crate::env::{Environment, blank_variable, resolve_option, variable};
 use crate::program::Program;
+use crate::value;
 use clap::CommandFactory;
 use config::Listen;
 use std::collections::BTreeMap;
@@ -82,6 +83,8 @@ pub struct Settings<'a> {
     environment: &'a dyn Environment,
     pub(crate) args: &'a ServerArgs,
     file: Option<file::ConfigFile>,
+    /// What `--address` and `--certs-dir` stand for, by the names of the flags.
+    implied: BTreeMap<&'static str, String>,
     pub(crate) zoo_cfg: ZooCfg,
     /// What Consul's files say, by the names of the flags.
     pub(crate) of_consul: BTreeMap<&'static str, String>,
@@ -125,6 +128,7 @@ impl<'a> Settings<'a> {
             environment,
             args,
             file: None,
+            implied: BTreeMap::new(),
             zoo_cfg: ZooCfg::default(),
             of_consul: BTreeMap::new(),
         }
@@ -139,6 +143,10 @@ impl<'a> Settings<'a> {
         let plain = Self::without_files(program, args, environment);
         let file = plain.of("config-file").map(|path| file::read(&path)).transpose()?;
         let mut settings = Self { file, is_offline, ..plain };
+        for name in shorthands::FLAGS {
+            settings.refuse_empty(name)?;
+        }
+        settings.implied = shorthands::expand(&|name| settings.of(name), is_offline)?;
         if let Some(path) = settings.of("zookeeper-config") {
             let mut given = GivenFlags {
                 tls: TLS_FLAGS.into_iter().filter(|it| settings.of(it).is_some()).collect(),
@@ -164,6 +172,7 @@ impl<'a> Settings<'a> {
         self.find(name)
             .or_else(|| self.find(&old_name))
             .filter(|it| !it.is_empty())
+            .or_else(|| self.implied.get(name).cloned())
             .or_else(|| self.zoo_cfg.values.get(name).cloned())
             .or_else(|| self.of_consul.get(name).cloned())
     }
@@ -176,20 +185,26 @@ impl<'a> Settings<'a> {
             && self.of_consul.get(name).is_some_and(|it| it == "allow");
         let given = value.map(|_| format!("--{name}"));
         let is_read = |variable: &String| {
-            self.file.is_none() || Flag::named(name).is_none() && variable.starts_with("TRIMARAN_")
+            self.file.is_none() && !shorthands::FLAGS.contains(&name)
+                || Flag::named(name).is_none() && variable.starts_with("TRIMARAN_")
         };
         match given.or_else(|| blank_variable(name, self.environment).filter(is_read)) {
             Some(origin) if selects_allow || self.list(name).is_empty() => Err(format!(
-                "{origin} cannot be empty: the node would run without the protection that it sets\n  \
+                "{origin} cannot be empty: the node would fall back to a default that may be unsafe\n  \
                  try: give it a value, or remove it"
             )),
             _ => Ok(()),
         }
     }
 
-    fn find(&self, name: &str) -> Option<String> {
+    /// The value from a flag, a variable or `--config-file`.
+    pub(crate) fn find(&self, name: &str) -> Option<String> {
         let flag = self.args.given.0.get(name).map(String::as_str);
         match &self.file {
+            // Scripts around etcd use variables such as ETCD_CERTS_DIR for their own purposes.
+            None if shorthands::FLAGS.contains(&name) => {
+                resolve_option(flag, name, "TRIMARAN_", self.environment)
+            }
             None => resolve_option(flag, name, "ETCD_", self.environment),
             Some(file) if Flag::named(name).is_some() => file.values.get(name).cloned(),
             Some(file) => resolve_option(flag, name, "TRIMARAN_", self.environment)
@@ -303,12 +318,22 @@ impl<'a> Settings<'a> {
 
     /// A limit on requests. Many start lines ask for more than any client sends, so one above `most` is lowered.
     pub(crate) fn limit(&self, name: &str, most: usize, default: usize) -> Result<usize, String> {
-        Ok(self.number(name, 1..=usize::MAX >> 1)?.unwrap_or(default).min(most))
+        Ok(self.size(name, 1..=usize::MAX >> 1)?.unwrap_or(default).min(most))
+    }
+
+    /// A number that may have a unit.
+    pub(crate) fn size(
+        &self,
+        name: &str,
+        range: RangeInclusive<usize>,
+    ) -> Result<Option<usize>, String> {
+        let expected = format!("a number from {} to {}", range.start(), range.end());
+        self.parse(name, &expected, |text| value::size(text).ok().filter(|it| range.contains(it)))
     }
 
     pub(crate) fn bytes(&self, name: &str, least: u64) -> Result<Option<u64>, String> {
-        let expected = format!("a number of bytes, at least {least}");
-        self.parse(name, &expected, |text| text.parse().ok().filter(|it| *it >= least))
+        let expected = format!("a number of bytes such as 64MiB, at least {least}");
+        self.parse(name, &expected, |text| value::size(text).ok().filter(|it| *it >= least))
     }
 
     /// A duration; 0 needs no unit.

@@ -47,7 +47,7 @@ const fn flag(name: &'static str, takes: Takes, help: &'static str) -> ServerFla
 }
 
 struct Section {
-    heading: Option<&'static str>,
+    heading: &'static str,
     flags: &'static [ServerFlag],
 }
 
@@ -59,7 +59,10 @@ pub(super) fn args() -> Vec<Arg> {
             args.push(flag.takes.arg(flag.name.into()).help(flag.help).help_heading(heading));
         }
     }
-    args.extend(REMOVED.map(|it| it.takes.arg(it.name.into()).hide(true)));
+    for flag in REMOVED {
+        let takes = flag.value_name.map_or(Takes::Switch, Takes::Value);
+        args.push(takes.arg(flag.name.into()).hide(true));
+    }
     args
 }
 
@@ -77,23 +80,70 @@ pub(super) fn nearest<'a>(name: &str, flags: &[&'a str]) -> Option<&'a str> {
     flags.iter().copied().min_by_key(distance).filter(|it| distance(it) <= (it.len() / 4).min(2))
 }
 
-const SECTIONS: [Section; 5] = [
-    Section { heading: None, flags: GENERAL },
-    Section { heading: Some("TLS options (for https:// URLs)"), flags: TLS },
-    Section { heading: Some("Authentication and audit options"), flags: USERS },
-    Section { heading: Some("ZooKeeper options"), flags: ZOOKEEPER },
-    Section { heading: Some("Consul options"), flags: CONSUL },
+const SECTIONS: [Section; 11] = [
+    Section { heading: "Member options", flags: MEMBER },
+    Section { heading: "Creating or joining a cluster", flags: MEMBERSHIP },
+    Section { heading: "TLS options (for https:// URLs)", flags: TLS },
+    Section { heading: "Authentication and audit options", flags: USERS },
+    Section { heading: "Listener options (to override --address)", flags: LISTENERS },
+    Section { heading: "Failover options", flags: FAILOVER },
+    Section {
+        heading: "Storage and memory options (a SIZE may have a unit, such as 2GiB)",
+        flags: STORAGE,
+    },
+    Section { heading: "Client limits", flags: CLIENTS },
+    Section { heading: "Logging options", flags: LOGGING },
+    Section { heading: "ZooKeeper options", flags: ZOOKEEPER },
+    Section { heading: "Consul options", flags: CONSUL },
 ];
 
 #[rustfmt::skip]
-const GENERAL: &[ServerFlag] = &[
-    flag("config-file", Value("FILE"), "YAML file with these settings; as in etcd, it replaces etcd's flags and variables"),
-    flag("name", Value("NAME"), "Name of this node in the cluster [default: default]"),
+const MEMBER: &[ServerFlag] = &[
+    flag("name", Value("NAME"), "Name of this member in the cluster [default: default]"),
     flag("data-dir", Value("DIR"), "Data directory [default: NAME.trimaran]"),
+    flag("address", Value("HOST"),
+        "IP address or DNS name at which others reach this member. It sets the default client and peer URLs, on the ports 2379 \
+         and 2380, with https if there are certificates"),
+    flag("zone", Value("NAME"),
+        "Failure domain of this node, such as a rack or an availability zone; replicas and votes are spread over zones"),
+    flag("weight", Value("NUMBER"), "This node's share of the shards relative to other nodes, 1 to 10000 [default: 1]"),
+    flag("insecure", Bare,
+        "Declare the network trusted, which allows unprotected listeners beyond loopback; it grants no rights"),
+    flag("config-file", Value("FILE"), "YAML file with these settings; as in etcd, it replaces etcd's flags and variables"),
+];
+
+#[rustfmt::skip]
+const MEMBERSHIP: &[ServerFlag] = &[
+    flag("initial-cluster", Value("NAME=URL,…"), "Members of a new cluster [default: only this node]"),
+    flag("join", Value("HOST:PORT,…"),
+        "Join the cluster at these client addresses; a node with data only seeks its peers there"),
+    flag("initial-cluster-state", Value("STATE"),
+        "`new`, or `existing` for a node that `member add` has added [default: new]"),
+    flag("initial-cluster-token", Value("TEXT"),
+        "Token that distinguishes clusters with the same members [default: etcd-cluster]"),
+    flag("discovery-srv", Value("DOMAIN"),
+        "Domain whose SRV records _etcd-server and _etcd-server-ssl list the members, in place of --initial-cluster"),
+    flag("discovery-srv-name", Value("NAME"), "Suffix of those service names, for several clusters in one domain"),
+    flag("bootstrap-signal", Value("HOST"),
+        "With --join and --initial-cluster: a listed node creates the cluster if it cannot join while this DNS name resolves"),
+    flag("protocol", Value("NAME"),
+        "Consensus protocol: raft, paxos or zab; fixed when the data directory is created [default: raft]"),
+];
+
+#[rustfmt::skip]
+const LISTENERS: &[ServerFlag] = &[
     flag("listen-client-urls", Value("URL,…"),
         "URLs to listen on for clients: http, https, or unix and unixs for Unix sockets [default: http://localhost:2379]"),
     flag("advertise-client-urls", Value("URL,…"), "Client URLs to advertise [default: the listen URLs]"),
+    flag("listen-peer-urls", Value("URL,…"), "URLs to listen on for other nodes [default: http://localhost:2380]"),
+    flag("initial-advertise-peer-urls", Value("URL,…"), "Peer URLs to advertise [default: the listen URLs]"),
+    flag("listen-metrics-urls", Value("URL,…"),
+        "Additional URLs that serve only metrics and health, without client certificates"),
     flag("listen-client-http-urls", Value("URL,…"), "URLs that serve only HTTP; the JSON gateway is then only here"),
+    flag("listen-keyspace-urls", Repeated("KEYSPACE=URL,…"),
+        "Listen for clients of this one keyspace, who then need no metadata; may be repeated"),
+    flag("advertise-keyspace-urls", Repeated("KEYSPACE=URL,…"),
+        "URLs to advertise to those clients; may be repeated [default: the listen URLs]"),
     flag("enable-grpc-gateway", Switch, "Serve the JSON gateway under /v3/ [default: true]"),
     flag("cors", Value("ORIGIN,…"),
         "Origins of the web pages that may call the JSON gateway and Consul's API, or `*` [default: none]"),
@@ -101,51 +151,13 @@ const GENERAL: &[ServerFlag] = &[
         "Host names by which the JSON gateway and Consul's API may be called [default: any; for browsers without TLS, IP \
          addresses, localhost and the advertised names]"),
     flag("ui", Value("MODE"), "The dashboard at /ui, beside the JSON gateway: on, read-only or off [default: on]"),
-    flag("listen-keyspace-urls", Repeated("KEYSPACE=URL,…"),
-        "Listen for clients of this one keyspace, who then need no metadata; may be repeated"),
-    flag("advertise-keyspace-urls", Repeated("KEYSPACE=URL,…"),
-        "URLs to advertise to those clients; may be repeated [default: the listen URLs]"),
-    flag("listen-peer-urls", Value("URL,…"), "URLs to listen on for other nodes [default: http://localhost:2380]"),
-    flag("initial-advertise-peer-urls", Value("URL,…"), "Peer URLs to advertise [default: the listen URLs]"),
-    flag("listen-metrics-urls", Value("URL,…"),
-        "Additional URLs that serve only metrics and health, without client certificates"),
-    flag("initial-cluster", Value("NAME=URL,…"), "Members of a new cluster [default: only this node]"),
-    flag("discovery-srv", Value("DOMAIN"),
-        "Domain whose SRV records _etcd-server and _etcd-server-ssl list the members, in place of --initial-cluster"),
-    flag("discovery-srv-name", Value("NAME"), "Suffix of those service names, for several clusters in one domain"),
-    flag("join", Value("HOST:PORT,…"),
-        "Join the cluster at these client addresses; a node with data only seeks its peers there"),
-    flag("bootstrap-signal", Value("HOST"),
-        "With --join and --initial-cluster: a listed node creates the cluster if it cannot join while this DNS name resolves"),
-    flag("initial-cluster-state", Value("STATE"),
-        "`new`, or `existing` for a node that `member add` has added [default: new]"),
-    flag("initial-cluster-token", Value("TEXT"),
-        "Token that distinguishes clusters with the same members [default: etcd-cluster]"),
-    flag("protocol", Value("NAME"),
-        "Consensus protocol: raft, paxos or zab; fixed when the data directory is created [default: raft]"),
+];
+
+#[rustfmt::skip]
+const FAILOVER: &[ServerFlag] = &[
     flag("heartbeat-interval", Value("MS"), "Time between heartbeats, in milliseconds [default: 100]"),
     flag("election-timeout", Value("MS"),
         "Longest silence of a leader before followers start an election, in milliseconds [default: 1000]"),
-    flag("quota-backend-bytes", Signed("BYTES"),
-        "Size limit for the data and history of each keyspace that has no quota of its own; 0 means the default, a negative \
-         number the maximum of 64 GiB for each shard, of which 8 GiB may be in memory [default: 2147483648]"),
-    flag("memory-limit", Value("BYTES"),
-        "Memory that the node may use; its shards refuse to grow before they need more [default: that of the machine, or the \
-         limit of the control group]"),
-    flag("max-request-bytes", Value("BYTES"), "Size limit for a write, at most 10485760 [default: 1572864]"),
-    flag("max-txn-ops", Value("COUNT"), "Limit for each list of a transaction, at most 65536 [default: 128]"),
-    flag("auto-compaction-mode", Value("MODE"), "Compaction mode: `periodic` or `revision` [default: periodic]"),
-    flag("auto-compaction-retention", Value("TIME"),
-        "History to keep: hours, a duration, or a number of revisions; 0 or `off` keeps all [default: 1h; as `etcd`, 0]"),
-    flag("watch-progress-notify-interval", Value("TIME"),
-        "Time between progress notifications of watches, at least 100ms; 0 means the default [default: 10m]"),
-    flag("grpc-keepalive-min-time", Value("TIME"),
-        "Minimum time between the pings of a client; a client that pings more often is disconnected; 0 means 5m [default: 5s]"),
-    flag("grpc-keepalive-interval", Value("TIME"), "Time between pings to a client; 0 disables them [default: 2h]"),
-    flag("grpc-keepalive-timeout", Value("TIME"), "Time to wait for the response to a ping; 0 disables pings [default: 20s]"),
-    flag("zone", Value("NAME"),
-        "Failure domain of this node, such as a rack or an availability zone; replicas and votes are spread over zones"),
-    flag("weight", Value("NUMBER"), "This node's share of the shards relative to other nodes, 1 to 10000 [default: 1]"),
     flag("voters", Value("COUNT"),
         "Number of members that vote on the metadata and on `default`, 1 to 7; the cluster remembers it [default: 7]"),
     flag("replace-after", Value("TIME"),
@@ -154,21 +166,48 @@ const GENERAL: &[ServerFlag] = &[
         "Further time after which such a node is removed, unless it is drained or still needed, or `off` [default: 24h]"),
     flag("strict-reconfig-check", Switch,
         "Refuse a `member add` or `member update` after which the members that answer would be no quorum [default: true]"),
-    flag("insecure", Bare,
-        "Declare the network trusted, which allows unprotected listeners beyond loopback; it grants no rights"),
-    flag("checkpoint-bytes", Value("BYTES"),
-        "Write a checkpoint when the log has grown by this much and by half the data in memory [default: 67108864]"),
-    flag("cache-bytes", Value("BYTES"),
-        "Memory for recently used values of 1 KiB or more, which stay on disk [default: 134217728, or a sixteenth of a \
+];
+
+#[rustfmt::skip]
+const STORAGE: &[ServerFlag] = &[
+    flag("quota-backend-bytes", Signed("SIZE"),
+        "Size limit for the data and history of each keyspace that has no quota of its own; 0 means the default, a negative \
+         number the maximum of 64 GiB for each shard, of which 8 GiB may be in memory [default: 2GiB]"),
+    flag("memory-limit", Value("SIZE"),
+        "Memory that the node may use; its shards refuse to grow before they need more [default: that of the machine, or the \
+         limit of the control group]"),
+    flag("auto-compaction-mode", Value("MODE"), "Compaction mode: `periodic` or `revision` [default: periodic]"),
+    flag("auto-compaction-retention", Value("TIME"),
+        "History to keep: hours, a duration, or a number of revisions; 0 or `off` keeps all [default: 1h; as `etcd`, 0]"),
+    flag("checkpoint-bytes", Value("SIZE"),
+        "Write a checkpoint when the log has grown by this much and by half the data in memory [default: 64MiB]"),
+    flag("cache-bytes", Value("SIZE"),
+        "Memory for recently used values of 1 KiB or more, which stay on disk [default: 128MiB, or a sixteenth of a \
          smaller memory]"),
-    flag("segment-bytes", Value("BYTES"), "Size of a log segment, at least 65536 [default: 67108864]"),
+    flag("segment-bytes", Value("SIZE"), "Size of a log segment, at least 64KiB [default: 64MiB]"),
+];
+
+#[rustfmt::skip]
+const CLIENTS: &[ServerFlag] = &[
+    flag("max-request-bytes", Value("SIZE"), "Size limit for a write, at most 10MiB [default: 1.5MiB]"),
+    flag("max-txn-ops", Value("COUNT"), "Limit for each list of a transaction, at most 65536 [default: 128]"),
+    flag("watch-progress-notify-interval", Value("TIME"),
+        "Time between progress notifications of watches, at least 100ms; 0 means the default [default: 10m]"),
+    flag("grpc-keepalive-min-time", Value("TIME"),
+        "Minimum time between the pings of a client; a client that pings more often is disconnected; 0 means 5m [default: 5s]"),
+    flag("grpc-keepalive-interval", Value("TIME"), "Time between pings to a client; 0 disables them [default: 2h]"),
+    flag("grpc-keepalive-timeout", Value("TIME"), "Time to wait for the response to a ping; 0 disables pings [default: 20s]"),
+];
+
+#[rustfmt::skip]
+const LOGGING: &[ServerFlag] = &[
     flag("log-level", Value("LEVEL"), "Log level: debug, info, warn, error, panic or fatal [default: info]"),
+    flag("log-format", Value("FORMAT"),
+        "`json` or `console` [default: console on a terminal, otherwise json; as `etcd`, json]"),
     flag("log-outputs", Value("OUTPUT,…"), "Where to log: stderr, stdout or files, which may be rotated [default: stderr]"),
     flag("enable-log-rotation", Switch, "Rotate the files of --log-outputs"),
     flag("log-rotation-config-json", Value("JSON"),
         "`maxsize` of a file in MiB [default: 100]; `maxbackups` and `maxage` in days limit the old files"),
-    flag("log-format", Value("FORMAT"),
-        "`json` or `console` [default: console on a terminal, otherwise json; as `etcd`, json]"),
     flag("warning-unary-request-duration", Value("TIME"),
         "Log a read or write that takes longer, with where its time went [default: 300ms]"),
     flag("warning-apply-duration", Value("TIME"), "Log a turn of the event loop that takes longer [default: 100ms]"),
@@ -176,6 +215,9 @@ const GENERAL: &[ServerFlag] = &[
 
 #[rustfmt::skip]
 const TLS: &[ServerFlag] = &[
+    flag("certs-dir", Value("DIR"),
+        "Directory with ca.crt, crl.pem, NAME.crt and NAME.key, as `trimaran certs` writes them. It enables TLS and requires \
+         certificates of both clients and peers, in place of the flags below"),
     flag("cert-file", Value("FILE"), "Server certificate for clients, in PEM; all TLS files are reloaded when they change"),
     flag("key-file", Value("FILE"), "Private key of --cert-file"),
     flag("trusted-ca-file", Value("FILE"), "CA certificates that verify clients; if set, clients must present a certificate"),
@@ -221,7 +263,6 @@ const USERS: &[ServerFlag] = &[
         "Log logins, administration and denied requests as JSON lines to this file; `-` means stderr"),
     flag("audit-also", Value("KIND,…"), "Also audit `reads`, `writes` or both"),
     flag("audit-prefix", Value("PREFIX"), "Limit --audit-also to keys with this prefix"),
-    flag("audit-users", Value("NAME,…"), "Limit --audit-also to these users"),
 ];
 
 #[rustfmt::skip]
@@ -235,20 +276,16 @@ const ZOOKEEPER: &[ServerFlag] = &[
     flag("zookeeper-min-session-timeout", Value("MS"),
         "Shortest session timeout that a client gets, at least 200 [default: 4000]"),
     flag("zookeeper-max-session-timeout", Value("MS"), "Longest session timeout that a client gets [default: 40000]"),
-    flag("zookeeper-read-only-mode", Switch, "Without a leader, serve reads to clients that accept a read-only server"),
-    flag("zookeeper-max-buffer-bytes", Value("BYTES"),
-        "Largest request of a client, as jute.maxbuffer; at most 10485760 [default: 1048575]"),
+    flag("zookeeper-max-buffer-bytes", Value("SIZE"),
+        "Largest request of a client, as jute.maxbuffer; at most 10MiB [default: 1048575]"),
     flag("zookeeper-reconfig", Switch, "Let clients that may write /zookeeper/config change the members with `reconfig`"),
     flag("zookeeper-skip-acl", Switch, "Let every client pass every ACL, as skipACL=yes"),
     flag("zookeeper-super-digest", Value("USER:HASH"),
         "Digest identity that passes every ACL; HASH is the SHA-1 of USER:PASSWORD in base64"),
-    flag("zookeeper-super-users", Value("NAME,…"),
-        "SASL users and certificate subjects that pass every ACL; separate them with `;` if one has a comma"),
     flag("zookeeper-sasl-users", Value("FILE"),
         "JAAS file whose section Server lists the SASL users as user_NAME=\"PASSWORD\""),
     flag("zookeeper-require-auth", Value("SCHEME,…"),
         "Serve only clients that have logged in with one of these: sasl, x509, digest (any password passes), ip (all pass)"),
-    flag("zookeeper-allow-failed-sasl", Switch, "Keep the connection of a client whose SASL login fails, unless sasl is required"),
     flag("zookeeper-words", Value("WORD,…"),
         "Four-letter words to answer, or `*` [default: conf,envi,isro,mntr,ruok,srvr,stat,wchs]"),
 ];
@@ -264,7 +301,7 @@ const CONSUL: &[ServerFlag] = &[
     flag("consul-domain", Value("DOMAIN"), "DNS domain of services and nodes [default: consul]"),
     flag("consul-session-ttl-min", Value("TIME"),
         "Shortest TTL of a session, 100ms to 24h; a session ends after twice its TTL [default: 10s]"),
-    flag("consul-max-value-bytes", Value("BYTES"), "Size limit for a value, at most 8388608 [default: 524288]"),
+    flag("consul-max-value-bytes", Value("SIZE"), "Size limit for a value, at most 8MiB [default: 512KiB]"),
     flag("consul-acl-default-policy", Value("POLICY"),
         "Default policy of the ACLs: allow or deny. deny also requires their bootstrap, and replaces a stored allow [default: \
          the stored one; a bootstrap stores deny]"),

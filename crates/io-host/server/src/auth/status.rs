@@ -169,6 +169,7 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
         | KeyspaceError::Replaced
         | KeyspaceError::OtherService
         | KeyspaceError::NotLost
+        | KeyspaceError::OutdatedClient
         | KeyspaceError::Moving => error::Code::FailedPrecondition,
     };
     Status::new(code, why.to_string())

@@ -116,11 +116,12 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Link { peer, up: false } => {
             ("disconnected", format!("the connections to {peer} are closed"))
         }
-        Note::Members { group, members } => ("members", format!("{members} take part in {group}")),
-        Note::GivenUp { node } => (
-            "given-up",
-            format!("{node} is unreachable and is removed without moving its replicas first"),
-        ),
+        Note::Members { group, members } => {
+            ("members", format!("the replicas of {group} are now {members}"))
+        }
+        Note::GivenUp { node } => {
+            ("given-up", format!("{node} is down and is removed without moving its replicas first"))
+        }
         Note::Assigned { group, from, to, leader, why } => {
             let text = if from == to {
                 format!("{group} is to be led by {leader}: {}", describe_reason(*why))
@@ -154,7 +155,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Alarm { group, keyspace, kind, out_of_memory } => (
             "alarm",
             format!(
-                "{group} of {keyspace} refuses writes: {}",
+                "{keyspace} refuses writes in {group}: {}",
                 describe_alarm(*kind, *out_of_memory)
             ),
         ),
@@ -236,9 +237,12 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
     match step {
         RepairStep::Dead { node, silent_for } => (
             "dead",
-            format!("{node} is declared dead: it has been silent for {} s", silent_for.as_secs()),
+            format!(
+                "{node} has been down for {} s, so others take over its vote and shards",
+                silent_for.as_secs()
+            ),
         ),
-        RepairStep::Returned(node) => ("returned", format!("{node} answers again")),
+        RepairStep::Returned(node) => ("returned", format!("{node} is up again")),
         RepairStep::Replaced { old, new } => {
             ("replaced", format!("{old} has returned on an empty disk, and becomes {new}"))
         }
@@ -260,7 +264,7 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
         RepairStep::Removed { node, silent_for } => (
             "removed",
             format!(
-                "{node} is removed: it has been dead for {} s, and has no vote and no shards",
+                "{node} is removed: it has been down for {} s, and has no vote and no shards",
                 silent_for.as_secs()
             ),
         ),
@@ -280,14 +284,14 @@ pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
             "another process runs as this member: stop one of them".into()
         }
         ReplacementObstacle::Shard(group) => format!(
-            "{group} has no majority without the lost disk: start its other holders, or put the disk back; if they are lost for good: trimaran shard recover KEYSPACE"
+            "{group} has no majority without the lost disk: start its other holders, or put the disk back; if they are lost for good: trimaran recover shards KEYSPACE"
         ),
     }
 }
 
 pub(crate) fn describe_reason(why: Reason) -> String {
     match why {
-        Reason::Dead { node } => format!("{node} is dead"),
+        Reason::Dead { node } => format!("{node} is down"),
         Reason::Full { node } => format!("{node} has no room, or its disk has stalled"),
         Reason::Zones => "one zone had too many".into(),
         Reason::Drained { node } => format!("{node} is drained"),
@@ -310,7 +314,7 @@ mod tests {
     #[test]
     fn a_shard_without_a_majority_is_to_be_recovered() {
         let advice = describe_obstacle(ReplacementObstacle::Shard(GroupId(5)));
-        assert!(advice.contains("shard recover") && !advice.contains("delete"), "{advice}");
+        assert!(advice.contains("recover shards") && !advice.contains("delete"), "{advice}");
     }
 
     #[test]
@@ -328,6 +332,6 @@ mod tests {
         let all = events.newest(usize::MAX);
         assert_eq!((all.len(), all[0].text.as_str()), (KEPT + 1, "n3 leads g1 in term 2"));
         let last = all.last().map(|it| (it.code.as_str(), it.text.as_str()));
-        assert_eq!(last, Some(("assigned", "g5 goes from n2 to n3: n2 is dead")));
+        assert_eq!(last, Some(("assigned", "g5 goes from n2 to n3: n2 is down")));
     }
 }

@@ -122,9 +122,8 @@ fn check_with(
         }
         return match covers_host(peer) {
             true => Ok(()),
-            false => {
-                Err(describe_certificate(peer) + ", and covers no host in that node's peer URLs")
-            }
+            false => Err(describe_certificate(peer)
+                + ", and covers no host in the peer URLs that are known for that node"),
         };
     }
     let own = peer.certificate().and_then(|certificate| certificate.common_name);

@@ -106,7 +106,7 @@ fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), Dire
     let why = |step: &str| {
         format!(
             "it holds ZooKeeper's data, which has not been imported: this node would start with an empty tree\n  \
-             try: {step}run `trimaran import --zookeeper-config FILE`\n  \
+             try: {step}run `trimaran snapshot import --zookeeper-config FILE`\n  \
              or, to start empty, or to get the tree from servers that run Trimaran already: move these files away"
         )
     };

@@ -196,7 +196,7 @@ fn timed_out_lock_waiter_leaves_no_key_or_implicit_lease() {
 fn a_name_that_is_spread_over_shards_cannot_be_locked() {
     let world = World::new("lock-shards", 3);
     world.ready();
-    let whole = Partition { delimiter: u32::from(b'/'), depth: 1 };
+    let whole = Partition { delimiter: u32::from(b'/'), depth: 1, ..Partition::default() };
     world.run(async {
         for (name, partition) in [("spread", None), ("together", Some(whole))] {
             let name = name.to_owned();

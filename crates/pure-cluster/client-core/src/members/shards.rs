@@ -54,7 +54,11 @@ impl ShardMap {
         };
         let parts = keyspace.partition.unwrap_or_default();
         let small = |number: u32| u8::try_from(number).unwrap_or_default();
-        let partition = Partition { delimiter: small(parts.delimiter), depth: small(parts.depth) };
+        let partition = Partition {
+            delimiter: small(parts.delimiter),
+            depth: small(parts.depth),
+            skips_leading_delimiter: parts.skips_leading_delimiter,
+        };
         let shards = keyspace.shards.iter().map(|shard| ShardMembers {
             leader: member(&shard.leader),
             holders: shard.nodes.iter().filter_map(member).collect(),

@@ -314,6 +314,11 @@ impl Change {
     /// The version that introduced it. No node proposes it at a lower cluster version.
     pub const fn since(&self) -> Version {
         match self {
+            Self::CreateKeyspace(keyspace) | Self::BeginRebuild(keyspace, ..)
+                if keyspace.partition.skips_leading_delimiter =>
+            {
+                Version::V3
+            }
             Self::BeginRebuild(_, plan, _) if !plan.non_voting.is_empty() => Version::V3,
             Self::Protect { .. }
             | Self::InheritProtection(_)

@@ -14,6 +14,7 @@ use node::event::{
 };
 use node::lane::boot::{BootError, BootOptions, boot};
 use recovery::backup::{BackupError, Found, Reading, Writing};
+use recovery::bump::RevisionBump;
 use recovery::import::{ImportError, ImportOptions, Imported, Importer};
 
 fn options(name: &str, seed: u64) -> BootOptions {
@@ -32,7 +33,7 @@ fn found_options(name: &str, token: &str) -> ImportOptions {
         incarnation,
         keyspace: None,
         users: true,
-        bump: 0,
+        bump: RevisionBump::By(0),
         master_keys: None,
     }
 }

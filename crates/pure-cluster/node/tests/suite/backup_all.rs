@@ -10,6 +10,7 @@ use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Caller, Consistency, Request, Response, ServiceResponse, StateQuery};
 use node::lane::boot::BootOptions;
 use recovery::backup::{Found, Reading, Writing, shards};
+use recovery::bump::RevisionBump;
 use recovery::import::{ImportError, ImportOptions, Importer};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -106,7 +107,7 @@ fn restore(
         incarnation: 70 + u64::from(name.as_bytes()[0]),
         keyspace: only.map(str::to_owned),
         users: true,
-        bump: 0,
+        bump: RevisionBump::By(0),
         master_keys,
     };
     let mut disk = MemoryDisk::new();

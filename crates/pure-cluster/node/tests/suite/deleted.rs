@@ -13,7 +13,7 @@ const NAME: &str = "passing";
 /// Makes a keyspace of so many shards, waits until all nodes have it, and deletes it.
 fn make_and_delete(cluster: &mut Cluster, shards: usize) {
     let name = NAME.into();
-    let partition = Partition { delimiter: b'/', depth: 1 };
+    let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
     let new = NewKeyspace {
         name,
         service: ServiceKind::Etcd,
@@ -81,7 +81,7 @@ fn a_deleted_keyspace_name_is_reserved_while_a_node_may_still_serve_it() {
     let other = (cluster.leader() + 2) % 3;
     let create = || {
         let name = NAME.into();
-        let partition = Partition { delimiter: b'/', depth: 1 };
+        let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
         let new = NewKeyspace {
             name,
             service: ServiceKind::Etcd,

@@ -24,13 +24,14 @@ use node::event::{
 };
 use placement::partition::shard;
 use placement::plan::PlanError;
+use recovery::bump::RevisionBump;
 use recovery::rescue;
 use recovery::rescue::{RescueOptions, Survivor};
 
 const ORDERS: &str = "orders";
 
 fn wanted(shards: usize, replicas: Option<usize>) -> NewKeyspace {
-    let partition = Partition { delimiter: b'/', depth: 1 };
+    let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
     NewKeyspace {
         name: ORDERS.into(),
         service: ServiceKind::Etcd,
@@ -587,7 +588,7 @@ pub(crate) fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<us
     let options = RescueOptions {
         drops_lost_values: false,
         member,
-        raise: 1_000_000,
+        bump: RevisionBump::By(1_000_000),
         segment_bytes: 1 << 15,
         seed: 9,
         master_keys: None,

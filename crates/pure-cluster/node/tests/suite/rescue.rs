@@ -1,4 +1,4 @@
-//! `unsafe-recover` on directories whose logs are damaged, quarantined, outdated or foreign.
+//! `recover quorum` on directories whose logs are damaged, quarantined, outdated or foreign.
 
 use crate::harness::{Cluster, revision};
 use crate::scaling::wait;

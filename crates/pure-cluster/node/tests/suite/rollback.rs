@@ -510,7 +510,7 @@ fn a_shard_missing_from_a_rolled_back_disk_is_repaired_too() {
             service: ServiceKind::Etcd,
             shards: 1,
             replicas: Some(3),
-            partition: Partition { delimiter: b'/', depth: 1 },
+            partition: Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false },
             protocol: None,
         };
         cluster.answer(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));

@@ -348,7 +348,7 @@ fn a_drained_member_is_never_removed_automatically() {
     }
 }
 
-/// The time for which it was drained must not count, or `node undrain` would remove a member that is still starting.
+/// The time for which it was drained must not count, or `member activate` would remove a member that is still starting.
 #[test]
 fn a_member_that_is_undrained_while_it_is_down_gets_the_full_time_to_return() {
     let mut cluster = cluster_of(6);

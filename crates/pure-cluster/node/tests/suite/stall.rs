@@ -134,7 +134,7 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
 #[test]
 fn shard_leadership_is_not_transferred_to_a_node_whose_disk_hangs() {
     let (mut cluster, _) = settled();
-    let partition = Partition { delimiter: b'/', depth: 0 };
+    let partition = Partition { delimiter: b'/', depth: 0, skips_leading_delimiter: false };
     let name = "orders".into();
     let shards = 3;
     let replicas = None;

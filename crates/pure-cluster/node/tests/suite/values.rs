@@ -21,6 +21,7 @@ use node::event::{
     WatchEvent, WatchOpen,
 };
 use node::lane::boot::BootOptions;
+use recovery::bump::RevisionBump;
 use recovery::rescue::{self, LostValues, RescueError, RescueOptions};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -978,7 +979,7 @@ fn rescue_options() -> RescueOptions {
     let member = MemberSpec { name: "a".into(), peer_urls: vec!["http://a:2380".into()] };
     RescueOptions {
         member,
-        raise: 1,
+        bump: RevisionBump::By(1),
         drops_lost_values: false,
         segment_bytes: 1 << 15,
         seed: 9,

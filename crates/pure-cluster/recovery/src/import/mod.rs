@@ -10,6 +10,7 @@
 mod error;
 
 use crate::backup::Head;
+use crate::bump::RevisionBump;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -72,7 +73,7 @@ pub struct ImportOptions {
     /// Whether to import the users and roles of the backup.
     pub users: bool,
     /// Raises every revision by this much and discards the history, unless it is zero.
-    pub bump: u64,
+    pub bump: RevisionBump,
     /// The keys that encrypt the new data directory, if any.
     pub master_keys: Option<MasterKeys>,
 }
@@ -266,8 +267,8 @@ impl Importer {
         // Closing a cluster sets fences too, so they count only where the metadata cannot tell.
         self.had_users |= state.fence() > 0 && !self.states.contains(&GroupId::METADATA);
         state.leave_cluster();
-        if self.options.bump > 0 {
-            state.raise(self.options.bump);
+        if self.options.bump.raises() {
+            state.raise(self.options.bump.amount(state.revision().0));
         }
         self.hashes.insert(contents.group, state.hash());
         // The frozen state frees its keys as it encodes them.

@@ -1,5 +1,6 @@
 //! The options, results and errors of a rescue.
 
+use crate::bump::RevisionBump;
 use crate::import::ImportError;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,7 +16,7 @@ pub struct RescueOptions {
     /// Its name and where other nodes will reach it.
     pub member: MemberSpec,
     /// How far to advance revisions beyond the newest known one.
-    pub raise: u64,
+    pub bump: RevisionBump,
     /// Whether to go on without the large values that no directory has.
     pub drops_lost_values: bool,
     /// The size of a segment of the log, in bytes.

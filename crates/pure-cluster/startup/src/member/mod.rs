@@ -346,7 +346,7 @@ impl RunningMember {
     }
 
     /// Whether an emptied founder can compare this node's token with its own flag. A node that has joined stores the default
-    /// if it received no token. A restore and `unsafe-recover` generate tokens that need not match any flag.
+    /// if it received no token. A restore and `recover quorum` generate tokens that need not match any flag.
     fn knows_token(&self) -> bool {
         match &self.origin.token {
             ClusterToken::Configured(token) => !self.origin.has_joined || token != DEFAULT_TOKEN,
@@ -633,7 +633,7 @@ impl RunningMember {
                  of one, which may lose their last writes, and start it again"
             ),
             remedy: format!(
-                "trimaran unsafe-recover {} --in-place --name {} --initial-advertise-peer-urls {}",
+                "trimaran recover quorum {} --in-place --name {} --initial-advertise-peer-urls {}",
                 config.data_dir,
                 config.name,
                 self.waits_at().unwrap_or(self.urls(cx)).join(",")

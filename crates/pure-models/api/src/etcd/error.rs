@@ -271,7 +271,7 @@ statuses! {
         "not done: the keyspace is being copied into new shards; try again";
     /// The same for a write with a lease, after a restore or a recovery.
     LOCKS_DELAYED = Unavailable as Declined,
-        "not done: the keyspace was restored, and attaches no key to a lease until earlier leases have run out; see `trimaran keyspace ls`";
+        "not done: the keyspace was restored, and attaches no key to a lease until earlier leases have run out; see `trimaran keyspace list`";
     /// An uploaded page cannot be imported.
     INVALID_ITEM = InvalidArgument, "the uploaded data is not valid";
     /// No level of the read could be met in time.
@@ -356,7 +356,7 @@ impl From<SeveralShards> for Status {
             }
             SeveralShards::Keyspace(_) => {
                 "use a keyspace of one shard for this call; shards compact their history by \
-                 themselves, and `trimaran shard ls` shows their state"
+                 themselves, and `trimaran shard list` shows their state"
             }
         };
         Self::of_shards(shards, way_out)

@@ -32,7 +32,7 @@ impl model::machine::Policy<Data> for Policy {
         leads: bool,
         now: Time,
     ) -> Option<Command> {
-        // `revert` reads a restored copy as it was at the restore. The copy's leases soon expire, and that alone must not
+        // `recover keys` reads a restored copy as it was at the restore. The copy's leases soon expire, and that alone must not
         // cause the restored state to be compacted away.
         let old = self.compactor.tick(now, machine.store.revision());
         let old = old.filter(|_| leads && !machine.store.is_unwritten_since_restore());

@@ -93,6 +93,10 @@ pub struct Partition {
     pub delimiter: u32,
     #[prost(uint32, tag = "2")]
     pub depth: u32,
+    /// A delimiter at the start of a key is not counted. The cluster sets this from version 3 on, and an existing
+    /// partitioned keyspace keeps its value. In a request, it matters only for a backup that is restored as a new keyspace.
+    #[prost(bool, tag = "3")]
+    pub skips_leading_delimiter: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveKeyspaceRequest {
@@ -317,6 +321,9 @@ pub struct Rebuild {
     /// The group of the first new shard.
     #[prost(uint64, tag = "8")]
     pub first_group: u64,
+    /// The highest revision at which any rebuild so far has continued, whatever its keyspace. A margin is added to at least this.
+    #[prost(uint64, tag = "9")]
+    pub highest_revision: u64,
 }
 /// Nested message and enum types in `Rebuild`.
 pub mod rebuild {

@@ -16,6 +16,7 @@ use node::event::{Action, EncryptionStatus, Event, Member, Rotation};
 use node::job::Job;
 use node::lane::boot::{BootOptions, Joining, Site, Supported, Timing};
 use node::lane::{Lane, boot};
+use recovery::bump::RevisionBump;
 use recovery::import::{ImportError, ImportOptions, Importer};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -268,7 +269,7 @@ impl Host {
             incarnation,
             keyspace: None,
             users: false,
-            bump: 0,
+            bump: RevisionBump::By(0),
             master_keys: None,
         };
         let mut importer = Importer::begin(&mut self.disk, &options)?;

@@ -171,7 +171,7 @@ impl Theme {
             Self::Health => "A script that stops as many nodes as `status` allows",
             Self::Startup => "Nodes begin on empty disks, and are emptied, moved and copied",
             Self::Recovery => {
-                "Damaged logs on a majority, then `unsafe-recover` or `shard recover`"
+                "Damaged logs on a majority, then `recover quorum` or `recover shards`"
             }
             Self::Space => "Finite disks fill, and only the printed remedies free them",
             Self::Clients => {

@@ -198,7 +198,7 @@ pub(super) fn read_failure(error: Error) -> Failure {
         Error::Compacted { .. } | Error::Rejected { code: client::Code::OutOfRange, .. } => {
             Failure::error(format!(
                 "{error}\n  try: revert from a copy, with --from-keyspace either in place of --to-revision or together with \
-                 --to-revision and --through. To make the copy, run `trimaran keyspace restore KEYSPACE --from BACKUP --as before`, \
+                 --to-revision and --through. To make the copy, run `trimaran recover keyspace KEYSPACE --from BACKUP --as before`, \
                  with --to-revision if the backup was saved after the mistake"
             ))
         }

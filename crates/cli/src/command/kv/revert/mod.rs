@@ -1,4 +1,4 @@
-//! `revert`: undoes a mistake in a range of keys, or lists the revisions of that range. `client_core` judges each key.
+//! `recover keys`: undoes a mistake in a range of keys, or lists the revisions of that range. `client_core` judges each key.
 
 mod history;
 mod scan;
@@ -125,7 +125,7 @@ async fn choose_source(
     {
         return Err(Failure::error(format!(
             "nothing was changed: the copy has a key from revision {revision} or later, so it already contains the mistake\n  \
-             try: restore it again under an unused name, with the last good revision as `keyspace restore --to-revision`"
+             try: restore it again under an unused name, with the last good revision as `recover keyspace --to-revision`"
         )));
     }
     if args.to_revision.is_none() {
@@ -155,6 +155,9 @@ fn conclude(
         note!(
             "If the leased keys belong to the mistake, give the revision before it as --to-revision."
         );
+    }
+    if args.dry_run {
+        return Ok(());
     }
     if !args.yes && counts.reverted > 0 {
         return Err(Failure::error("nothing was changed\n  try: the same command with --yes"));
@@ -186,7 +189,9 @@ async fn shards(args: &RevertArgs, client: &Client) -> Result<Vec<ShardRange>, F
         }
     }
     if shards.is_empty() {
-        return Err(Failure::arguments("the keyspace has no such shard\n  try: trimaran shard ls"));
+        return Err(Failure::arguments(
+            "the keyspace has no such shard\n  try: trimaran shard list",
+        ));
     }
     Ok(shards)
 }
@@ -210,7 +215,7 @@ async fn restored_ranges(
         let Some(revision) = history::restore_revision(shard).await? else {
             return Err(Failure::error(format!(
                 "nothing was changed: {name} does not have the state of a backup, because it was never restored or was compacted since\n  \
-                 try: `trimaran keyspace restore KEYSPACE --from BACKUP --as NEW` with an unused name, and then --from-keyspace NEW"
+                 try: `trimaran recover keyspace KEYSPACE --from BACKUP --as NEW` with an unused name, and then --from-keyspace NEW"
             )));
         };
         ranges.push(RangeAt { revision, ..range });
@@ -233,7 +238,7 @@ async fn source_shards(
     };
     if listed.current == name {
         return Err(Failure::arguments(format!(
-            "{name} is the keyspace that is to be changed\n  try: --from-keyspace with the name after `keyspace restore --as`"
+            "{name} is the keyspace that is to be changed\n  try: --from-keyspace with the name after `recover keyspace --as`"
         )));
     }
     let shards = shards(args, &context.client.in_keyspace(name)?).await?;
@@ -255,17 +260,22 @@ async fn source_shards(
 
 async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Result<(), Failure> {
     write(printer.revisions_head(shards.iter().any(|it| it.number.is_some())))?;
+    let mut compactions = Vec::new();
     for shard in shards {
         let recent = history::recent(&shard.range, args.limit.into(), args.min_keys).await?;
         for summary in &recent.revisions {
             write(printer.revision(shard.number, summary))?;
         }
         if let Some(compacted) = recent.compacted {
-            let of = shard.number.map(|it| format!(" of shard {it}")).unwrap_or_default();
-            note!(
-                "The history{of} is compacted up to revision {compacted}. Earlier changes need --from-keyspace."
-            );
+            let of = shard.number.map(|it| format!(" in shard {it}")).unwrap_or_default();
+            compactions.push(format!("{compacted}{of}"));
         }
+    }
+    if !compactions.is_empty() {
+        note!(
+            "The history is compacted up to revision {}. Earlier changes need --from-keyspace.",
+            compactions.join(", ")
+        );
     }
     Ok(())
 }

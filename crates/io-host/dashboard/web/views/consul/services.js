@@ -53,7 +53,7 @@ export class Services {
           : h("ul.entries", page.services.map(entry)),
         foot(this.#list, parameters, count(page.total, "service")),
       ],
-      serviceCommand("ls"));
+      serviceCommand("list"));
   }
 
   #drawDetail(name, parameters) {

@@ -72,7 +72,7 @@ fn notice(kind: OpeningKind, problem: String) -> Finding {
     match kind {
         OpeningKind::Clients(Power::Everything) => finding(
             "authentication is disabled, and no client certificate is required",
-            "trimaran user add root, then: trimaran auth enable",
+            "trimaran auth user add root, then: trimaran auth enable",
         ),
         OpeningKind::Clients(Power::Bootstrap) => {
             finding("the first caller gets the management token", "consul acl bootstrap")
@@ -138,7 +138,7 @@ pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     let many = if idle.len() == 1 { "has" } else { "have" };
     let problem = format!("{names} {many} no role and no permissions");
     let impact = "a grant may be missing, or the user may be obsolete";
-    let remedy = "trimaran user grant-role NAME ROLE, or: trimaran user delete NAME";
+    let remedy = "trimaran auth user grant-role NAME ROLE, or: trimaran auth user remove NAME";
     Some(vec![Severity::Notice.finding(problem, impact, remedy)])
 }
 
@@ -153,7 +153,7 @@ pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
             "clients or other nodes refuse an expired certificate; trimaran_certificate_expiry_seconds shows which \
              one it is";
         let remedy = format!(
-            "trimaran certs node {name} HOST --force, and copy it there: no restart is needed"
+            "trimaran certs node {name} HOST --yes, and copy it there: no restart is needed"
         );
         urgency(days).finding(problem, impact, remedy)
     });

@@ -70,7 +70,7 @@ pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
     let unreadable = damaged.map(|(node, _)| {
         let problem = format!("{} has large values that its disk cannot give", node.name());
         let impact = "it asks its peers for them. If none has one, requests for it fail, and a write that compares it stops the shard";
-        let remedy = "start the members that are down, and wait. If this stays, run trimaran doctor --lost-keys, delete or overwrite the keys that it lists, and compact (several shards need --auto-compaction-retention for that). If a shard has stopped on all members, see trimaran unsafe-recover --drop-lost-values";
+        let remedy = "start the members that are down, and wait. If this stays, run trimaran doctor --lost-keys, delete or overwrite the keys that it lists, and compact (several shards need --auto-compaction-retention for that). If a shard has stopped on all members, see trimaran recover quorum --drop-lost-values";
         Severity::Critical.finding(problem, impact, remedy)
     });
     Some(unreadable.chain(findings).collect())

@@ -45,7 +45,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             );
         }
         if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
-            let remedy = format!("start it, then: trimaran node online {argument}");
+            let remedy = format!("start it, then: trimaran member activate {argument}");
             return Severity::Warning.finding(node.trouble().unwrap_or_default(), &impact, remedy);
         }
         let holds_nothing =
@@ -92,12 +92,12 @@ fn replaced(cluster: &ClusterFacts, node: &NodeHealth) -> Finding {
         )
     } else {
         format!(
-            "start it before --remove-after removes it; to keep it for longer, run: trimaran node drain {argument}; \
+            "start it before --remove-after removes it; to keep it for longer, run: trimaran member maintenance --drain {argument}; \
              to remove it now: trimaran member remove {argument}"
         )
     };
     let impact = "others have taken over its vote and its shards";
-    Severity::Notice.finding(format!("{} is dead", node.name()), impact, remedy)
+    Severity::Notice.finding(format!("{} is down, and was replaced", node.name()), impact, remedy)
 }
 
 /// Names that several members have.
@@ -211,9 +211,9 @@ fn blocked_repair(
     // The new shards of a rebuild are listed as `NAME+new`. Only one rebuild runs at a time, so that one must end first.
     let fix = match keyspace.strip_suffix(STAGING) {
         Some(name) => {
-            format!("trimaran keyspace cancel {name}, then trimaran shard recover {name}")
+            format!("trimaran keyspace cancel {name}, then trimaran recover shards {name}")
         }
-        None => format!("trimaran shard recover {keyspace}"),
+        None => format!("trimaran recover shards {keyspace}"),
     };
     Some(Severity::Critical.finding(
         format!("{name}: {}", error.problem),
@@ -243,13 +243,13 @@ fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Optio
         MemberCondition::NoSpace => finding(
             "it stores no more data",
             "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
-             trimaran compaction and trimaran defrag. If a deletion is rejected, retry it",
+             trimaran ctl compaction and trimaran defrag. If a deletion is rejected, retry it",
         ),
         _ if node.has_diverged() => finding(
             "other members have voted with older data or on empty disks, so the cluster \
              has lost acknowledged writes; this member may have the only copy",
             "keep its data directory. Stop it, and read its writes with: trimaran \
-             unsafe-recover DIR --into NEW (see docs/guides/damage.md)",
+             recover quorum DIR --into NEW (see docs/guides/damage.md)",
         ),
         MemberCondition::LogDamaged if !is_led => finding(
             "its repair needs a leader that the others elect",
@@ -283,16 +283,16 @@ fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Optio
     }
 }
 
-/// Members that answer and are still marked as offline.
-pub(super) fn still_offline(cluster: &ClusterFacts) -> Found {
+/// Members that answer and are still in maintenance.
+pub(super) fn still_in_maintenance(cluster: &ClusterFacts) -> Found {
     let findings =
         cluster.responding().filter(|(node, _)| node.member.is_offline).map(|(node, _)| {
             let name = node.name();
             let impact = "it is not replaced if it fails, and shards are not balanced";
             Severity::Notice.finding(
-                format!("{name} is marked as offline"),
+                format!("{name} is up, but still in maintenance"),
                 impact,
-                format!("trimaran node online {}", node.argument()),
+                format!("trimaran member activate {}", node.argument()),
             )
         });
     Some(findings.collect())
@@ -331,7 +331,7 @@ mod tests {
         some[2].status = None;
         let found = unreachable(&cluster(some.clone())).unwrap();
         assert_eq!((found.len(), found[0].severity), (1, Severity::Critical));
-        assert_eq!(found[0].problem, "n3 is unreachable");
+        assert_eq!(found[0].problem, "n3 is down");
         assert_eq!(found[0].impact, "no other node can be lost");
         assert!(found[0].remedy.ends_with("trimaran member remove n3"));
         some[1].status = None;

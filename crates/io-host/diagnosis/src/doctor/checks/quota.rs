@@ -44,7 +44,7 @@ impl QuotaUsage {
     /// How to gain space.
     fn remedy(&self, cluster: &ClusterFacts) -> String {
         match 2 * self.history > self.held {
-            true => format!("trimaran compaction {}", cluster.revision()),
+            true => format!("trimaran ctl compaction {}", cluster.revision()),
             false => {
                 let larger = self.quota.unwrap_or_default().saturating_mul(2);
                 format!("{}, or start members with --quota-backend-bytes {larger}", self.deletion())
@@ -103,7 +103,7 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
         let held = status.shards_of(keyspace).filter(has_alarm).max_by_key(|it| it.stored)?;
         let name = &keyspace.name;
         let then = match is_like_default(keyspace) {
-            true => format!("then: trimaran --keyspace {name} alarm disarm"),
+            true => format!("then: trimaran --keyspace {name} ctl alarm disarm"),
             false => "the alarm then clears automatically".to_owned(),
         };
         let problem = format!("an alarm is active in keyspace {name}");
@@ -137,12 +137,12 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
             ),
             "NOSPACE" => (
                 "all members refuse writes until it is disarmed",
-                format!("{}; then: trimaran alarm disarm", QuotaUsage::of(cluster).remedy(cluster)),
+                format!("{}; then: trimaran ctl alarm disarm", QuotaUsage::of(cluster).remedy(cluster)),
             ),
             _ => (
                 "the data of a member may differ from that of the others",
-                "trimaran endpoint hashkv --cluster, keep a copy of each data directory that differs and replace its member; \
-                 then: trimaran alarm disarm".to_owned(),
+                "trimaran ctl endpoint hashkv --cluster, keep a copy of each data directory that differs and replace its member; \
+                 then: trimaran ctl alarm disarm".to_owned(),
             ),
         };
         let problem = format!("alarm {kind} is active on {}", cluster.name(id));
@@ -238,7 +238,7 @@ pub(super) fn history(cluster: &ClusterFacts) -> Found {
         return Some(Vec::new());
     }
     let amount = size(history);
-    let now = format!("trimaran compaction {}", cluster.revision());
+    let now = format!("trimaran ctl compaction {}", cluster.revision());
     let (problem, impact, remedy) = match auto_compacts {
         true => (
             format!("{amount} of history: compaction does not keep up"),
@@ -291,7 +291,9 @@ mod tests {
         let reported: Vec<&str> = found.iter().map(|finding| finding.problem.as_str()).collect();
         assert_eq!(reported, ["alarm NOSPACE is active on n2", "alarm CORRUPT is active on n3"]);
         assert!(
-            found[0].remedy.ends_with("--quota-backend-bytes 2000; then: trimaran alarm disarm")
+            found[0]
+                .remedy
+                .ends_with("--quota-backend-bytes 2000; then: trimaran ctl alarm disarm")
         );
     }
 
@@ -303,7 +305,7 @@ mod tests {
         assert_eq!(found[0].problem, "default has used 85 % of its quota of 1.0 kB");
         assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000"));
         let found = quota(&holding(900, 600.0, 0.0)).unwrap();
-        assert_eq!(found[0].remedy, "trimaran compaction 500");
+        assert_eq!(found[0].remedy, "trimaran ctl compaction 500");
     }
 
     #[test]

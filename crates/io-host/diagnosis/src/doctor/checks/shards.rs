@@ -27,8 +27,11 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
         let is_alone = name != "default"
             && metadata.as_ref().is_none_or(|it| it.lost == 0)
             && cluster.health.keyspaces.iter().all(|it| it.name != "default" || it.lost == 0);
-        let rescue =
-            if is_alone { format!("shard recover {name}") } else { "unsafe-recover --help".into() };
+        let rescue = if is_alone {
+            format!("recover shards {name}")
+        } else {
+            "recover quorum --help".into()
+        };
         let back = match cluster.unreachable().find(|node| !node.may_run()) {
             Some(_) => format!(
                 "start the unreachable members, or repair the network to them; only if their data is permanently lost, see: trimaran {rescue}"
@@ -154,7 +157,7 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
             return Some(Severity::Warning.finding(
                 problem,
                 impact,
-                format!("trimaran shard ls {name}"),
+                format!("trimaran shard list {name}"),
             ));
         }
         let better = COPIES.min(eligible + gone);
@@ -251,12 +254,47 @@ pub(super) fn hot(cluster: &ClusterFacts) -> Found {
             let impact = "one shard limits the keyspace, however many nodes there are";
             let remedy = format!(
                 "spread the busiest keys over more partitions, or read them at a weaker level; see: trimaran \
-                 shard ls {name} --top"
+                 shard list {name} --top"
             );
             Severity::Notice.finding(problem, impact, remedy)
         })
     };
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
+}
+
+/// A skewed shard has at least this many keys, and this many times the average of the other shards.
+const SKEWED_KEYS_MIN: u64 = 1_000;
+const SKEWED_FACTOR: u64 = 4;
+
+/// The largest shard of each keyspace, if it has far more than its share of the keys.
+pub(super) fn skewed(cluster: &ClusterFacts) -> Found {
+    let cluster_status = cluster.health.cluster_status.as_ref()?;
+    let finding = |Keyspace { name, shards, partition, .. }: &Keyspace| {
+        let keys: Vec<u64> = shards
+            .iter()
+            .map(|it| Some(cluster_status.of(it.group)?.keys))
+            .collect::<Option<_>>()?;
+        let all: u64 = keys.iter().sum();
+        let (most, number) = keys.into_iter().zip(0..).max()?;
+        let others = (all - most).checked_div(shards.len() as u64 - 1)?;
+        if most < SKEWED_KEYS_MIN.max(SKEWED_FACTOR * others) {
+            return None;
+        }
+        let partition = partition.unwrap_or_default();
+        let delimiter = u8::try_from(partition.delimiter).unwrap_or_default().escape_ascii();
+        Some(Severity::Warning.finding(
+            format!("shard {number} of {name} has {most} of the keyspace's {all} keys"),
+            "most keys share one partition, so this shard reaches its part of the quota while the others are nearly empty",
+            format!(
+                "hash a longer prefix: trimaran keyspace set {name} --partition '{delimiter}:{}' --dry-run",
+                partition.depth + 1
+            ),
+        ))
+    };
+    // Whole keys hash evenly.
+    let partitioned =
+        cluster_status.keyspaces.iter().filter(|it| it.partition.is_some_and(|it| it.depth > 0));
+    Some(partitioned.filter_map(finding).collect())
 }
 
 #[cfg(test)]

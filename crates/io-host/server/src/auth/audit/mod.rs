@@ -249,16 +249,14 @@ impl Audit {
 
     /// Whether the policy asks for this operation even if it succeeds.
     fn selects(&self, kind: &OperationKind, record: &AuditRecord) -> bool {
-        let AuditConfig { reads, writes, prefix, users, .. } = &self.policy;
+        let AuditConfig { reads, writes, prefix, .. } = &self.policy;
         let is_audited =
             |range: &KeyRange| range.start().starts_with(prefix) || range.contains(prefix);
         let matches_prefix = prefix.is_empty() || record.keys.iter().any(is_audited);
-        let matches_user =
-            users.is_empty() || record.user.as_ref().is_some_and(|user| users.contains(user));
         match kind {
             OperationKind::Administration => true,
-            OperationKind::Read => *reads && matches_prefix && matches_user,
-            OperationKind::Write => *writes && matches_prefix && matches_user,
+            OperationKind::Read => *reads && matches_prefix,
+            OperationKind::Write => *writes && matches_prefix,
         }
     }
 

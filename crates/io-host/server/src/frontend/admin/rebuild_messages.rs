@@ -74,5 +74,6 @@ pub(super) fn to_wire(rebuild: Rebuild) -> wire::Rebuild {
         copied: rebuild.progress.items,
         total: rebuild.progress.total,
         first_group: rebuild.first_group.0,
+        highest_revision: rebuild.highest_revision,
     }
 }

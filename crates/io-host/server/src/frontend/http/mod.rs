@@ -73,6 +73,11 @@ impl HttpRoutes {
         let (mut headers, early) = match self.guard.check(&parts, target, is_secure) {
             // Consul's router consults the table itself, with the decoded path.
             Ok(headers) if consul.is_some() => (headers, self.lone_answer(&parts)),
+            Ok(headers)
+                if self.endpoint.dashboard.is_some() && site::is_browser_at_root(&parts) =>
+            {
+                (headers, Some(site::redirect().map(whole)))
+            }
             Ok(headers) => (headers, self.closed_refusal(&client.origin, &parts)),
             Err(refused) => (http::HeaderMap::new(), Some(*refused)),
         };

@@ -115,7 +115,7 @@ fn each_change_of_the_agent_of_a_member_is_audited_with_its_caller() {
     fs::create_dir_all(&home).unwrap();
     fs::write(home.join("password"), "secret").unwrap();
     let file = Some(home.join("audit"));
-    let audit = AuditConfig { file, reads: false, writes: true, prefix: vec![], users: vec![] };
+    let audit = AuditConfig { file, reads: false, writes: true, prefix: vec![] };
     let world = World::with_consul("consul-audit", 1, |config| {
         config.root_password = Some(home.join("password"));
         config.audit = Some(audit.clone());

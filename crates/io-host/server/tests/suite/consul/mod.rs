@@ -109,7 +109,7 @@ fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
     fs::create_dir_all(&home).unwrap();
     fs::write(home.join("password"), "secret").unwrap();
     let file = Some(home.join("audit"));
-    let audit = AuditConfig { file, reads: false, writes: true, prefix: vec![], users: vec![] };
+    let audit = AuditConfig { file, reads: false, writes: true, prefix: vec![] };
     let world = World::with_consul("consul-users", 1, |config| {
         config.root_password = Some(home.join("password"));
         config.audit = Some(audit.clone());

@@ -112,11 +112,24 @@ impl Planner {
         let Unplaced { id, new: Unplanned { keyspace, rebuild, check }, until } = it;
         let mut new = keyspace.clone();
         let removed = rebuild.as_ref().map_or(&[][..], |it| &it.removed);
-        if rebuild.is_some()
-            && let Some(old) = view.keyspaces.get(KeyspaceId::named(&new.name))
-        {
+        let old = view.keyspaces.get(KeyspaceId::named(&new.name)).filter(|_| rebuild.is_some());
+        if let Some(old) = old {
             new.replicas = (!old.has_automatic_replicas).then_some(old.replicas);
         }
+        let has_upload = rebuild.iter().flat_map(|it| &it.lost).any(|it| it.is_uploaded);
+        let has_new_rule = old.is_some_and(|it| it.partition.skips_leading_delimiter);
+        if has_upload && has_new_rule && !new.partition.skips_leading_delimiter {
+            return Err(KeyspaceError::OutdatedClient);
+        }
+        // The cluster chooses the hashing rule, because clients of release 0.2 do not know that there are two.
+        let skips_leading_delimiter = match old {
+            Some(old) if old.partition.depth > 0 => old.partition.skips_leading_delimiter,
+            // A restored keyspace keeps the rule of its backup.
+            None if rebuild.is_some() => new.partition.skips_leading_delimiter,
+            Some(_) | None => true,
+        };
+        new.partition.skips_leading_delimiter =
+            skips_leading_delimiter && new.partition.depth > 0 && view.host.version >= Version::V3;
         let now = view.now;
         let mut lost = rebuild.iter().flat_map(|it| &it.lost);
         if lost.any(|it| view.host.leaders().has_leader(now, it.group) == Some(true)) {

@@ -3,7 +3,7 @@
 //! Such a log can be of any age, and can end in entries that a later leader has replaced. Applying those to a newer
 //! checkpoint would produce a state that never existed. So a log counts only if it provably continues the checkpoint,
 //! and only up to its first gap. The candidates are then ranked as their protocol's election would rank them, and one
-//! is used. `unsafe-recover` and `shard recover` both follow these rules.
+//! is used. `recover quorum` and `recover shards` both follow these rules.
 
 use crate::disk::stable::{BadEntry, EntryFault, base_of};
 use alloc::collections::BTreeMap;

@@ -127,7 +127,7 @@ impl LogOpener<'_> {
         Ok((logs, found.ignored))
     }
 
-    /// The quarantined entries of shards, if the node is under repair. `shard recover` may need them.
+    /// The quarantined entries of shards, if the node is under repair. `recover shards` may need them.
     ///
     /// A repair from peers does not, so a quarantined file that the disk cannot read must not keep the node from starting.
     pub(super) fn quarantined_shards(

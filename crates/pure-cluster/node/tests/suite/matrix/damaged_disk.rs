@@ -552,7 +552,7 @@ fn read_from_shard(cluster: &mut Cluster, at: usize) -> Option<Vec<Bytes>> {
     Some(found.kvs.iter().map(|it| it.value.clone()).collect())
 }
 
-/// Does what `shard recover` does: removes the stopped node `lost`, and rebuilds the shard from the replica on `survivor`.
+/// Does what `recover shards` does: removes the stopped node `lost`, and rebuilds the shard from the replica on `survivor`.
 fn recover_shard(cluster: &mut Cluster, lost: usize, survivor: usize) {
     let removed = vec![id(cluster, lost)];
     let survivor = Some(id(cluster, survivor));

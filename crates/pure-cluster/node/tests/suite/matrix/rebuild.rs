@@ -13,7 +13,7 @@ use crate::harness::{pair, plain, protocol};
 use crate::scaling::{id, metadata};
 use base::{GroupId, Index, NodeId};
 use consensus::kind::ProtocolKind;
-use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition};
 use metadata::rebuild::{
     CancelReason, LostShard, RebuildKind, RebuildPlan, RebuildStage, RebuildUpdate,
 };
@@ -464,6 +464,28 @@ fn a_replica_that_lacks_some_items_is_no_survivor() {
         panic!("no status")
     };
     assert_eq!(held.iter().find(|it| it.group == new).unwrap().last.index, Index::ZERO);
+}
+
+/// Clients of release 0.2 do not know that there are two hashing rules, so they would upload keys to the wrong shards.
+#[test]
+fn the_cluster_chooses_the_hashing_rule_and_rejects_uploads_under_the_other() {
+    let site = &mut Site::new(History::Founded);
+    let keyspace = Keyspace::ManyShards;
+    let partition = Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: false };
+    let begin = |site: &mut Site, plan: RebuildPlan| {
+        let new = NewKeyspace { partition, ..keyspace.definition().unwrap() };
+        change(site, KeyspaceChange::BeginRebuild(new, plan.into(), Default::default()))
+    };
+    begin(site, plan(site, keyspace, RebuildKind::Reshape)).unwrap();
+    assert_eq!(await_end(site), RebuildStage::Done);
+    let stored = metadata(&site.cluster).keyspaces().get(keyspace.id()).unwrap().partition;
+    assert!(stored.skips_leading_delimiter);
+
+    let group = groups(site, keyspace)[0];
+    let lost = vec![LostShard { group, survivor: None, is_uploaded: true }];
+    let recovery = RebuildPlan { lost, ..plan(site, keyspace, RebuildKind::Recover) };
+    let outdated = Response::KeyspaceUnchanged(KeyspaceError::OutdatedClient);
+    assert_eq!(begin(site, recovery), Err(outdated));
 }
 
 /// An operator who could not reach the holders took them for lost.

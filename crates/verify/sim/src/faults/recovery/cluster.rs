@@ -1,4 +1,4 @@
-//! Damages the logs of a majority of all nodes, and builds a new cluster as `unsafe-recover` does.
+//! Damages the logs of a majority of all nodes, and builds a new cluster as `recover quorum` does.
 
 use super::client::{Client, Outcome, Positions};
 use super::damage::{self, IntactEntries};
@@ -10,6 +10,7 @@ use base::GroupId;
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
 use metadata::bootstrap::MemberSpec;
+use recovery::bump::RevisionBump;
 use recovery::rescue::{self, RescueError, RescueOptions, Survivor};
 use std::collections::BTreeMap;
 
@@ -118,7 +119,7 @@ fn recover(
     host.set_master_keys(master_keys.clone());
     let options = RescueOptions {
         member: MemberSpec { name: host.options.name.clone(), peer_urls: vec![peer_url(0)] },
-        raise: 1_000_000,
+        bump: RevisionBump::By(1_000_000),
         drops_lost_values: false,
         segment_bytes,
         seed: client.prng.next(),

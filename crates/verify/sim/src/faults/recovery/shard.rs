@@ -1,5 +1,5 @@
 //! Damages the logs of most replicas of a shard while the metadata keeps its quorum, and rebuilds the keyspace as
-//! `shard recover` does.
+//! `recover shards` does.
 
 use super::client::{Client, ELECTIONS_MAX, Outcome, Positions, call};
 use super::damage;

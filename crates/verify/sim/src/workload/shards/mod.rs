@@ -286,7 +286,7 @@ impl ShardWorkload {
                 service: ServiceKind::Etcd,
                 shards: self.prng.between(2, 5) as usize,
                 replicas: Some(self.prng.between(replicas_min(world), most) as usize),
-                partition: Partition { delimiter: b'/', depth: 1 },
+                partition: Partition { delimiter: b'/', depth: 1, skips_leading_delimiter: true },
                 protocol: Some(self.protocol),
             };
             return (ShardRequest::Create, change(KeyspaceChange::Create(new)));

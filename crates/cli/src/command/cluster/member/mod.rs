@@ -1,7 +1,13 @@
 //! `member`: lists and changes the cluster's membership.
 
+mod mode;
+
 use super::removal::{explain_rejection, remove, repeat_until_done};
-use crate::args::{MemberAddArgs, MemberCommand, MemberUpdateArgs, consistency};
+use super::status;
+use crate::args::{
+    CtlMemberCommand, MemberAddArgs, MemberChangeCommand, MemberCommand, MemberUpdateArgs,
+    consistency,
+};
 use crate::command::context::ClientContext;
 use crate::command::number;
 use crate::failure::Failure;
@@ -15,21 +21,58 @@ use client::wire::{
 
 pub(crate) async fn run(command: &MemberCommand, context: &ClientContext) -> Result<(), Failure> {
     match command {
-        MemberCommand::List(args) => {
+        MemberCommand::List => list(context).await,
+        MemberCommand::Change(command) => change(command, context).await,
+        MemberCommand::Maintenance { member, drain: false } => {
+            mode::begin_maintenance(member, context).await
+        }
+        MemberCommand::Maintenance { member, drain: true } => mode::drain(member, context).await,
+        MemberCommand::Activate { member } => mode::activate(member, context).await,
+    }
+}
+
+pub(crate) async fn run_ctl(
+    command: &CtlMemberCommand,
+    context: &ClientContext,
+) -> Result<(), Failure> {
+    match command {
+        CtlMemberCommand::List(args) => {
             let linearizable =
                 consistency::parse(&args.consistency)?.consistency != Consistency::EVENTUAL;
             let response = context.client.send(MemberListRequest { linearizable }).await?;
             write(print::members(context.format, context.hex, &response))
         }
-        MemberCommand::Add(args) => add(args, context).await,
-        MemberCommand::Remove(args) => {
+        CtlMemberCommand::Change(command) => change(command, context).await,
+    }
+}
+
+/// Shows the same facts as `status`, but only with a quorum, because scripts act on the list.
+async fn list(context: &ClientContext) -> Result<(), Failure> {
+    let listed = match context.client.send(MemberListRequest { linearizable: true }).await {
+        Ok(listed) => listed,
+        Err(why @ client::Error::Unreachable { .. }) => return Err(why.into()),
+        Err(why) if why.is_denied() => return Err(why.into()),
+        Err(why) => {
+            return Err(Failure::error(format!(
+                "{why}\n  try: trimaran status, which needs no quorum"
+            )));
+        }
+    };
+    let health = status::health_of(listed.members.clone(), context).await;
+    write(print::member_list(context.format, context.hex, &listed, &health))
+}
+
+async fn change(command: &MemberChangeCommand, context: &ClientContext) -> Result<(), Failure> {
+    match command {
+        MemberChangeCommand::Add(args) => add(args, context).await,
+        MemberChangeCommand::Remove(args) => {
             let id = member(&args.words, context).await?;
             let name = args.words.join(" ");
             let after = remove(id, &name, context).await?;
             write(print::changed(context.printer()?, id, "removed from", &after))
         }
-        MemberCommand::Update(args) => update(args, context).await,
-        MemberCommand::Promote(args) => {
+        MemberChangeCommand::Update(args) => update(args, context).await,
+        MemberChangeCommand::Promote(args) => {
             let id = member(&args.words, context).await?;
             let promote = async || {
                 let response = context.client.send(MemberPromoteRequest { id }).await?;
@@ -134,7 +177,7 @@ mod tests {
         assert_eq!(unambiguous_id("3143461df8c4"), None);
     }
 
-    /// `shard recover --stopped` compared ids as text.
+    /// `recover shards --remove` compared ids as text.
     #[test]
     fn an_id_names_its_member_with_and_without_leading_zeros() {
         let member = Member { id: 0x0d7b_3143_461d_f8c4, ..Member::default() };

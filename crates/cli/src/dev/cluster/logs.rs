@@ -1,0 +1,68 @@
+//! `dev logs`: prints the end of the nodes' log files.
+
+use super::state::ClusterDir;
+use crate::failure::Failure;
+use crate::output::write;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::Path;
+use std::time::Duration;
+
+/// How many earlier lines of each node are printed.
+const TAIL_LINES: usize = 20;
+/// At most this much of a file is read at once, from its end.
+const READ_BYTES_MAX: u64 = 1 << 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(crate) async fn print(
+    home: &ClusterDir,
+    only: Option<&str>,
+    follow: bool,
+) -> Result<(), Failure> {
+    let state = home.load_existing()?;
+    let members = match only {
+        Some(name) => vec![state.member(name)?],
+        None => state.nodes.iter().collect(),
+    };
+    let mut offsets = vec![0; members.len()];
+    let mut lines_max = TAIL_LINES;
+    loop {
+        let mut lines = Vec::new();
+        for (member, offset) in members.iter().zip(&mut offsets) {
+            let path = home.log(&member.node);
+            let text =
+                read_lines(&path, offset).map_err(|why| Failure::file("read", &path, &why))?;
+            let skipped = text.lines().count().saturating_sub(lines_max);
+            for line in text.lines().skip(skipped) {
+                lines.push(format!("{}  {line}\n", member.node.name));
+            }
+        }
+        lines.sort_by(|a, b| timestamp(a).cmp(&timestamp(b)));
+        write(lines.concat())?;
+        if !follow {
+            return Ok(());
+        }
+        lines_max = usize::MAX;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The time of a JSON log line, in a format that sorts correctly as text.
+fn timestamp(line: &str) -> Option<&str> {
+    line.split_once("\"ts\":\"")?.1.split('"').next()
+}
+
+/// Reads the complete lines after `offset`, and advances it.
+fn read_lines(path: &Path, offset: &mut u64) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    let length = file.metadata()?.len();
+    // A shorter file was truncated or replaced.
+    let start =
+        if length < *offset { 0 } else { *offset }.max(length.saturating_sub(READ_BYTES_MAX));
+    file.seek(SeekFrom::Start(start))?;
+    let mut bytes = Vec::new();
+    file.take(READ_BYTES_MAX).read_to_end(&mut bytes)?;
+    bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1));
+    *offset = start + bytes.len() as u64;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

@@ -1,0 +1,138 @@
+//! Expands `--address` and `--certs-dir` into the etcd flags that they stand for.
+//!
+//! They supply only defaults, so any of those flags can still be given to override one value.
+
+use crate::value::boolean;
+use diagnosis::address::is_loopback;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+pub(super) const FLAGS: [&str; 2] = ["address", "certs-dir"];
+
+const CLIENT_PORT: u16 = 2379;
+const PEER_PORT: u16 = 2380;
+
+type Values = BTreeMap<&'static str, String>;
+
+/// Looks up a setting by its flag name.
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// `is_offline` is set for commands that only create a data directory, and so need no certificates.
+pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, String> {
+    let mut values = Values::new();
+    let certs_dir = setting("certs-dir");
+    if let Some(dir) = &certs_dir {
+        add_certificates(&mut values, dir.as_ref(), setting, is_offline)?;
+    }
+    let address = setting("address");
+    // Without it, certificates would be given to the default listeners, which have no TLS.
+    let Some(host) = address.as_deref().or(certs_dir.as_ref().map(|_| "localhost")) else {
+        return Ok(values);
+    };
+    for (prefix, listen, advertise, port) in [
+        ("", "listen-client-urls", "advertise-client-urls", CLIENT_PORT),
+        ("peer-", "listen-peer-urls", "initial-advertise-peer-urls", PEER_PORT),
+    ] {
+        // A `zoo.cfg` has the address of its peer port.
+        if port == PEER_PORT && address.is_none() && setting("zookeeper-config").is_some() {
+            continue;
+        }
+        let has_tls = certs_dir.is_some()
+            || setting(&format!("{prefix}cert-file")).is_some()
+            || setting(&format!("{prefix}auto-tls")).is_some_and(|it| boolean(&it) == Some(true));
+        let default = (if has_tls { "https" } else { "http" }, port);
+        let given = setting(listen).unwrap_or_default();
+        let given = Vec::from_iter(given.split(',').map(str::trim));
+        // Prefer a listener that other machines can reach.
+        let mut reachable = given.iter().filter(|url| !is_loopback(url)).chain(&given);
+        let (scheme, port) = reachable.find_map(|url| scheme_and_port(url)).unwrap_or(default);
+        let (own, listeners) = endpoints(host, port, listen == "listen-client-urls")?;
+        let urls = Vec::from_iter(listeners.iter().map(|it| format!("{scheme}://{it}")));
+        values.insert(listen, urls.join(","));
+        if address.is_some() {
+            values.insert(advertise, format!("{scheme}://{own}"));
+        }
+    }
+    Ok(values)
+}
+
+/// `None` for a Unix socket.
+fn scheme_and_port(url: &str) -> Option<(&str, u16)> {
+    let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http"))?;
+    let port = rest.trim_end_matches('/').rsplit_once(':')?.1.parse().ok()?;
+    Some((scheme, port))
+}
+
+/// The `HOST:PORT` to advertise, and those to listen on.
+fn endpoints(host: &str, port: u16, is_for_clients: bool) -> Result<(String, Vec<String>), String> {
+    let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) if !ip.is_unspecified() => {
+            let own = SocketAddr::new(ip, port).to_string();
+            // Commands on this machine connect to loopback by default.
+            let loopback =
+                (is_for_clients && !ip.is_loopback()).then(|| format!("127.0.0.1:{port}"));
+            Ok((own.clone(), [own].into_iter().chain(loopback).collect()))
+        }
+        Err(_) if host == "localhost" => {
+            Ok((format!("{host}:{port}"), vec![format!("{host}:{port}")]))
+        }
+        // The address behind a name may change, or may not exist yet.
+        Err(_) if is_name => Ok((format!("{host}:{port}"), vec![format!("0.0.0.0:{port}")])),
+        _ => Err(format!(
+            "--address is {host:?}; expected the IP address or DNS name at which others reach this member, without a port\n  \
+             try: --listen-client-urls and --listen-peer-urls for other ports"
+        )),
+    }
+}
+
+fn add_certificates(
+    values: &mut Values,
+    dir: &Path,
+    setting: Lookup<'_>,
+    is_offline: bool,
+) -> Result<(), String> {
+    let stored_name = || data_dir::name_in(setting("data-dir")?.as_ref());
+    let name = setting("name")
+        .or_else(stored_name)
+        .ok_or("--certs-dir needs --name, which selects NAME.crt and NAME.key")?;
+    for (file, flags) in [
+        (format!("{name}.crt"), ["cert-file", "peer-cert-file"]),
+        (format!("{name}.key"), ["key-file", "peer-key-file"]),
+        ("ca.crt".into(), ["trusted-ca-file", "peer-trusted-ca-file"]),
+        // It is required, because a list that appeared later would not be loaded.
+        ("crl.pem".into(), ["client-crl-file", "peer-crl-file"]),
+    ] {
+        let path = dir.join(&file);
+        let is_used = !is_offline && flags.iter().any(|flag| setting(flag).is_none());
+        if is_used && path.try_exists().is_ok_and(|exists| !exists) {
+            return Err(format!(
+                "--certs-dir: {} does not exist\n  try: copy ca.crt, crl.pem, {name}.crt and {name}.key there. \
+                 `trimaran certs init` and `trimaran certs node {name} HOST` create them",
+                path.display()
+            ));
+        }
+        values.extend(flags.map(|flag| (flag, path.display().to_string())));
+    }
+    values.insert("client-cert-auth", "true".into());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::endpoints;
+
+    #[test]
+    fn an_address_is_bound_if_it_is_an_ip_and_advertised_in_any_case() {
+        let text = |host| {
+            endpoints(host, 2379, true).map(|(own, listen)| format!("{own} {}", listen.join(",")))
+        };
+        assert_eq!(text("10.0.0.1").unwrap(), "10.0.0.1:2379 10.0.0.1:2379,127.0.0.1:2379");
+        assert_eq!(text("::1").unwrap(), "[::1]:2379 [::1]:2379");
+        assert_eq!(text("n1.example").unwrap(), "n1.example:2379 0.0.0.0:2379");
+        for bad in ["0.0.0.0", "10.0.0.1:2379", "https://n1"] {
+            assert!(text(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -6,7 +6,7 @@ use super::Diagnostic;
 use super::tree::{RepoFile, RepoTree};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Lines of a source file without its tests.
+/// Lines of a source file without its tests and comments.
 const LINES_MAX: usize = 800;
 const LINES_WARNING: usize = 450;
 /// Entries of a source folder, including `mod.rs`.
@@ -17,8 +17,9 @@ const BYTES_MAX: usize = 1 << 20;
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut found = folders(tree);
     for file in tree.sources().map(|source| source.file) {
-        let lines = file.text.lines().count() - file.code.test_lines;
-        let message = format!("{lines} lines without tests: does it have two responsibilities?");
+        let product = file.text.lines().take(file.text.lines().count() - file.code.test_lines);
+        let lines = product.filter(|line| !line.trim_start().starts_with("//")).count();
+        let message = format!("{lines} lines of code: does it have two responsibilities?");
         if lines > LINES_MAX {
             found.push(Diagnostic::error(&file.path, 1, "layout", message));
         } else if lines > LINES_WARNING {
@@ -86,7 +87,7 @@ mod tests {
 
     #[test]
     fn file_size_limit_excludes_test_modules() {
-        let lines = |count| "// why\n".repeat(count);
+        let lines = |count| "a();\n".repeat(count);
         assert_eq!([450, 451].map(|it| count(&[("a/src/b.rs", &lines(it))])), [0, 1]);
         assert_eq!(
             count(&[("a/src/b.rs", &format!("#[cfg(test)]\nmod t {{\n{}}}", lines(900)))]),

@@ -1,6 +1,6 @@
 //! Defines the arguments of `member` and `ctl member`.
 
-use super::Ignored;
+use super::maintenance::Ignored;
 use clap::{Args, Subcommand};
 
 /// `member`.

@@ -1,7 +1,8 @@
 //! Defines the arguments of `recover`, which has every command that gets data back.
 
-use super::snapshot::revision_bump;
-use super::{ConsentArgs, IdentityArgs, RestoreArgs, RevertArgs};
+use super::keyspace::ConsentArgs;
+use super::kv::RevertArgs;
+use super::snapshot::{IdentityArgs, RestoreArgs, revision_bump};
 use clap::{Args, Subcommand, value_parser};
 use flags::{KeyArgs, duration};
 use offline::RevisionBump;

@@ -133,7 +133,8 @@ fn the_short_help_fits_on_a_screen() {
     assert_eq!(parse::<ServerArgs>(&["-h"]).unwrap_err().words(), SHORT_SERVER_HELP.trim_end());
     assert!(SHORT_SERVER_HELP.lines().count() <= 40);
     let all = parse::<ServerArgs>(&["--help"]).unwrap_err().words();
-    for flag in SHORT_SERVER_HELP.split_whitespace().filter(|it| it.starts_with("--")) {
+    let (options, _examples) = SHORT_SERVER_HELP.split_once("Examples:").unwrap();
+    for flag in options.split_whitespace().filter(|it| it.starts_with("--")) {
         assert!(all.contains(&format!(" {flag}")), "{flag} is not a flag of the server");
     }
 }

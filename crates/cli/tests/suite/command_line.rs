@@ -108,6 +108,7 @@ fn a_secure_cluster_needs_six_flags_and_every_mode_has_one_way_back() {
     site.call("snapshot save backup.snap").ok();
     members.push(site.start(1, "data", &site.initial_cluster()));
     site.wait_for_member("n1", ["voter", "up", "maintenance"]);
+    assert!(site.call("status --wait").ok().contains("trimaran member activate n1"));
     site.call("member maintenance n1 --drain").ok();
     assert!(site.call("member list").ok().contains(" drained "));
     assert!(site.call("member maintenance n1").err.contains("already drained"));

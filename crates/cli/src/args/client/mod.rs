@@ -83,7 +83,7 @@ impl ClientArgs {
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Client options")]
 pub(crate) struct TlsArgs {
-    /// Directory with ca.crt, USER.crt and USER.key, in place of the next three; USER is that of --user, or root
+    /// Directory with ca.crt, USER.crt and USER.key, in place of the next three; USER is that of --user, or root. `trimaran certs client USER` creates the last two
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) certs_dir: Option<PathBuf>,
     /// CA certificates that verify servers [default: the system's]

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use flags::env::{Environment, resolve_option, variable};
 use flags::{duration, value};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 /// The server has options of these names too, and their `TRIMARAN_…` variables are its own.
@@ -58,6 +59,23 @@ impl ClientOptions {
                 false => resolve_option(flag.as_deref(), name, "ETCDCTL_", environment),
             };
             values.insert(name, value.unwrap_or_else(|| default.to_owned()));
+        }
+        // A server reads this variable too, and its directory need not have a client certificate.
+        if let Some(dir) =
+            environment.get("TRIMARAN_CERTS_DIR").filter(|_| args.tls.certs_dir.is_none())
+        {
+            let files = [
+                ("cacert", "ca.crt".into()),
+                ("cert", format!("{user}.crt")),
+                ("key", format!("{user}.key")),
+            ];
+            for (name, file) in files {
+                let path = Path::new(&dir).join(file);
+                let value = values.entry(name).or_default();
+                if value.is_empty() && (name == "cacert" || path.exists()) {
+                    *value = path.display().to_string();
+                }
+            }
         }
         // These two replace another option, whose flag must still override their variables.
         if !args.endpoints.is_empty() && args.discovery_srv.is_none() {

@@ -2,7 +2,7 @@
 
 use crate::args::ConsentArgs;
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
-use crate::command::snapshot::failure;
+use crate::command::snapshot::fault::failure;
 use crate::failure::Failure;
 use crate::output::{note, write};
 use base::limits::UNKNOWN_LOCK_LIFETIME_MS;

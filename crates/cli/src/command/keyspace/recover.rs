@@ -9,7 +9,7 @@ use super::unknown;
 use crate::args::RecoverShardsArgs;
 use crate::command::cluster::member::is_called;
 use crate::command::context::ClientContext;
-use crate::command::snapshot::failure;
+use crate::command::snapshot::fault::failure;
 use crate::failure::Failure;
 use crate::output::note;
 use client::own::rebuild_plan::Kind;

@@ -7,7 +7,7 @@ use super::rebuild::{
 use crate::args::{IdentityArgs, LossArgs, RecoverKeyspaceArgs};
 use crate::command::consul::policy::allows_by_default;
 use crate::command::context::ClientContext;
-use crate::command::snapshot::{failure, restore::progress};
+use crate::command::snapshot::{fault::failure, restore::progress};
 use crate::failure::Failure;
 use client::own::exposure::Level;
 use client::own::rebuild::Stage;

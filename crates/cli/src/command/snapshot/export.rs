@@ -1,6 +1,6 @@
 //! `export`: writes the files from which a ZooKeeper starts.
 
-use super::failure;
+use super::fault::failure;
 use crate::args::{ExportArgs, RestoreArgs};
 use crate::failure::Failure;
 use crate::output::{note, write};

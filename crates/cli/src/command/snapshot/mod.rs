@@ -1,6 +1,7 @@
 //! `snapshot` and `recover cluster`: create, inspect and restore backups, and migrate data.
 
 mod export;
+pub(super) mod fault;
 mod member_commands;
 mod output;
 pub(super) mod restore;
@@ -17,8 +18,9 @@ use crate::output::{note, write};
 use crate::print::{self, Format, Lines};
 use client::own::ConfirmBackupRequest;
 use client::wire::MemberListRequest;
+use fault::{failure, shard_names};
 use flags::Program;
-use offline::backup::{self, BackupFault, ShardOf};
+use offline::backup;
 use restore::Purpose;
 use std::io::{IsTerminal, stdout};
 use std::path::Path;
@@ -152,26 +154,4 @@ fn status(args: &FileArgs, format: Format) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::interrupted(format!("the backup lacks {}", shard_names(&backup.missing))))
-}
-
-/// Every shard by name: `shards 3, 17 of orders; shard 0 of users`.
-fn shard_names(shards: &[ShardOf]) -> String {
-    let of_keyspace = |shards: &[ShardOf]| {
-        let numbers: Vec<String> = shards.iter().map(|it| it.number.to_string()).collect();
-        let plural = if shards.len() > 1 { "s" } else { "" };
-        Some(format!("shard{plural} {} of {}", numbers.join(", "), shards.first()?.keyspace))
-    };
-    let keyspaces = shards.chunk_by(|a, b| a.keyspace == b.keyspace);
-    keyspaces.filter_map(of_keyspace).collect::<Vec<_>>().join("; ")
-}
-
-pub(super) fn failure(fault: BackupFault) -> Failure {
-    Failure::error(match fault {
-        BackupFault::Incomplete(missing) => format!(
-            "the backup lacks {}; nothing was restored\n  try: a complete backup, --keyspace NAME, or \
-             --allow-missing-shards to start these shards empty",
-            shard_names(&missing)
-        ),
-        fault => fault.to_string(),
-    })
 }

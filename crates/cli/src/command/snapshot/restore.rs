@@ -1,7 +1,8 @@
 //! `recover cluster` and `import`: create a member's data directory from a backup or another store's data.
 
+use super::fault::{failure, shard_names};
+use super::member_commands;
 use super::save::PROGRESS_INTERVAL;
-use super::{failure, member_commands, shard_names};
 use crate::args::RestoreArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;

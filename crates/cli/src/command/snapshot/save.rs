@@ -105,7 +105,7 @@ impl Saved {
         let Self { partial, missing, last_error, .. } = self;
         let mut lines = Vec::new();
         if !missing.is_empty() {
-            let names = super::shard_names(missing);
+            let names = super::fault::shard_names(missing);
             lines.push(format!(
                 "the backup lacks {names}: no member provided a copy ({last_error})"
             ));
@@ -248,7 +248,7 @@ impl<'a> Saving<'a> {
         self.partial_list = partial.map(|head| head.revision.0);
         let (mut shards, is_protected) = match directory {
             Some(_) => backup::shards(self.path, std::mem::take(&mut self.directory))
-                .map_err(super::failure)?,
+                .map_err(super::fault::failure)?,
             // The server is not Trimaran, and has sent its own format.
             None => (Vec::new(), false),
         };
@@ -265,7 +265,7 @@ impl<'a> Saving<'a> {
             self.shard(shard).await?;
         }
         if only.is_some() && self.saved.missing.len() == shards.len() {
-            let names = super::shard_names(&shards);
+            let names = super::fault::shard_names(&shards);
             let why = &self.saved.last_error;
             return Err(Failure::error(format!(
                 "nothing was saved: no member provided {names} ({why})\n  try: trimaran status"

@@ -3,7 +3,8 @@
 //! Only a complete, verified backup gets a name like `backup-20261227T010203Z.snap`. While shards have no quorum, the other
 //! keyspaces are still saved, as `incomplete-20261227T010203Z.snap`. Those files never take the place of a complete one.
 
-use super::{confirm, failure, save, warn_if_plain};
+use super::fault::failure;
+use super::{confirm, save, warn_if_plain};
 use crate::args::{FileFormat, ScheduleArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;

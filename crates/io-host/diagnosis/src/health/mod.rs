@@ -280,7 +280,10 @@ fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<Str
     let access_hint = nodes.iter().find_map(NodeHealth::access_hint);
     let has_damaged_log = nodes.iter().any(|it| it.reports(MemberCondition::LogDamaged));
     Some(match (state, silent.as_slice()) {
-        (HealthState::Healthy, _) => return None,
+        (HealthState::Healthy, _) => {
+            let node = nodes.iter().find(|it| it.member.is_offline)?;
+            format!("trimaran member activate {}, when its maintenance is done", node.argument())
+        }
         (HealthState::Unknown | HealthState::Degraded, []) if access_hint.is_some() => {
             return access_hint;
         }

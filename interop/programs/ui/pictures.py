@@ -157,7 +157,7 @@ def cluster_views(tab: Tab, album: Album) -> None:
     kill_leader(tab)
     album.add("cluster-degraded")
     tab.go("overview")
-    tab.sees("unreachable")
+    tab.sees("is down")
     album.add("overview")
     tab.go("failovers")
     tab.page.locator("summary", has_text="metadata").first.click()

@@ -157,12 +157,14 @@ pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
 
 /// The part of a key that is hashed, such as `whole key` or `up to /`.
 pub(crate) fn partition(partition: Option<&Partition>) -> String {
-    let Some(Partition { delimiter, depth: 1.., .. }) = partition else {
+    let Some(Partition { delimiter, depth: depth @ 1.., skips_leading_delimiter }) = partition
+    else {
         return "whole key".into();
     };
     let sign = u8::try_from(*delimiter).unwrap_or_default().escape_ascii();
-    match partition.map_or(1, |it| it.depth) {
-        1 => format!("up to {sign}"),
-        depth => format!("up to {sign} (occurrence {depth})"),
+    let rule = if *skips_leading_delimiter { "" } else { ", even if leading" };
+    match depth {
+        1 => format!("up to {sign}{rule}"),
+        depth => format!("up to {sign} (occurrence {depth}){rule}"),
     }
 }

@@ -158,7 +158,7 @@ fn restoring_keyspaces_does_not_put_revisions_ahead_of_the_clock() {
             .as_u64()
             .unwrap();
         assert!(
-            highest < revision && revision < offline::safe_bump().amount(0),
+            highest < revision && revision < offline::safe_bump().amount(0).unwrap(),
             "{revision} after {highest}"
         );
         highest = revision;

@@ -124,6 +124,10 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         assert_both_refuse(&dir, &format!("etcd {NODE} {flags}"), cause);
         assert!(!dir.join("data").exists(), "{flags}: the start has left a directory");
     }
+    assert_other_programs_refuse(&dir);
+}
+
+fn assert_other_programs_refuse(dir: &Path) {
     for [line, cause] in [
         ["etcd grpc-proxy start", "trimaran proxy"],
         ["java org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg", "version-2"],
@@ -144,7 +148,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         ["trimaran proxy --endpoints 127.0.0.1:23790", "the proxy itself"],
         ["trimaran proxy --log-level loud", "--log-level"],
     ] {
-        assert_both_refuse(&dir, line, cause);
+        assert_both_refuse(dir, line, cause);
     }
 }
 

@@ -28,16 +28,33 @@ impl RevisionBump {
         !matches!(self, Self::By(0))
     }
 
-    /// How much to add to `revision`.
+    /// Returns the amount to add to `revision`.
     ///
-    /// A revision may be past the target already, after an import or a large manual bump. The target is then added in full, which
-    /// still grows with the clock.
-    pub const fn amount(self, revision: u64) -> u64 {
+    /// # Errors
+    ///
+    /// Fails if `revision` has already reached the target. The clock then says nothing about the
+    /// revisions that clients have seen, so only the operator can choose a safe value.
+    pub const fn amount(self, revision: u64) -> Result<u64, TargetTooLow> {
         match self {
-            Self::To(target) if revision < target => target - revision,
-            Self::By(amount) | Self::To(amount) => amount,
+            Self::By(amount) => Ok(amount),
+            Self::To(target) if revision < target => Ok(target - revision),
+            Self::To(target) => Err(TargetTooLow { revision, target }),
         }
     }
+}
+
+/// The data is already at or above the target of [`RevisionBump::To`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "cannot continue at revision {target}, because the data is already at revision {revision}\n  \
+     try: check this machine's clock, or pass --bump-revision to:NUMBER with a number above every \
+     revision that clients have seen"
+)]
+pub struct TargetTooLow {
+    /// The revision of the data.
+    pub revision: u64,
+    /// The revision at which it was supposed to continue.
+    pub target: u64,
 }
 
 /// The syntax of `--bump-revision`.
@@ -53,12 +70,15 @@ impl fmt::Display for RevisionBump {
 #[cfg(test)]
 mod tests {
     use super::RevisionBump::To;
+    use super::TargetTooLow;
 
+    /// A backup that was slightly ahead of the clock used to continue at twice the clock, so the
+    /// next restore of the same backup went backwards.
     #[test]
-    fn a_later_clock_gives_a_higher_revision_whatever_the_backup_has() {
-        for revision in [1, 999, 5_000] {
-            let [first, second] = [1_000, 2_000].map(|clock| revision + To(clock).amount(revision));
-            assert!(revision < first && 1_000 <= first && first < second, "{revision}");
+    fn a_target_is_either_reached_exactly_or_rejected() {
+        assert_eq!([1, 999].map(|revision| To(1_000).amount(revision)), [Ok(999), Ok(1)]);
+        for revision in [1_000, 1_500, 5_000] {
+            assert_eq!(To(1_000).amount(revision), Err(TargetTooLow { revision, target: 1_000 }));
         }
     }
 }

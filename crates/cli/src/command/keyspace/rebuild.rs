@@ -266,12 +266,11 @@ fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> 
             && it.shards.len() == wanted.shards as usize
             && (has.delimiter, has.depth) == (wants.delimiter, wants.depth)
     };
-    // Its members are removed already, and the default margin follows the clock.
+    // Its members are removed already.
     let is_same = |it: &RebuildPlan| {
         *it == RebuildPlan {
             removed: it.removed.clone(),
             non_voting: it.non_voting.clone(),
-            margin: if order.plan.margin > 0 { it.margin.max(1) } else { 0 },
             ..order.plan.clone()
         }
     };

@@ -13,7 +13,7 @@ use crate::command::snapshot::fault::failure;
 use crate::failure::Failure;
 use crate::output::note;
 use client::own::rebuild_plan::Kind;
-use client::own::{Held, Keyspace, LostShard, Shard};
+use client::own::{Held, Keyspace, LostShard, RebuildPlan, Shard};
 use client::wire::{Member, MemberListRequest};
 use diagnosis::cluster_status::{ClusterStatus, Liveness};
 use diagnosis::plan::recovery::{
@@ -66,15 +66,7 @@ pub(in crate::command) async fn run(
             "nothing was changed: a majority of the holders of each shard of {name} answers\n  try: trimaran status"
         )));
     }
-    let mut missing: BTreeSet<u64> =
-        lost.iter().flat_map(|it| it.missing.iter().copied()).collect();
-    let mut plan = plan_of(Kind::Recover, first_group(old), &args.loss);
-    plan.lost = lost.iter().map(|it| it.plan).collect();
-    let under_repair = members_under_repair(status, &plan.lost);
-    missing
-        .retain(|id| !under_repair.contains(id) && plan.lost.iter().all(|it| it.survivor != *id));
-    plan.non_voting = under_repair.into_iter().collect();
-    plan.removed = missing.iter().copied().collect();
+    let (mut plan, missing) = plan_recovery(args, status, old, &lost);
     let numbers: Vec<usize> =
         lost.iter().filter(|it| it.plan.uploaded).map(|it| it.number).collect();
     let upload = saved.filter(|_| !numbers.is_empty()).map(|it| {
@@ -114,6 +106,25 @@ pub(in crate::command) async fn run(
     let outcome = carry_out(order, status, context).await;
     report_removal(&missing, status, context).await;
     outcome
+}
+
+/// Returns the plan, and the IDs of the members that it removes.
+fn plan_recovery(
+    args: &RecoverShardsArgs,
+    status: &ClusterStatus,
+    old: &Keyspace,
+    lost: &[LostShardSource],
+) -> (RebuildPlan, BTreeSet<u64>) {
+    let mut missing: BTreeSet<u64> =
+        lost.iter().flat_map(|it| it.missing.iter().copied()).collect();
+    let mut plan = plan_of(Kind::Recover, first_group(old), &args.loss);
+    plan.lost = lost.iter().map(|it| it.plan).collect();
+    let under_repair = members_under_repair(status, &plan.lost);
+    missing
+        .retain(|id| !under_repair.contains(id) && plan.lost.iter().all(|it| it.survivor != *id));
+    plan.non_voting = under_repair.into_iter().collect();
+    plan.removed = missing.iter().copied().collect();
+    (plan, missing)
 }
 
 /// The copy could be cancelled, after the missing holders have been removed.

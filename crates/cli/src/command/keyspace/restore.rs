@@ -190,6 +190,12 @@ pub(super) fn margin(
     old: Option<&Keyspace>,
     plan: &RebuildPlan,
 ) -> Result<u64, Failure> {
+    // The default follows the clock, but a rebuild that is resumed keeps the margin it began with.
+    let resumable = status.rebuild.as_ref().filter(|it| it.stage() < Stage::Switched);
+    let begun = resumable.and_then(|it| it.plan.as_ref()).map_or(0, |it| it.margin);
+    if loss.bump_revision.is_none() && begun > 0 {
+        return Ok(begun);
+    }
     // The cluster adds the margin to this too. Leaving it out would put the revision ahead of the clock.
     let earlier = status.rebuild.as_ref().map_or(0, |it| it.highest_revision);
     let shards = old.into_iter().flat_map(|it| status.shards_of(it));
@@ -197,10 +203,11 @@ pub(super) fn margin(
         .map(|it| it.revision.cast_unsigned())
         .fold(plan.backup_revision.max(earlier), u64::max);
     match loss.bump_revision.unwrap_or_else(offline::safe_bump).amount(highest) {
-        0 => Err(Failure::arguments(
+        Err(why) => Err(Failure::error(format!("nothing was changed: {why}"))),
+        Ok(0) => Err(Failure::arguments(
             "--bump-revision must be above 0 here, because clients may have seen later revisions",
         )),
-        margin => Ok(margin),
+        Ok(margin) => Ok(margin),
     }
 }
 

@@ -8,8 +8,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{note, write};
 use crate::{print, server as node};
-use config::ServerFile;
-use config::ZOOKEEPER_KEYSPACE;
+use config::{ServerConfig, ServerFile, ZOOKEEPER_KEYSPACE};
 use data_dir::has_node;
 use diagnosis::size::{counted, size};
 use offline::RevisionBump;
@@ -57,22 +56,7 @@ pub(in crate::command) fn run(
             "Nothing to import for {name}: it is no founder, and gets the tree from the others at its start\n"
         ));
     }
-    // A running node asks the others. All directories of an import must name the same members from the start.
-    if let Some(ServerFile { own, .. }) =
-        config.server_file.as_ref().filter(|it| it.lacks_own_address())
-    {
-        return Err(Failure::arguments(format!(
-            "server.{} does not say at which address the other servers reach this one\n  \
-             try: --initial-advertise-peer-urls {}, with the HOST that their files have",
-            own.number,
-            own.peer_url.replace("0.0.0.0", "HOST").replace("[::]", "HOST")
-        )));
-    }
-    if let Some(directories) = &config.zookeeper.directories {
-        let checked =
-            data_dir::zookeeper::Directories::below(directories).check_volume(&config.data_dir);
-        checked.map_err(|why| Failure::error(why.to_string()))?;
-    }
+    check_zookeeper_settings(&config)?;
     let (path, log_dir) = match (args.words.as_slice(), &config.zookeeper.directories) {
         ([path], _) => (Path::new(path), None),
         ([], Some([data, logs])) if purpose == Purpose::Import => {
@@ -108,17 +92,41 @@ pub(in crate::command) fn run(
         identity: args.decryption.identity.as_deref(),
     };
     let restored = backup::restore(path, selection, &config, &mut progress()).map_err(failure)?;
+    print_summary(&restored, &config)?;
+    advise(&restored, config.initial_cluster.len(), bump, path);
+    Ok(())
+}
+
+/// Rejects a `zoo.cfg` from which the data directory cannot be created safely.
+fn check_zookeeper_settings(config: &ServerConfig) -> Result<(), Failure> {
+    // A running node asks the others. All directories of an import must name the same members from the start.
+    if let Some(ServerFile { own, .. }) =
+        config.server_file.as_ref().filter(|it| it.lacks_own_address())
+    {
+        return Err(Failure::arguments(format!(
+            "server.{} does not say at which address the other servers reach this one\n  \
+             try: --initial-advertise-peer-urls {}, with the HOST that their files have",
+            own.number,
+            own.peer_url.replace("0.0.0.0", "HOST").replace("[::]", "HOST")
+        )));
+    }
+    if let Some(directories) = &config.zookeeper.directories {
+        let checked =
+            data_dir::zookeeper::Directories::below(directories).check_volume(&config.data_dir);
+        checked.map_err(|why| Failure::error(why.to_string()))?;
+    }
+    Ok(())
+}
+
+fn print_summary(restored: &Restored, config: &ServerConfig) -> Result<(), Failure> {
     let contents = print::restored(&restored.backup.parts);
     let directory = config.data_dir.display();
     let name = &config.name;
     let cluster = restored.cluster;
-    let count = config.initial_cluster.len();
-    let members = counted(count, "member");
+    let members = counted(config.initial_cluster.len(), "member");
     write(format!(
         "Restored {contents} to {directory}, for member {name} of the new cluster {cluster}, which has {members}\n"
-    ))?;
-    advise(&restored, count, bump, path);
-    Ok(())
+    ))
 }
 
 /// Says what the operator must know before the start of a cluster of `count` members.

@@ -35,7 +35,7 @@ pub(super) fn expand(setting: Lookup<'_>, is_offline: bool) -> Result<Values, St
         ("peer-", "listen-peer-urls", "initial-advertise-peer-urls", PEER_PORT),
     ] {
         // A `zoo.cfg` has the address of its peer port.
-        if port == PEER_PORT && address.is_none() && setting("zookeeper-config").is_some() {
+        if port == PEER_PORT && setting("zookeeper-config").is_some() {
             continue;
         }
         let has_tls = certs_dir.is_some()

@@ -1,5 +1,6 @@
 //! Errors from creating a data directory from a backup.
 
+use crate::bump::TargetTooLow;
 use alloc::string::String;
 use base::{ClusterId, GroupId, KeyspaceId};
 use journal::disk::DiskError;
@@ -21,6 +22,9 @@ pub enum ImportError {
          another --initial-cluster-token"
     )]
     SameCluster(ClusterId),
+    /// The revision cannot be raised as requested.
+    #[error("{0}")]
+    Bump(#[from] TargetTooLow),
     /// The data directory is not empty.
     #[error("the data directory is not empty")]
     NotEmpty,

@@ -268,7 +268,7 @@ impl Importer {
         self.had_users |= state.fence() > 0 && !self.states.contains(&GroupId::METADATA);
         state.leave_cluster();
         if self.options.bump.raises() {
-            state.raise(self.options.bump.amount(state.revision().0));
+            state.raise(self.options.bump.amount(state.revision().0)?);
         }
         self.hashes.insert(contents.group, state.hash());
         // The frozen state frees its keys as it encodes them.

@@ -106,7 +106,7 @@ fn new_state(
     if skipped_writes > 0 && !options.drops_lost_values {
         return Err(RescueError::LostValue { node: copy.node().into() });
     }
-    state.raise(options.bump.amount(state.revision().0));
+    state.raise(options.bump.amount(state.revision().0).map_err(ImportError::Bump)?);
     let keys = if options.drops_lost_values { copy.drop_lost_values(state) } else { Vec::new() };
     if skipped_writes > 0 || !keys.is_empty() {
         let keyspace = metadata.keyspaces().of_shard(group).map_or("default", |it| &it.name).into();

@@ -93,7 +93,7 @@ mod tests {
             count(&[("a/src/b.rs", &format!("#[cfg(test)]\nmod t {{\n{}}}", lines(900)))]),
             0
         );
-        assert_eq!(count(&[("run.log", &lines(200_000))]), 1);
+        assert_eq!(count(&[("run.log", &lines(300_000))]), 1);
     }
 
     #[test]

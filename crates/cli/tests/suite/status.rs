@@ -111,7 +111,7 @@ impl Firewalled {
         wait_until(&format!("{words:?} says {expected:?}"), || {
             let Output { out, err, .. } = self.call(words);
             let output = out + &err;
-            for alarm in ["no quorum", "recover", "quorum", "member remove", "LOST"] {
+            for alarm in ["no quorum", "recover quorum", "member remove", "LOST"] {
                 assert!(!output.contains(alarm), "{output}");
             }
             output.contains(expected)

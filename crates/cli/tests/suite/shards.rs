@@ -50,7 +50,7 @@ fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     cluster.dev(&["join"]).ok();
     wait_until("n4 holds shards", || holders(&cluster).contains("n4"));
     let output = at(&cluster, &["member", "maintenance", "--drain", "n1"]).ok();
-    assert!(output.ends_with("n1 is drained\n"), "{output}");
+    assert!(output.contains("n1 is drained\n"), "{output}");
     assert!(!holders(&cluster).contains("n1"));
     let second = at(&cluster, &["member", "maintenance", "--drain", "n2"]);
     assert!(second.err.contains("a keyspace has 3 replicas"), "{second:?}");

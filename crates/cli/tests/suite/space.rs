@@ -341,8 +341,8 @@ fn a_member_with_a_full_disk_gets_no_new_shards_and_hands_over_its_vote() {
 fn the_restore_of_a_skewed_keyspace_needs_room_for_its_largest_shard() {
     let disks = SmallDisks::up("space-skewed", 3, 200, &[]);
     // All keys have the same partition key.
-    disks.cli("keyspace create o --shards 3 --replicas 1 --partition k").ok();
-    assert!(disks.put("o", 0..200));
+    disks.cli("keyspace create o --shards 3 --replicas 1 --partition 1").ok();
+    assert!(disks.put("o", 1000..1200));
     let backup = disks.cluster.dir.join("backup");
     let save = format!("--keyspace o snapshot save {}", text(&backup));
     SmallDisks::cli_at(&disks.endpoints[0], &save).ok();

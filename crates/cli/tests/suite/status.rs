@@ -27,7 +27,7 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
     let leader = cluster.leader().name;
     let row = output.lines().find(|line| line.starts_with(&leader)).expect("it has a line");
     let row: Vec<&str> = row.split_whitespace().collect();
-    assert_eq!(row[2..5], ["leader", "1", "1"], "it leads `default`: {output}");
+    assert_eq!(row[2..7], ["voter", "up", "active", "1", "1"], "it leads `default`: {output}");
     let others: Vec<_> = cluster.ps().into_iter().filter(|node| node.name != leader).collect();
 
     cluster.dev(&["kill", &others[0].name]).ok();

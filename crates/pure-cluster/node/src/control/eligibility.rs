@@ -1,15 +1,30 @@
-//! Decides whether this node may vote. A node that lost its disk has forgotten its votes and must not vote again.
+//! Decides whether a node with an empty disk may vote.
 //!
-//! An empty disk looks the same at the first start of a cluster and after a loss. So a node with a new disk starts as
-//! non-voting: it follows the log but counts for no quorum. It asks its peers whether they know an earlier
-//! incarnation of it. Every node commits its incarnation to the metadata, so a majority has it. If a peer knows one, the
-//! node never votes under this id, and has itself replaced ([`super::replacement`]).
+//! Consensus protocols assume that a node never forgets its votes. A node that loses its disk
+//! breaks this assumption, and could vote twice in the same term. Unfortunately, an empty disk
+//! looks the same after data loss as it does when a cluster is first bootstrapped.
 //!
-//! Peers that know none may have lost their disks too. So the node votes only once the metadata names its incarnation,
-//! or, to found the cluster, once *all* other initial members know none.
+//! To tell the two apart, each disk has an *incarnation* that identifies it, and every node commits
+//! its incarnation to the metadata group. A majority therefore knows about every disk that has been
+//! in use. A node with a new disk starts out non-voting, which means that it replicates the log but
+//! does not count toward any quorum. It then queries its peers for an earlier incarnation:
 //!
-//! Limitation: a disk loss goes undetected if it happens before the incarnation is committed, in the first moments of
-//! a new cluster.
+//! ```text
+//!   Asking --no earlier incarnation--> Proven --result is durable--> Voter
+//!      |
+//!      +----an earlier incarnation---> Lost
+//! ```
+//!
+//! A node in the `Lost` state never votes under its current ID again. It requests a new ID instead
+//! ([`super::replacement`]).
+//!
+//! Negative responses are not enough on their own, because those peers may have lost their disks
+//! too. The node votes only after the metadata has recorded its incarnation. The exception is
+//! bootstrapping, when there is no metadata yet. In that case, *all* other initial members must
+//! confirm that they know of no earlier incarnation.
+//!
+//! Limitation: a disk loss goes undetected if it happens in the first moments of a new cluster,
+//! before the incarnation has been committed.
 
 use alloc::collections::BTreeSet;
 use base::{Incarnation, NodeId};
@@ -25,33 +40,34 @@ pub(crate) enum Eligibility {
     Asking {
         /// The current incarnation of its disk.
         incarnation: Incarnation,
-        /// The peers that know no earlier incarnation.
+        /// The peers that have confirmed that they know of no earlier incarnation.
         heard: BTreeSet<NodeId>,
     },
     /// The node is eligible, and that result is being persisted.
     Proven,
-    /// The node had an earlier incarnation.
+    /// The node had an earlier incarnation, so it has lost a disk.
     Lost,
 }
 
 impl Eligibility {
-    /// A node that is non-voting.
+    /// Returns the initial state for a node with a new disk.
     pub(crate) const fn non_voting(incarnation: Incarnation) -> Self {
         Self::Asking { incarnation, heard: BTreeSet::new() }
     }
 
-    /// Whether it is not known that the node may vote.
+    /// Returns true unless the node has been cleared to vote.
     pub(crate) fn is_non_voting(&self) -> bool {
         *self != Self::Voter
     }
 
-    /// Whether this peer is still to be asked.
+    /// Returns true if the node is still waiting for a response from this peer.
     pub(crate) fn awaits_answer_from(&self, peer: NodeId) -> bool {
         matches!(self, Self::Asking { heard, .. } if !heard.contains(&peer))
     }
 
-    /// Handles a peer's response, which has the queried incarnation and the one that the peer knows. Returns whether
-    /// this node has lost a disk.
+    /// Handles a peer's response. `asked` is the incarnation from the query, and `known` is the one
+    /// that the peer has on record. Returns true if the response shows that this node has lost a
+    /// disk.
     pub(crate) fn on_answer(
         &mut self,
         from: NodeId,
@@ -72,21 +88,23 @@ impl Eligibility {
         lost
     }
 
-    /// Whether the responses now rule out an earlier incarnation, given the `members` of the metadata group. False
-    /// while those are unknown.
+    /// Returns true if enough peers have responded to rule out an earlier incarnation. `members` is
+    /// the configuration of the metadata group, and the result is false as long as it is unknown.
     pub(crate) fn is_uncontested(&self, members: &Members) -> bool {
         let Self::Asking { heard, .. } = self else { return false };
         !members.voters().is_empty() && members.are_needed(|id| heard.contains(&id))
     }
 
-    /// Whether none of the initial members, of which this node is one, knows an earlier incarnation.
+    /// Returns true if this node may bootstrap the cluster: it is an initial member, and no other
+    /// initial member knows of an earlier incarnation.
     pub(crate) fn may_found(&self, me: NodeId, founders: &Voters) -> bool {
         let Self::Asking { heard, .. } = self else { return false };
         let is_unanimous = founders.ids().all(|id| id == me || heard.contains(&id));
         founders.contains(me) && base::mutant!(EmptyMembersFoundAgain, is_unanimous, true)
     }
 
-    /// Ends an uncontested query, given the incarnation in this node's metadata. Returns whether the node may vote.
+    /// Concludes an uncontested query by comparing against the incarnation that is `registered` in
+    /// the local metadata. Returns true if the node may vote.
     pub(crate) fn conclude(&mut self, registered: Option<Incarnation>) -> bool {
         if let Self::Asking { incarnation, .. } = *self {
             let is_own = registered.is_none_or(|it| it == incarnation);
@@ -96,7 +114,7 @@ impl Eligibility {
         *self == Self::Proven
     }
 
-    /// The eligibility is now durable.
+    /// Records that the node's eligibility has been persisted.
     pub(crate) fn on_written(&mut self) {
         base::invariant!(I244, *self == Self::Proven, "{self:?}");
         *self = Self::Voter;
@@ -117,7 +135,7 @@ mod tests {
     fn in_a_two_node_cluster_one_peer_response_proves_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         assert!(!eligibility.on_answer(NodeId(1), INCARNATION, None));
-        assert!(!eligibility.is_uncontested(&of(0)), "who votes is not known");
+        assert!(!eligibility.is_uncontested(&of(0)), "the voters are not known yet");
         assert!(eligibility.is_uncontested(&of(2)) && eligibility.conclude(None));
     }
 
@@ -142,8 +160,14 @@ mod tests {
             eligibility.is_uncontested(&of(3))
         };
         assert!(!answer(&mut eligibility, 1, INCARNATION, None));
-        assert!(!answer(&mut eligibility, 1, INCARNATION, None), "one voice counts once");
-        assert!(!answer(&mut eligibility, 2, Incarnation(4), None), "not about this life");
+        assert!(
+            !answer(&mut eligibility, 1, INCARNATION, None),
+            "a repeated response counts only once"
+        );
+        assert!(
+            !answer(&mut eligibility, 2, Incarnation(4), None),
+            "the response is for a different incarnation"
+        );
         assert!(
             eligibility != Eligibility::Voter
                 && eligibility.awaits_answer_from(NodeId(2))

@@ -1,19 +1,41 @@
-//! Exchanges heartbeats with the other nodes, and reacts to links that fail.
+//! Exchanges heartbeats with other nodes and reacts to link failures.
 //!
-//! A node monitors the replicas of its groups, so its heartbeats follow what it holds and not the size of the cluster.
-//! In the metadata group, which has all members, only the leader monitors everybody.
+//! # Who monitors whom
 //!
-//! A follower gives up its leader when their link closes, or when [`crate::peer::suspicion`] suspects the leader's node.
+//! A node monitors the nodes that it shares a group with, so its heartbeat traffic depends on the
+//! shards it holds rather than on the size of the cluster. The metadata group is a special case
+//! because it contains every member. Its leader monitors all members, while the other nodes monitor
+//! only the voters or the leader.
 //!
-//! An open connection loses nothing, however late it delivers. So messages are sent again only after a connection
-//! was replaced, never because time has passed (docs/decisions/0034-late-is-not-lost.md).
+//! # How a failure is handled
+//!
+//! Cheap reactions happen quickly, and expensive ones wait for more evidence:
+//!
+//! | evidence | reaction |
+//! |---|---|
+//! | the peer's connections close | Its followers give up on it as their leader immediately. |
+//! | the peer exceeds its learned timeout ([`crate::peer::suspicion`]) | Its voting followers give up on it as their leader. |
+//! | no heartbeat for half an election timeout | The peer counts as unreachable. Quiescent groups that include it wake up, and it is redialled ([`crate::peer::redial`]). |
+//! | no heartbeat for three election timeouts | The metadata leader marks the member as unresponsive, which clients can see. |
+//! | no heartbeat for `replace_after` | The planner declares the member dead, and moves its vote and shards elsewhere. |
+//!
+//! A single broken link must not get a member declared dead. So when the metadata leader cannot
+//! reach a member, it has the other voters probe it too, and the last two steps are taken only if
+//! none of them can reach it.
+//!
+//! # Retransmission
+//!
+//! An open connection may deliver late, but it never loses data. Messages are therefore
+//! retransmitted only when a connection is replaced, never on a timer
+//! (docs/decisions/0034-late-is-not-lost.md). Either direction can be affected:
 //!
 //! ```text
 //!   this node --request--> peer     the driver reports the replacement (`Event::Lost`)
 //!   this node <--response-- peer    the peer reports it (`PeerMessage::Lost`)
 //! ```
 //!
-//! In both cases the request is sent again under its old id, so a late response to the first copy still counts.
+//! In both cases the request is resent with its original ID, so a late response to the first copy
+//! is still accepted.
 
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
@@ -34,13 +56,15 @@ use consensus::contract::{Input, Timing};
 use consensus::coordinator::lately;
 use core::time::Duration;
 
-/// A lagging follower that is silent for longer counts as unreachable.
+/// How long a lagging follower can go without a heartbeat before it counts as unreachable instead.
 const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// The metadata leader asks the other voters about silent members once in so many ticks.
+/// The interval, in ticks, at which the metadata leader probes unresponsive members through the
+/// other voters.
 const PROBE_TICKS: u32 = 4;
 
-/// Keeps [`Network::links`] current, suspects silent peers, and has silent connections replaced.
+/// Keeps [`Network::links`] up to date, suspects unresponsive peers, and triggers the replacement
+/// of dead connections.
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     pub(crate) redial: Redial,
@@ -54,9 +78,11 @@ impl FailureDetector {
         Self { redial, suspicions: Suspicions::new(timing), ticks: 0 }
     }
 
-    /// Runs once per heartbeat interval.
+    /// Renews monitors, sends heartbeats and checks for failed peers. Runs once per heartbeat
+    /// interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        // Quiescent groups keep their members, so it is enough to look at them before their monitors expire.
+        // The membership of a quiescent group does not change, so its monitors only need to be
+        // renewed often enough not to expire.
         monitor_peers(host, now, self.ticks.is_multiple_of(MONITOR_TICKS / 5));
         if self.ticks.is_multiple_of(PROBE_TICKS) {
             probe_indirectly(&host.groups, &mut host.net, now);
@@ -83,7 +109,8 @@ impl FailureDetector {
         }
     }
 
-    /// Runs at every timeout of the lane, before the tick if one is due.
+    /// Checks for local pauses and expired failure timeouts. Runs on every lane timeout, before the
+    /// tick if one is due.
     pub(crate) fn on_timeout(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         self.suspicions.check_own_pause(now, host.net.links.deadline());
         let leads_others =
@@ -96,8 +123,8 @@ impl FailureDetector {
         }
     }
 
-    /// Treats a leader that is suspected like one whose connection has closed. Only voters do: the others could not
-    /// replace it.
+    /// Treats a suspected leader as if its connection had closed. Only voters do this, since other
+    /// replicas cannot elect a new leader.
     fn suspect_silent_peers(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         for (peer, silent_for) in self.suspicions.take_suspects(now) {
             out.push(Action::Note(Note::Suspected { peer, silent_for }));
@@ -113,7 +140,7 @@ impl FailureDetector {
         }
     }
 
-    /// A frame of any kind shows that its sender is alive.
+    /// Records that a peer is alive. Any frame counts, not just heartbeats.
     pub(crate) fn on_frame(&mut self, now: Time, peer: NodeId, out: &mut Vec<Action>) {
         if let Some(silent_for) = self.suspicions.on_frame(now, peer) {
             out.push(Action::Note(Note::FalseAlarm { peer, silent_for }));
@@ -163,7 +190,8 @@ impl FailureDetector {
         }
     }
 
-    /// A connection to a peer was replaced, so messages on the old one may be lost.
+    /// Handles the replacement of a connection to a peer. Messages sent on the old connection may
+    /// have been lost.
     pub(crate) fn on_lost(
         &mut self,
         host: &mut ReplicaHost,
@@ -183,14 +211,14 @@ impl FailureDetector {
             it.on_requests_lost(turn, peer, class)
         });
         if class == Class::Bulk {
-            // The peer may have restarted. Its next heartbeat names its process.
+            // The peer may have restarted. Its next heartbeat will carry its current process ID.
             host.net.round_trips.forget(peer);
         }
         on_capacity(host, now, peer, class, true, out);
     }
 }
 
-/// The link to a peer is up or down. Returns whether the replicas were notified.
+/// Handles a link to a peer going up or down. Returns true if the replicas were notified.
 pub(crate) fn on_link(
     host: &mut ReplicaHost,
     now: Time,
@@ -213,7 +241,8 @@ pub(crate) fn on_link(
     true
 }
 
-/// Records whether a connection can take more. If so, entries that wait in the logs leave at the end of the turn.
+/// Records whether a connection can accept more frames. When capacity frees up, pending log entries
+/// are sent at the end of the turn.
 pub(crate) fn on_capacity(
     host: &mut ReplicaHost,
     now: Time,
@@ -228,8 +257,9 @@ pub(crate) fn on_capacity(
     }
 }
 
-/// As the metadata leader, asks the other voters whether they hear the members that it does not. This is the indirect
-/// probe of SWIM (Das, Gupta and Motivala, DSN 2002, section 3.1): one broken link must not make a member dead.
+/// On the metadata leader, asks the other voters to probe the members that are not responding. This
+/// is the indirect probe from SWIM (Das, Gupta and Motivala, DSN 2002, section 3.1). It prevents a
+/// single broken link from getting a member declared dead.
 fn probe_indirectly(groups: &Groups, net: &mut Network, now: Time) {
     let Some(replica) = groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else {
         return;
@@ -245,7 +275,8 @@ fn probe_indirectly(groups: &Groups, net: &mut Network, now: Time) {
     }
 }
 
-/// Answers that question, and monitors the nodes so that the next answer is current.
+/// Responds to an indirect probe. Also starts monitoring the probed nodes, so that the next
+/// response is up to date.
 pub(crate) fn on_liveness_query(
     host: &mut ReplicaHost,
     now: Time,
@@ -259,7 +290,7 @@ pub(crate) fn on_liveness_query(
     }
 }
 
-/// Renews the monitors of the peers whose failure this node must notice.
+/// Renews the monitors for all peers whose failure this node needs to detect.
 fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     let Some(Replica { log, .. }) = host.groups.get(GroupId::METADATA) else { return };
     let voters = log.members().voters();
@@ -269,7 +300,7 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
         .zip(host.leaders().default_leader(now));
     let mut peers: Vec<NodeId> = match leaders {
         _ if log.leads() => host.net.peers.ids().collect(),
-        // The voters that this node knows may all have been replaced while it was away.
+        // All the voters that this node knows of may have been replaced while it was offline.
         None if voters.iter().all(|it| *it == log.me || host.net.links.is_silent(now, *it)) => {
             host.net.peers.ids().collect()
         }
@@ -278,7 +309,8 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
         }
         _ => voters.into_iter().chain(log.leader()).collect(),
     };
-    // A removed member is told by the nodes that hear it, and learns that they hear it.
+    // Keep exchanging heartbeats with removed members, so that they can be notified of their
+    // removal.
     peers.extend(
         host.net
             .peers
@@ -307,7 +339,8 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     host.net.links.emptied.retain(|node| host.net.peers.has(*node));
 }
 
-/// Ticks the replicas that are awake, and sends each neighbour one heartbeat for the groups that they share.
+/// Ticks all non-quiescent replicas, and sends each neighbour a single heartbeat that covers the
+/// groups it shares with this node.
 pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let neighbours = host.net.links.neighbours().filter(|peer| host.net.peers.has(*peer));
     let mut groups: BTreeMap<NodeId, Vec<GroupHeartbeat>> =
@@ -337,8 +370,8 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
     }
 }
 
-/// Tells a node without a metadata leader where that is. The leader may have joined while the node was away, and the
-/// node accepts a certificate only for an address that it knows.
+/// Sends the metadata leader's address to a node that has no leader. The leader may have joined
+/// while that node was offline, and a node only accepts certificates for addresses that it knows.
 fn send_leader_address(groups: &Groups, net: &mut Network, to: NodeId) {
     let leader = groups.get(GroupId::METADATA).and_then(|it| it.log.leader());
     let may_be_new = |node: &NodeId| {
@@ -351,7 +384,8 @@ fn send_leader_address(groups: &Groups, net: &mut Network, to: NodeId) {
     }
 }
 
-/// This node's peer URLs, if a silent peer may not know them: the node has joined or moved since the cluster began.
+/// Returns this node's peer URLs if they may be unknown to some peers, because the node joined or
+/// changed its address after the cluster was bootstrapped.
 fn urls_to_advertise(host: &ReplicaHost) -> Option<Vec<String>> {
     let me = host.own.me;
     let bootstrap = &host.own.bootstrap;
@@ -361,7 +395,7 @@ fn urls_to_advertise(host: &ReplicaHost) -> Option<Vec<String>> {
     (bootstrap.joined.is_some() || moved).then(|| urls.clone())
 }
 
-/// Reports a disk that has stalled, and followers that have begun to lag.
+/// Reports a stalled disk and followers that have started lagging.
 fn report_delays(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let reading_since = host.disk.values.reading_since(now, host.election_timeout() / 10);
     let stall = &mut host.disk.stall;
@@ -370,7 +404,8 @@ fn report_delays(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let silent_for = stall.on_tick(now, |peer| connectivity.reaches(now, peer));
     out.extend(silent_for.map(|silent_for| Action::Note(Note::DiskStalled { silent_for })));
     let behind = host.groups.awake().flat_map(|replica| replica.lagging_voters(now));
-    // On a congested link heartbeats are late too: that does not end a lag.
+    // A congested link delays heartbeats too, so late heartbeats alone do not clear a follower's
+    // lagging status.
     let lagged = |peer| {
         connectivity.lagging.contains(&peer)
             && connectivity.silence(now, peer) < LAGGING_SILENCE_MAX

@@ -1,13 +1,42 @@
-//! The control plane: membership, placement, shard moves and repair.
+//! The control plane: failure detection, membership, shard placement and repair.
+//!
+//! # Desired state and reconciliation
+//!
+//! The metadata group is a consensus group that every node replicates. It stores the *desired*
+//! state of the cluster: who the members are, which of them vote, and which nodes hold each shard.
+//! The *actual* configuration of each group is in that group's own log, and can only be changed by
+//! that group's leader. Much like Kubernetes controllers, the control plane repeatedly compares the
+//! two and takes one step to close the gap.
 //!
 //! ```text
-//!   planner --changes--> metadata group --+--> membership: the members of each group, and the peers
-//!                                         +--> shards: which replicas this node runs
+//!   failure_detector
+//!         | which nodes are up
+//!         v
+//!      planner --proposes--> metadata group --+--> membership: reconfigures each group
+//!                                  ^          +--> shards: creates and removes replicas
+//!                                  |                         |
+//!                                  +---"move is complete"----+
 //! ```
 //!
-//! It is a caller of the [`ReplicaHost`], like the request pipeline. No read or write of a keyspace passes through it.
+//! [`ControlPlane::tick`] runs this loop on every node, once per heartbeat interval. Every decision
+//! is committed to a log before it is acted on. There is no state to hand over when a leader fails:
+//! its successor reads the same logs and continues. A proposal that gets lost is simply made again.
 //!
-//! It also detects failed nodes and schedules background jobs. It may use `pipeline`, `host` and the folders below them.
+//! # Where to look
+//!
+//! | situation | module |
+//! |---|---|
+//! | a node stops responding | [`failure_detector`] |
+//! | votes or shards need to move, or a member is added or removed | [`planner`], then [`membership`] and [`shards`] |
+//! | a node restarts with a damaged log | [`repair`] |
+//! | a node restarts with an empty disk | [`eligibility`], then [`replacement`] |
+//! | a keyspace is resharded, restored from a backup, or recovered after quorum loss | [`rebuild`] |
+//! | checkpoints, scrubbing and key rotation | [`scheduler`], [`scrub`], [`rotation`] |
+//!
+//! The control plane is not on the data path, so no read or write of a keyspace passes through it.
+//! Like the request pipeline, it accesses replicas through the [`ReplicaHost`].
+//!
+//! This module may use `pipeline`, `host` and the modules below them.
 
 pub(crate) mod eligibility;
 pub(crate) mod failure_detector;
@@ -62,7 +91,7 @@ pub(crate) struct ControlPlane {
     pub(crate) repair: Repair,
     pub(crate) replacements: Replacements,
     discard: repair::discard::Discard,
-    /// During a graceful shutdown: until when the node waits for others to take over its leaderships.
+    /// During a graceful shutdown, the deadline for transferring this node's leaderships.
     leaving: Option<Time>,
 }
 
@@ -81,7 +110,7 @@ impl ControlPlane {
         }
     }
 
-    /// Takes one step towards the state that the metadata describes. Runs once per heartbeat interval.
+    /// Takes one step toward the desired state in the metadata. Runs once per heartbeat interval.
     pub(crate) fn tick(
         &mut self,
         host: &mut ReplicaHost,
@@ -106,7 +135,8 @@ impl ControlPlane {
         repair::request_progress(&mut host.groups, &mut host.net);
     }
 
-    /// Has the metadata record a membership change. The groups follow, and [`Replies`] waits for them.
+    /// Proposes a membership change to the metadata group. Once it commits, the other groups
+    /// reconfigure themselves, and [`Replies`] holds the client's response until they are done.
     pub(crate) fn change_members(
         &mut self,
         host: &mut ReplicaHost,
@@ -143,7 +173,8 @@ impl ControlPlane {
                 let listing = Some(Listing { number, state: ListingState::Listed, details });
                 let role = if is_observer { Role::Learner } else { Role::Standby };
                 let member = Member { listing, ..new_member(host, role, Vec::from([peer_url])) };
-                // Nodes dial the member of an entry before they apply it, and a removed server asks again and again.
+                // Reject invalid members before proposing. Nodes dial a new member as soon as its
+                // entry is in the log, and a removed server keeps retrying this request.
                 if let Some(Err(why)) =
                     host.metadata().map(|it| it.members().check_new_member(&member))
                 {
@@ -161,7 +192,8 @@ impl ControlPlane {
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Retire { node, kept } => Change::Retire { node, kept },
             MemberChange::Readmit { former, peer_urls } => {
-                // A node vouches only for a peer that has left by itself. An administrator's removal must hold.
+                // A node may only readmit a peer that left voluntarily. It must not undo a removal
+                // by an administrator.
                 let may_return = |it: &Metadata| {
                     it.members().gone(former) == Some(&peer_urls)
                         && (request.caller != Caller::Node || it.members().has_retired(former))
@@ -189,7 +221,7 @@ impl ControlPlane {
         write_metadata(host, now, id, request, &change, out)
     }
 
-    /// Starts a change of the keyspaces or of their placement.
+    /// Starts a change to a keyspace or to shard placement.
     pub(crate) fn change_keyspaces(
         &mut self,
         host: &mut ReplicaHost,
@@ -231,7 +263,7 @@ impl ControlPlane {
         write_metadata(host, now, id, request, &change, out)
     }
 
-    /// Has the shards of a new or a rebuilt keyspace placed.
+    /// Passes a new or rebuilt keyspace to the planner, which places its shards.
     fn place(
         &mut self,
         host: &mut ReplicaHost,
@@ -248,7 +280,7 @@ impl ControlPlane {
         Ok(None)
     }
 
-    /// The first checkpoints of new replicas are on disk.
+    /// Starts the new replicas whose initial checkpoints have been written.
     pub(crate) fn on_shards_created(
         &mut self,
         host: &mut ReplicaHost,
@@ -259,7 +291,7 @@ impl ControlPlane {
         for kept in all {
             let group = kept.contents.group;
             host.disk.space.on_checkpoint(group);
-            // A node that may have lost a disk does not know how it has voted.
+            // A node that may have lost its disk cannot know how it voted before.
             let non_voting = !self.repair.may_vote();
             let is_damaged = self.repair.damage().is_some();
             self.shards.start_replica(host, now, kept, non_voting, is_damaged, out);
@@ -269,7 +301,7 @@ impl ControlPlane {
         self.shards.write_first_checkpoints(host, out);
     }
 
-    /// Shows the node to the planner, and runs the steps that it returns.
+    /// Runs one planner duty against a view of this node, then executes the steps that it produces.
     fn plan(
         &mut self,
         host: &mut ReplicaHost,
@@ -294,7 +326,7 @@ impl ControlPlane {
         steps.into_iter().for_each(|step| run_step(host, now, step, out));
     }
 
-    /// Begins a graceful shutdown: transfers all leaderships.
+    /// Starts a graceful shutdown by transferring all leaderships.
     pub(crate) fn begin_shutdown(
         &mut self,
         host: &mut ReplicaHost,
@@ -305,8 +337,9 @@ impl ControlPlane {
         host.for_all_replicas(now, out, |replica, turn| replica.transfer_leadership(turn, None));
     }
 
-    /// Reports that the node may stop once it leads no group that another node could lead, or the time is over.
-    /// A running transfer extends the time, because the target's disk may be slow.
+    /// Reports that the node is ready to stop once it has transferred every leadership that it can,
+    /// or the deadline has passed. A transfer in progress extends the deadline, because the
+    /// transferee's disk may be slow.
     pub(crate) fn check_shutdown(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let Some(until) = self.leaving else { return };
         let logs = || host.groups.iter().map(|(_, replica)| &replica.log);
@@ -322,7 +355,7 @@ impl ControlPlane {
         }
     }
 
-    /// Stops the process on a violation. For tests and the simulator, between two steps of the lane.
+    /// Panics if an invariant is violated. Called by tests and the simulator between lane steps.
     pub(crate) fn validate(&self, host: &ReplicaHost) {
         self.planner.validate();
         self.membership.validate();
@@ -336,7 +369,8 @@ impl ControlPlane {
 }
 
 fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<Action>) {
-    // The node may have learned of the users while the request waited.
+    // Recheck permissions, because the node may have learned about users while the request was
+    // waiting.
     if let PlannerStep::Prepare(id, _) | PlannerStep::Respond(id, _) = step
         && let Some(Err(why)) =
             host.groups.users().map(|it| check_change(it, host.requests.caller(id)))
@@ -371,7 +405,8 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
     }
 }
 
-/// Proposes encoded changes to the metadata group if it has a leader. Nothing waits for their outcome.
+/// Proposes encoded changes to the metadata group without waiting for the outcome. Does nothing if
+/// the group has no leader.
 fn announce(
     host: &mut ReplicaHost,
     now: Time,
@@ -385,8 +420,9 @@ fn announce(
     });
 }
 
-/// While this node's disk is full, transfers its leaderships to members that have space. The target is random:
-/// one that is far behind cannot take over, and the next attempt should ask another.
+/// Transfers this node's leaderships to members with free space while its own disk is full. The
+/// transferee is chosen at random, so that if a lagging member cannot take over, a later attempt
+/// tries a different one.
 fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let reachable = host.net.links.neighbours().filter(|peer| host.net.links.reaches(now, *peer));
     host.disk.space.on_tick(reachable.collect());

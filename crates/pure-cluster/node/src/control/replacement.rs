@@ -1,17 +1,22 @@
-//! Replaces a member that has returned on an empty disk by one with a new id.
+//! Gives a new ID to a member that comes back with a wiped disk.
 //!
-//! The member has forgotten its votes, so its id must never vote again (I161). But the empty node may be a second
-//! process that was started by mistake, and the old disk may be all that can bring a group back. So the leader retires
-//! the id only if it has heard no other disk of that member for two election timeouts, and every group has a quorum
-//! without it.
+//! Such a member has forgotten its votes, so its old ID must never vote again (I161). However,
+//! retiring the ID right away is dangerous. The wiped node could be a second process that was
+//! started by mistake, and the original disk could be the only way to restore some group's quorum.
+//! The metadata leader therefore retires the ID only if both of these hold:
+//!
+//! - No other disk has sent heartbeats under that ID for two election timeouts.
+//! - Every group has a quorum without the member.
 //!
 //! ```text
-//!   emptied node --ReplacementRequest--> metadata leader --Change::Replace--> every group: learner, then voter
-//!   emptied node <------Successor------- any member that has applied it
-//!   emptied node: halts, discards its directory, and starts as a member that has joined
+//!   wiped node --ReplacementRequest--> metadata leader --Change::Replace--> every group adds
+//!                                                                           the new ID as a
+//!                                                                           learner, then voter
+//!   wiped node <------Successor------- any member that has applied the change
+//!   wiped node halts, discards its data directory, and rejoins under the new ID
 //! ```
 //!
-//! The argument is in docs/decisions/0067-replacing-an-emptied-member.md.
+//! See docs/decisions/0067-replacing-an-emptied-member.md for the full safety argument.
 
 use crate::event::{self, Action, Note, RepairStep, ReplacementObstacle, Response};
 use crate::host::ReplicaHost;
@@ -27,30 +32,32 @@ use metadata::state::Metadata;
 use metadata::state::change::Change;
 use placement::risk::Risk;
 
-/// For how many election timeouts no other process may have been heard under the member's id.
+/// The number of election timeouts for which no other process may have used the member's ID.
 const OLD_DISK_SILENCE_ELECTIONS: u32 = 2;
 
-/// The requests that this node has received as the metadata leader: at most one for each member.
+/// The replacement requests that this node has received as the metadata leader, at most one per
+/// member.
 #[derive(Debug, Default)]
 pub(crate) struct Replacements {
     requests: BTreeMap<NodeId, Request>,
 }
 
-/// A request that an emptied node keeps repeating.
+/// A replacement request, which the wiped node repeats on every tick.
 #[derive(Clone, Copy, Debug)]
 struct Request {
-    /// The disk of that node.
+    /// The incarnation of the wiped node's new disk.
     incarnation: Incarnation,
-    /// When the request came last.
+    /// When the request was last received.
     repeated: Time,
-    /// Since when no other disk of the member was heard, and no replacement was proposed.
+    /// The start of the current waiting period. It restarts whenever another disk sends a heartbeat
+    /// under this ID, or a replacement is proposed.
     quiet_since: Time,
-    /// Whether another disk of the member was heard meanwhile.
+    /// Whether another disk has sent a heartbeat under this ID.
     has_duplicate: bool,
 }
 
 impl Replacements {
-    /// Handles the request of the member `from`, whose new disk has this incarnation.
+    /// Handles a replacement request from member `from`, whose new disk has the given incarnation.
     pub(crate) fn on_request(
         &mut self,
         host: &mut ReplicaHost,
@@ -60,7 +67,8 @@ impl Replacements {
         out: &mut Vec<Action>,
     ) {
         let patience = host.election_timeout() * OLD_DISK_SILENCE_ELECTIONS;
-        // After a gap this node may have missed the heartbeats of a duplicate process too.
+        // If the requests were interrupted, this node may also have missed heartbeats from a
+        // duplicate process, so start over.
         self.requests.retain(|_, request| now.since(request.repeated) < patience);
         let log = host.groups.get(GroupId::METADATA).map(|replica| &replica.log);
         let log = log.filter(|log| log.protocol().status().serves);
@@ -90,7 +98,8 @@ impl Replacements {
         }
     }
 
-    /// A process with this disk runs as the member `from`.
+    /// Records a heartbeat from member `from`. If it comes from a different disk than the pending
+    /// request, the waiting period restarts.
     pub(crate) fn on_heartbeat(&mut self, now: Time, from: NodeId, incarnation: Incarnation) {
         let request = self.requests.get_mut(&from).filter(|it| it.incarnation != incarnation);
         if let Some(request) = base::mutant!(LiveTwinReplaced, request, None) {
@@ -99,7 +108,9 @@ impl Replacements {
         }
     }
 
-    /// A group that has no quorum without `node`. Of the `unsettled` ones only a leader proves the opposite.
+    /// Returns a group that would have no quorum without `node`, if there is one. The voters of the
+    /// `unsettled` groups are unknown, so each is assumed to need `node` unless it currently has a
+    /// leader.
     fn group_that_needs(
         &self,
         host: &ReplicaHost,
@@ -108,7 +119,8 @@ impl Replacements {
         unsettled: &[GroupId],
     ) -> Option<GroupId> {
         let is_up = |other| host.net.reaches(now, other) && !self.requests.contains_key(&other);
-        // The local replica may have been removed while this node was down, and then knows no leader for ever.
+        // Also consult other nodes. If the local replica was removed while this node was down, it
+        // will never learn of a leader.
         let is_in_doubt = |group: &GroupId| {
             host.leaders().has_leader(now, *group) != Some(true)
                 && !matches!(host.leaders().remote_lead(now, *group), RemoteLead::Led { .. })
@@ -122,8 +134,8 @@ impl Replacements {
     }
 }
 
-/// Proposes to remove a dead member. This bypasses the planner, which would drain a member that came back while the
-/// request waited.
+/// Proposes the removal of a dead member. This bypasses the planner, which would start draining the
+/// member if it came back while the request was waiting.
 pub(super) fn evict(
     host: &mut ReplicaHost,
     now: Time,
@@ -138,10 +150,11 @@ pub(super) fn evict(
     }
 }
 
-/// Checks that a member may be removed because a new server needs its name or address.
+/// Checks that a member may be evicted to free its name or address for a new server.
 ///
-/// The metadata must have recorded that no voter hears the member, and it must not have been heard since. A member that is
-/// offline or drained stays, because an operator has announced its absence.
+/// The metadata must mark the member as unresponsive, and no node may have heard from it since.
+/// Members that are offline for maintenance or drained are never evicted, because an operator has
+/// announced their absence.
 fn check_eviction(host: &ReplicaHost, now: Time, node: NodeId) -> Result<(), MemberError> {
     let metadata = host.metadata().ok_or(MemberError::Unknown)?;
     let member = metadata.members().get(node).ok_or(MemberError::Unknown)?;
@@ -157,7 +170,8 @@ fn check_eviction(host: &ReplicaHost, now: Time, node: NodeId) -> Result<(), Mem
     }
 }
 
-/// The groups of a member whose voters the metadata does not know: `default`, and the shards that are moving.
+/// Returns the member's groups whose current voters cannot be derived from the metadata: the
+/// `default` group and any shards that are moving.
 fn unsettled_groups(metadata: &Metadata, node: NodeId) -> Vec<GroupId> {
     let shards = metadata.keyspaces().shards();
     let moving = shards.filter(|it| it.moving && it.since(node).is_some()).map(|it| it.group);

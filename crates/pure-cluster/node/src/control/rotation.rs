@@ -1,11 +1,19 @@
-//! Rotates the keys of the data directory while the node serves.
+//! Rotates the data directory's encryption keys while the node keeps serving.
 //!
-//! A file whose key is missing from the key file is lost. So a new key is durable before anything is written with it,
-//! and a former key stays while any file or running job may use it.
+//! A file becomes unreadable if its key is missing from the key file. So a new key must be durable
+//! before anything is encrypted with it, and an old key must be kept as long as any file or running
+//! job may still use it.
 //!
-//! A new data key begins a segment. Then the directory is surveyed again and again, and the groups that have files under a
-//! former key, or entries in such a segment, write checkpoints. The former keys are dropped when nothing is left. All of that
-//! follows from the key file and the directory, so a restart simply goes on.
+//! A rotation has three steps:
+//!
+//! 1. Write the new data key to the key file, and start a new log segment with it.
+//! 2. Repeatedly scan (*survey*) the directory for data that is still encrypted with an old key.
+//!    The groups that own this data write new checkpoints, which replace their old files and
+//!    release their old log segments.
+//! 3. When a survey finds nothing, remove the old keys from the key file.
+//!
+//! All progress can be derived from the key file and the directory, so a rotation resumes
+//! automatically after a restart.
 
 use crate::event::{Action, EncryptionStatus, Note, Rotation, RotationProgress};
 use crate::host::ReplicaHost;
@@ -25,14 +33,16 @@ use journal::survey::{Findings, Survey};
 
 const SURVEY_DELAY_MAX: Duration = Duration::from_secs(5);
 
-/// The keys of the node, and the rotation that is under way.
+/// The node's encryption keys and the state of any rotation in progress.
 #[derive(Debug)]
 pub(crate) struct KeyRotation {
-    /// The keys that the key file holds. Each new key file has the current one of these (I245).
+    /// The keys in the key file. Every new key file must include the current key from this set
+    /// (I245).
     keys: Keyring,
-    /// The requests that wait. The driver sends one at a time.
+    /// Pending rotation requests. The driver sends one at a time.
     requests: VecDeque<Rotation>,
-    /// At most one runs, so no write of the key file overtakes another (I245).
+    /// The running job. Only one runs at a time, so writes to the key file cannot be reordered
+    /// (I245).
     task: Option<Task>,
     survey_at: Time,
     progress: Option<RotationProgress>,
@@ -42,9 +52,10 @@ pub(crate) struct KeyRotation {
 
 #[derive(Debug)]
 enum Task {
-    /// These keys are written.
+    /// Writes these keys to the key file.
     Store { keys: Keyring, is_requested: bool },
-    /// If nothing held a former key when the survey began, no file can get one afterwards.
+    /// Scans for files that use an old key. The survey is final if no old key was in use when it
+    /// started, since no such file can be created afterwards.
     Survey { is_final: bool },
 }
 
@@ -78,7 +89,8 @@ impl KeyRotation {
         self.requests.push_back(rotation);
     }
 
-    /// Starts the next job, if one is due. A survey waits for a while until no checkpoint is being written: it would find little new.
+    /// Starts the next job if one is due. A survey is briefly delayed while checkpoints are being
+    /// written, because it would find little progress.
     pub(super) fn advance(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
         if self.task.is_some() {
             return;
@@ -99,21 +111,25 @@ impl KeyRotation {
         }
     }
 
-    /// Under a new data key no chunk can be kept, so a disk that is nearly full would stop all writes.
+    /// Returns the reason for rejecting a rotation, if any. A new data key requires every chunk to
+    /// be rewritten, which would block all writes on a nearly full disk.
     fn refusal(&self, host: &ReplicaHost, rotation: &Rotation) -> Option<String> {
         let needed = pending_writes(&host.groups, &host.disk).largest_checkpoint
             + host.disk.wal.segment_bytes();
         if self.keys.master().is_none() {
-            Some("the node has started without a key".into())
+            Some("this member was started without an encryption key".into())
         } else if !rotation.renews_data_key {
             None
         } else if self.keys.former().len() + 1 >= KEYS_MAX {
-            Some("too many rotations are under way".into())
+            Some("too many key rotations are already in progress".into())
         } else {
             let account = &host.disk.space.account;
             let free = account.recovery_bytes().saturating_sub(account.rebuild().size.disk);
             (free < needed).then(|| {
-                format!("a new data key needs {needed} free bytes, and the disk can spare {free}")
+                format!(
+                    "not enough disk space to rotate the data key: {needed} bytes are required, \
+                     but only {free} are available"
+                )
             })
         }
     }
@@ -139,7 +155,7 @@ impl KeyRotation {
         out.push(Action::Note(Note::Encryption(self.status().into())));
     }
 
-    /// The key file was written, or the disk is full and it is unchanged.
+    /// Handles the result of writing the key file. If the disk was full, the file is unchanged.
     pub(super) fn on_stored(
         &mut self,
         host: &mut ReplicaHost,
@@ -162,7 +178,7 @@ impl KeyRotation {
         }
     }
 
-    /// Returns the groups that must write checkpoints.
+    /// Handles the result of a survey, and returns the groups that need to write checkpoints.
     pub(super) fn on_surveyed(
         &mut self,
         host: &mut ReplicaHost,

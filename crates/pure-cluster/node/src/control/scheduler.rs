@@ -1,9 +1,11 @@
-//! Starts the background jobs of a lane, and passes on their results.
+//! Schedules a lane's background jobs and dispatches their results.
 //!
-//! All groups share one write-ahead log, so a quiet group that never wrote a checkpoint would keep it from being
-//! trimmed. When one checkpoint is due, the scheduler therefore begins a round that includes the other groups whose
-//! checkpoints are worth their cost. It writes them one at a time. A job that finds the disk full does not stop the
-//! node: it is tried again later.
+//! All groups share one write-ahead log, so a quiet group that never wrote a checkpoint would
+//! prevent the log from being truncated. When one group is due for a checkpoint, the scheduler
+//! therefore starts a *round* that also includes every other group whose checkpoint is worth the
+//! cost. The checkpoints in a round are written one at a time.
+//!
+//! A job that fails because the disk is full does not stop the node. It is retried later.
 
 use super::planner::keyspaces::planned;
 use super::rotation::KeyRotation;
@@ -29,19 +31,20 @@ use journal::disk::{DiskError, DiskOp, DiskUsage};
 use journal::keyring::Keyring;
 use journal::survey::Findings;
 
-/// Decides when log files are prepared, checkpoints are written and chunks are read for other nodes.
+/// Decides when to prepare log files, write checkpoints, and read chunks for other nodes.
 #[derive(Debug)]
 pub(crate) struct JobScheduler {
     pub(crate) rotation: KeyRotation,
     pub(crate) scrub: Scrub,
-    /// The first turn has run. It starts the verification of the older checkpoints, and reports a full disk.
+    /// Whether the first turn has run. That turn starts verifying the older checkpoints, and
+    /// reports whether the disk is full.
     has_started: bool,
-    /// Some group has wanted a checkpoint.
+    /// Whether any group has requested a checkpoint.
     checkpoint_wanted: bool,
-    /// The groups whose checkpoints come next, one at a time. When one is due others follow, so that no group
-    /// keeps the shared log from being trimmed.
+    /// The groups that remain to be checkpointed in the current round.
     round: VecDeque<GroupId>,
-    /// A full disk begins no round before this time, unless a checkpoint is due.
+    /// The earliest time at which a full disk may trigger another round. This does not delay
+    /// checkpoints that are due anyway.
     cleanup_at: Time,
 }
 
@@ -57,7 +60,8 @@ impl JobScheduler {
         }
     }
 
-    /// Starts the jobs that are due. Log files come before checkpoints, because writes may wait for them.
+    /// Starts all jobs that are due. Log maintenance comes before checkpoints, because writes may
+    /// be waiting for it.
     pub(crate) fn start_jobs(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         if !core::mem::replace(&mut self.has_started, true) {
             let older = host.groups.iter().filter_map(|(_, it)| it.checkpoints.stored.older());
@@ -83,7 +87,8 @@ impl JobScheduler {
         self.checkpoint_wanted |= (host.groups.touched()).any(|it| {
             it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.lacks_fallback()
         });
-        // A round goes on after a failure, because another group may free the space.
+        // A round continues after a failed checkpoint, because another group's checkpoint may free
+        // enough space.
         let is_wanted =
             self.checkpoint_wanted || host.disk.space.is_full() && self.cleanup_at <= now;
         if (host.disk.space.may_checkpoint(now) && is_wanted || !self.round.is_empty())
@@ -102,7 +107,8 @@ impl JobScheduler {
 
     fn start_checkpoint(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         if self.round.is_empty() {
-            // A round includes other groups than the one that is due, so that it releases the log that they share. A missing fallback needs no round.
+            // If a checkpoint is due, include other groups so that the shared log can be truncated.
+            // A missing fallback checkpoint only concerns its own group.
             let is_due = host.groups.awake().any(|it| it.checkpoints.is_due(it.machine()));
             let is_wanted = |it: &Replica| match is_due {
                 true => belongs_in_round(&host.disk, it),
@@ -116,7 +122,8 @@ impl JobScheduler {
                 self.round.extend(wanted.map(|(group, _)| group));
             }
             let has_work = is_due || !self.round.is_empty();
-            // Small writes go on while the disk is full, and must not cause one round after another.
+            // Small writes continue while the disk is full, and must not trigger back-to-back
+            // rounds.
             self.checkpoint_wanted = is_due || has_work && !host.disk.space.is_full();
             self.cleanup_at = now + host.election_timeout();
             if !has_work && host.disk.space.is_full() {
@@ -144,7 +151,7 @@ impl JobScheduler {
         }
     }
 
-    /// Passes the result of a job to the component that waits for it.
+    /// Dispatches a job's result to the component that is waiting for it.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of result")]
     pub(crate) fn on_done(
         &mut self,
@@ -233,7 +240,7 @@ impl JobScheduler {
             }),
             Outcome::KeysStored => self.rotation.on_stored(host, Ok(()), out),
             Outcome::Surveyed(found) => self.on_surveyed(host, now, found, out),
-            // The lane takes the results of reads itself.
+            // The lane handles read results directly.
             Outcome::Nothing | Outcome::Queried(_) => {}
         }
         if was_full {
@@ -241,7 +248,7 @@ impl JobScheduler {
         }
     }
 
-    /// Adds the groups that a rotation waits for to the round of checkpoints.
+    /// Adds the groups that a key rotation is waiting for to the current round.
     fn on_surveyed(
         &mut self,
         host: &mut ReplicaHost,
@@ -249,7 +256,7 @@ impl JobScheduler {
         mut found: Findings,
         out: &mut Vec<Action>,
     ) {
-        // Checkpoints remove the chunks of values that are not in use, and give the others to the scrub.
+        // A checkpoint deletes unused value chunks, and hands the rest to the scrubber.
         if !self.scrub.is_busy() {
             let can_move = |group: &&GroupId| {
                 host.groups.get(**group).is_some_and(|it| !it.checkpoints.has_unreadable_values())
@@ -265,7 +272,8 @@ impl JobScheduler {
         }
         let mut groups = self.rotation.on_surveyed(host, now, &found, out);
         self.round.iter().for_each(|group| _ = groups.remove(group));
-        // The next survey finds the others again. An attempt would only fill the disk.
+        // Skip groups whose checkpoints would only fill up the disk. The next survey will find them
+        // again.
         groups.retain(|group| {
             let bytes = host.groups.get(*group).map_or(0, |it| it.checkpoints.stored.last_bytes());
             host.disk.space.account.has_room_for(bytes)
@@ -275,7 +283,8 @@ impl JobScheduler {
         }
     }
 
-    /// A job has found the disk full. It is retried later, and meanwhile other nodes should lead.
+    /// Handles a job that failed because the disk is full. The job is retried later, and this node
+    /// tries to transfer its leaderships in the meantime.
     fn on_disk_full(
         &mut self,
         host: &mut ReplicaHost,
@@ -290,12 +299,14 @@ impl JobScheduler {
         if let FailedWrite::Checkpoint { group, bytes } = wanted {
             host.with_replica(now, out, group, |it, _| it.checkpoints.stored.on_no_space(bytes));
         }
-        // Everything else is small, and the node cannot go on without it.
+        // The writes that are not listed here are small, and the node cannot make progress without
+        // them.
         let frees_space = match wanted {
             FailedWrite::Checkpoint { .. } => {
                 has_garbage(&host.groups, &host.disk) || host.disk.is_log_exhausted()
             }
-            // A quota refuses a segment although the account has seen room for it.
+            // A filesystem quota can reject a segment even though the space accounting shows enough
+            // free space.
             FailedWrite::Maintenance => {
                 let account = &host.disk.space.account;
                 host.disk.is_log_exhausted()
@@ -316,7 +327,8 @@ impl JobScheduler {
             FailedWrite::Checkpoint { group, .. } => {
                 base::sometimes!(CheckpointNoSpace);
                 if was_full {
-                    // The error is reported again, because it may say that copies of values were removed.
+                    // Report the error again, because it may mention that redundant copies of
+                    // values were deleted.
                     out.push(Action::Note(Note::DiskFull { why: why.clone() }));
                 }
                 host.disk.space.on_checkpoint_full(group, now, timeout);
@@ -339,7 +351,8 @@ impl JobScheduler {
     }
 }
 
-/// A start forgets which checkpoints did not fit. So those that may not fit count as failed until they are written.
+/// Marks checkpoints that may not fit on the disk as failed until they have been written. The node
+/// does not remember across restarts which ones actually failed.
 fn resume_failed_checkpoints(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let may_not_fit = |it: &&Replica| {
         let bytes = it.checkpoints.stored.last_bytes() + it.checkpoints.stored.since();
@@ -353,14 +366,15 @@ fn resume_failed_checkpoints(host: &mut ReplicaHost, now: Time, out: &mut Vec<Ac
     }
 }
 
-/// Starts work on the files of the log, unless it would create one that the account has no room for.
+/// Starts log maintenance, unless it would create a segment that there is no space for.
 fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &mut Vec<Action>) {
     if let [DiskOp::Create { file, size, .. }] = ops.as_slice()
         && (!host.disk.space.account.admits_segment(*size, host.disk.is_log_exhausted())
             || is_space_kept_for_checkpoint(host, *size))
     {
         let what = format!("create {file} of {size} bytes");
-        let why = DiskError { what, why: "the space that is left is reserved".into(), full: true };
+        let why =
+            DiskError { what, why: "the remaining disk space is reserved".into(), full: true };
         let was_full = host.disk.space.is_full();
         host.disk.wal.on_maintenance(Err(why.clone()));
         host.disk.space.on_log_full(now, host.election_timeout());
@@ -375,11 +389,12 @@ fn start_maintenance(host: &mut ReplicaHost, now: Time, ops: Vec<DiskOp>, out: &
     out.push(Action::job(JobKind::Maintenance(ops.into())));
 }
 
-/// Whether a new segment of `bytes` would take the space of a checkpoint that has failed and that the log waits for. Only that
-/// checkpoint can trim the log, so the log must not use its space up first.
+/// Returns true if a new segment of size `bytes` would use space that a previously failed
+/// checkpoint needs. If only that checkpoint can truncate the log, the log must not take its space
+/// first.
 fn is_space_kept_for_checkpoint(host: &ReplicaHost, bytes: u64) -> bool {
     let Storage { space, wal, .. } = &host.disk;
-    // No checkpoint can begin while records wait for the segment.
+    // No checkpoint can start while records are waiting for the segment.
     if !space.is_full() || wal.waits_for_segment() {
         return false;
     }
@@ -388,7 +403,8 @@ fn is_space_kept_for_checkpoint(host: &ReplicaHost, bytes: u64) -> bool {
     host.groups.iter().any(|(group, replica)| {
         let stored = &replica.checkpoints.stored;
         let needed = checkpoint_bytes(replica) + space.account.slack_bytes();
-        // If the checkpoint does not fit even now, only further deletions can help it.
+        // If the checkpoint does not fit even now, withholding the segment will not help. Only
+        // further deletions can.
         let fits_only_without_segment = (needed..needed + bytes).contains(&free);
         (stored.lacks_fallback() || wal.is_held_back_by(group))
             && space.has_failed(group)
@@ -408,11 +424,19 @@ fn on_measured(host: &mut ReplicaHost, now: Time, usage: Option<DiskUsage>, out:
 }
 
 fn measured_as_full(disk: &Storage) -> DiskError {
-    let what = format!("{} bytes are free", disk.space.account.usage().map_or(0, |it| it.free));
-    DiskError { what, why: "the next checkpoint and the reserve need more".into(), full: true }
+    let what = format!(
+        "only {} bytes of disk space are free",
+        disk.space.account.usage().map_or(0, |it| it.free)
+    );
+    DiskError {
+        what,
+        why: "not enough for the next checkpoint and the disk reserve".into(),
+        full: true,
+    }
 }
 
-/// The rest of the log is reserved for commands that free space. The other nodes must know at once, and should lead.
+/// Reports a full disk, notifies peers immediately, and transfers all leaderships. From now on, the
+/// remaining log space is reserved for commands that free space.
 fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut Vec<Action>) {
     out.push(Action::Note(Note::DiskFull { why }));
     send_heartbeats(host, now, out);
@@ -420,10 +444,12 @@ fn report_full_disk(host: &mut ReplicaHost, now: Time, why: DiskError, out: &mut
     host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
 }
 
-/// Whether a checkpoint that does not fit, even with the reserve removed, should take the place of the older one.
+/// Returns true if the older checkpoint should be deleted to make space for a new one that does not
+/// fit even without the reserve.
 ///
-/// The node then has only one checkpoint for a while, so this needs a good reason. Either the state has shrunk and the new checkpoint
-/// frees space, or deletions have used up the reserve and only a shorter log lets them continue.
+/// This temporarily leaves the node without a fallback checkpoint, so it is only done in two cases:
+/// the state has shrunk and the new checkpoint will free space, or deletions have exhausted the
+/// reserve and cannot continue until the log is truncated.
 fn must_give_up_fallback(
     account: &DiskAccount,
     replica: &Replica,
@@ -435,18 +461,20 @@ fn must_give_up_fallback(
     let needed = checkpoint_bytes(replica);
     let frees_space =
         is_clearly_less(stored.last_bytes(), stored.key_bytes()) && needed <= usage.free + older;
-    // The slack stands for the manifest and the overhead of the files, which even an empty checkpoint has.
+    // The slack covers the manifest and per-file overhead, which even an empty checkpoint needs.
     usage.free < needed + account.slack_bytes() && (frees_space || is_reserve_used_up)
 }
 
-/// At most the bytes that a replica's next checkpoint writes, if it moves no values.
+/// Returns an upper bound on the size of a replica's next checkpoint, assuming that it moves no
+/// values.
 fn checkpoint_bytes(replica: &Replica) -> u64 {
     let new_values = unsaved_file_bytes(replica).min(2 * replica.machine().size().large);
     replica.checkpoints.stored.last_bytes() + new_values
 }
 
-/// A checkpoint reads all of the one that it replaces. So a large group that is not due waits until the log that it holds
-/// back is comparable to that, or the disk is full.
+/// Returns true if a replica should be checkpointed in this round. Writing a checkpoint requires
+/// reading all of the one that it replaces. A large group that is not due therefore waits until it
+/// pins a comparable amount of log, or until the disk is full.
 fn belongs_in_round(disk: &Storage, replica: &Replica) -> bool {
     let Replica { checkpoints, log, .. } = replica;
     let group = log.sender.group;
@@ -459,10 +487,11 @@ fn belongs_in_round(disk: &Storage, replica: &Replica) -> bool {
         && (checkpoints.is_due(replica.machine()) || disk.space.is_full() || is_worth_its_cost())
 }
 
-/// Whether the disk is full, and a checkpoint of this group would remove garbage or release the log. Without writes it would
-/// never be due.
+/// Returns true if the disk is full and checkpointing this group would remove garbage or release
+/// log segments. Such a checkpoint would never become due on its own, because writes are blocked.
 fn can_free_space(disk: &Storage, replica: &Replica) -> bool {
-    // A log with space needs no checkpoint to trim it, and the failure of that checkpoint would keep the disk full.
+    // Only checkpoint to truncate the log if the log needs it. If an unnecessary checkpoint failed,
+    // the disk would continue to count as full.
     let needs_log = disk.space.needs_shorter_log();
     disk.space.is_full()
         && replica.checkpoints.is_outdated(replica.machine())
@@ -471,7 +500,7 @@ fn can_free_space(disk: &Storage, replica: &Replica) -> bool {
             || needs_log && disk.wal.is_held_back_by(replica.log.sender.group))
 }
 
-/// Reports that a disk which was full has space again, if it has.
+/// Reports that a previously full disk has free space again, if that is the case.
 fn report_free_space(disk: &Storage, out: &mut Vec<Action>) {
     if !disk.space.is_full() {
         base::sometimes!(DiskSpaceFreed);
@@ -479,7 +508,8 @@ fn report_free_space(disk: &Storage, out: &mut Vec<Action>) {
     }
 }
 
-/// Whether a shard is only moving to this node, and some member is not planned to hold it.
+/// Returns true if a shard has not finished moving to this node and there is another member that it
+/// could be assigned to.
 fn can_go_elsewhere(host: &ReplicaHost, group: GroupId) -> bool {
     let Some(metadata) = host.metadata() else { return false };
     metadata.keyspaces().shard(group).is_some_and(|shard| {

@@ -1,12 +1,14 @@
-//! Decides which chunk of large values is checked next.
+//! The scrubber, which verifies chunks of large values in the background.
 //!
-//! Checkpoints keep these chunks without reading them, and clients may not ask for a value for months. Its copies could
-//! then go bad one after the other, unnoticed until the last is gone. So the scrub slowly reads every chunk in use, and
-//! finds damage while another copy, here or at a peer, is still good.
+//! Checkpoints carry these chunks forward without reading them, and clients may not access a value
+//! for months. Its copies could then be damaged one after another, and nothing would notice until
+//! the last one was gone. The scrubber slowly reads every chunk that is in use, so that damage is
+//! found while an intact copy still exists on this node or on a peer.
 //!
-//! A chunk that lacks a copy or has failed a read goes first. One job runs at a time, and the slow pass pauses while
-//! the disk is full. If no local copy is whole, the scrub requests a checkpoint, which moves the values to a new chunk
-//! and has peers asked for the unreadable ones.
+//! Chunks that are missing a copy or have failed a read are checked first. Only one job runs at a
+//! time, and the periodic pass is paused while the disk is full. If no local copy is intact, the
+//! scrubber requests a checkpoint, which moves the values to a new chunk and fetches the unreadable
+//! ones from peers.
 
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
@@ -19,35 +21,39 @@ use alloc::vec::Vec;
 use base::{ChunkId, GroupId, Time};
 use model::value::ValueChunk;
 
-/// Election timeouts before the first pass after a start, between two chunks of a pass, and between the starts of two passes.
-/// With the default timeout, a pass reads 2 MiB a second, and there is one a day.
+/// The scrub schedule, in election timeouts: the delay before the first pass, the delay between
+/// chunks, and the interval between passes. With the default timeout, the scrubber reads 2 MiB per
+/// second and makes one pass per day.
 const FIRST_PASS_TIMEOUTS: u32 = 10;
 const CHUNK_TIMEOUTS: u32 = 2;
 const PASS_TIMEOUTS: u32 = 86_400;
 
-/// The scrub of one node. It has one job at a time.
+/// A node's scrubber. It runs one job at a time.
 #[derive(Default, Debug)]
 pub(crate) struct Scrub {
     urgent: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
-    /// Urgent chunks with two copies, which wait until the disk has space. With one copy, a check rather removes a file.
+    /// Urgent chunks that need two copies and are waiting for free disk space. Chunks that need one
+    /// copy are not postponed, because checking them is more likely to delete a file than to write
+    /// one.
     postponed: BTreeMap<(GroupId, ChunkId), Weak<ValueChunk>>,
-    /// The chunks that the running pass has left.
+    /// The chunks that remain to be checked in the current pass.
     pass: Vec<Weak<ValueChunk>>,
     next_pass: Option<Time>,
     next_chunk: Time,
-    /// I229: the group whose chunk the job has. Exactly that replica is marked as being scrubbed.
+    /// The group whose chunk is being checked. That replica, and no other, is marked as being
+    /// scrubbed (I229).
     running: Option<GroupId>,
-    /// The missing copies that were written since the last report.
+    /// The number of missing copies written since the last report.
     written: usize,
 }
 
 impl Scrub {
-    /// Whether chunks wait for their copies.
+    /// Returns true if a check is running or any urgent chunks are queued.
     pub(super) fn is_busy(&self) -> bool {
         !self.urgent.is_empty() || !self.postponed.is_empty() || self.running.is_some()
     }
 
-    /// Stops the process on a violation. For tests and the simulator.
+    /// Panics if an invariant is violated. Called by tests and the simulator.
     pub(crate) fn validate(&self, groups: &Groups) {
         let marked = groups.iter().filter(|(_, it)| it.checkpoints.is_being_scrubbed);
         base::invariant!(I229, marked.map(|(group, _)| group).eq(self.running));
@@ -66,7 +72,8 @@ impl Scrub {
             let chunks =
                 host.groups.iter().flat_map(|(_, it)| it.checkpoints.stored.value_chunks.in_use());
             self.pass.extend(chunks.map(|it| Arc::downgrade(&it)));
-            // Start at a varying chunk, so that a node that restarts often still checks all of them.
+            // Vary the starting point, so that a node that restarts often still checks every chunk
+            // eventually.
             let first = (now.0 as usize).checked_rem(self.pass.len()).unwrap_or(0);
             self.pass.rotate_left(first);
         }
@@ -93,7 +100,8 @@ impl Scrub {
                 }
                 replica.checkpoints.is_being_scrubbed = true;
                 let copies = replica.checkpoints.copies;
-                // Second copies must leave the clients their space. Repairs and rotations only replace files.
+                // A second copy must not use space that is reserved for clients. Repairs and key
+                // rotations only replace existing files.
                 let fits = u64::from(chunk.bytes) <= host.disk.space.spare_bytes();
                 let writes_missing = is_urgent && (fits || copies == Copies::One);
                 if writes_missing && copies == Copies::Two {
@@ -111,8 +119,8 @@ impl Scrub {
         }
     }
 
-    /// Handles the end of the job. `checked` is `None` if the disk was full; the next checkpoint then finds the chunk
-    /// again.
+    /// Handles the result of a check. `checked` is `None` if the disk was full, in which case the
+    /// next checkpoint will queue the chunk again.
     pub(super) fn on_done(
         &mut self,
         host: &mut ReplicaHost,
@@ -141,7 +149,8 @@ impl Scrub {
                 files: core::mem::take(&mut self.written),
             }));
         }
-        // A checkpoint knows whether a chunk is worth its missing copy, or should rather move.
+        // Leave it to the checkpoint to decide whether to write the missing copy or to move the
+        // values to a new chunk.
         let may_complete = is_incomplete && u64::from(chunk.bytes) <= host.disk.space.spare_bytes();
         let needs_checkpoint =
             if is_intact { may_complete && !chunk.must_move() } else { chunk.request_move() };

@@ -1,17 +1,32 @@
-//! Creates and removes local replicas until this node holds the shards that the metadata assigns to it.
+//! Creates and removes local replicas until this node holds exactly the shards that the metadata
+//! assigns to it.
 //!
-//! A shard can leave a node and come back, and the node can crash at any step. The new replica must neither use the
-//! entries of the old one nor forget its vote. So each replica belongs to one assignment, identified by the metadata
-//! index at which the node became a holder. Its first log record voids the earlier records and repeats their vote. That
-//! record is durable before the first checkpoint is written, and a removal deletes the checkpoints before it releases
-//! the log, so no crash leaves a checkpoint without its log.
+//! # Assignments
 //!
-//! A repaired log does not record its assignment (see [`LogState`]). Its removal therefore begins with a tombstone, a
-//! record that voids the log and keeps the vote. A node that finds one at startup deletes the checkpoints.
+//! A shard can move off a node and later move back, and the node can crash at any point in between.
+//! The new replica must not reuse the old replica's log entries, but it must still honour the old
+//! replica's vote. Each replica therefore belongs to a single *assignment*, identified by the index
+//! of the metadata entry that assigned the shard to this node. A replica's first log record
+//! invalidates all earlier records for the group, and carries their vote forward.
 //!
-//! So a log without a checkpoint belongs to a removed replica, unless its assignment is still in the current metadata.
-//! Then the checkpoints were lost. The replica resumes if its log starts at index 1, because its first checkpoint follows from the
-//! metadata. Otherwise the node stops: an empty replica could help to elect a leader that lacks committed writes.
+//! # Crash safety
+//!
+//! Creation and removal are ordered so that a crash never leaves a checkpoint without its log:
+//!
+//! ```text
+//!   create:  sync the first log record --> write an empty checkpoint --> start the replica
+//!   remove:  stop the replica --> delete its checkpoints --> release its log
+//! ```
+//!
+//! A repaired log does not record its assignment (see [`LogState`]). Its removal therefore starts
+//! with a *tombstone*, a record that invalidates the log but preserves the vote. A node that finds
+//! a tombstone at startup deletes the checkpoints.
+//!
+//! It follows that a log without a checkpoint belongs to a removed replica, unless its assignment
+//! is still in the current metadata. In that case the checkpoints have been lost. If the log starts
+//! at index 1, the replica can resume, because its initial checkpoint can be derived from the
+//! metadata. Otherwise the node stops, because an empty replica could help elect a leader that is
+//! missing committed writes.
 
 use crate::disk::restore::restored;
 use crate::disk::stable::{base_of, with_log};
@@ -43,27 +58,35 @@ use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
 use model::UnknownOutcome;
 
-/// How many first checkpoints are written together, and how many replicas are removed at one time.
+/// The maximum number of replicas that are created or removed in one batch.
 const AT_ONCE: usize = 32;
 
-/// The replicas that are being created or removed, and what remains of removed ones.
+/// Tracks the replicas that are being created or removed, and the state left behind by removed
+/// ones.
 #[derive(Debug, Default)]
 pub(crate) struct ShardReconciler {
-    /// The applied index of the metadata at which the local replicas last matched it.
+    /// The applied index of the metadata when the local replicas last matched the metadata.
     reconciled: Index,
-    /// The applied index at which the metadata was first current since the start. No later shard has had a replica here.
+    /// The applied index at which the metadata was first confirmed to be current after startup.
+    /// Shards created after this index cannot have had a replica here before.
     first_current: Option<Index>,
-    /// The last entry of the metadata that was on the disk before the start; `None` if that is unknown.
+    /// The index of the last metadata entry that was on disk at startup, or `None` if it is
+    /// unknown.
     last_stored_metadata: Option<Index>,
-    /// None of these runs or is being cleared, and each has taken its vote out of `retained_votes` (I243).
+    /// The replicas being created. None of them is running or in `clearing`, and their votes have
+    /// been moved out of `retained_votes` (I243).
     creating: BTreeMap<GroupId, Creation>,
-    /// Removed replicas whose checkpoints are being deleted. None runs, and each has its vote in `retained_votes` (I243).
+    /// Removed replicas whose checkpoints are being deleted. None of them is running, and their
+    /// votes are in `retained_votes` (I243).
     clearing: BTreeMap<GroupId, RemovalStep>,
-    /// The votes of removed replicas. They bind the node if it holds the shard again.
+    /// The votes of removed replicas. The node must honour them if the shard is assigned to it
+    /// again.
     retained_votes: BTreeMap<GroupId, RetainedVote>,
-    /// The logs that the start has found without a checkpoint, until it is known whether their replicas were removed.
+    /// Logs that were found without a checkpoint at startup. They are kept until it is known
+    /// whether their replicas were removed.
     orphans: BTreeMap<GroupId, Orphan>,
-    /// The replicas that have lost their checkpoints and their log. Each is created again as one under repair.
+    /// Replicas that have lost both their checkpoints and their log. They are recreated empty and
+    /// then repaired from peers.
     lost: BTreeSet<GroupId>,
 }
 
@@ -74,7 +97,7 @@ struct Orphan {
     log: GroupRecovered,
 }
 
-/// How far the removal of a replica's files has progressed.
+/// The progress of deleting a replica's files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RemovalStep {
     /// The tombstone at this position must be durable before the checkpoints are deleted.
@@ -85,7 +108,7 @@ enum RemovalStep {
     Deleting,
 }
 
-/// How far the creation of a replica's files has progressed.
+/// The progress of creating a replica's files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum CreationStep {
     /// The log must be durable up to this position before the first checkpoint is written.
@@ -94,31 +117,34 @@ enum CreationStep {
     WritingCheckpoint,
 }
 
-/// What the local metadata says about one shard and this node.
+/// The state of one shard's assignment to this node, according to the local metadata.
 #[derive(Clone, Copy, Debug)]
 struct AssignmentView {
     /// The index of the entry that assigned the shard to this node, if it is assigned.
     assignment: Option<Index>,
     /// The applied index of the metadata.
     applied: Index,
-    /// Whether a leader has confirmed that the metadata has everything this node applied before its restart.
+    /// Whether a leader has confirmed that the local metadata includes everything that this node
+    /// had applied before it restarted.
     is_current: bool,
     /// See [`ShardReconciler::last_stored_metadata`].
     last_stored: Option<Index>,
 }
 
 impl AssignmentView {
-    /// Whether a log without a checkpoint may belong to a replica that the shard still counts on.
+    /// Returns true if a log without a checkpoint may belong to a replica that the shard still
+    /// depends on.
     ///
-    /// This avoids waiting for a leader where it can, because a node with a full disk may need the log's segments before
-    /// it can follow one.
+    /// Where possible, this decides without waiting for a metadata leader. A node with a full disk
+    /// may have to reclaim the log's segments before it can follow a leader at all.
     fn may_need(self, state: LogState) -> bool {
         match state {
             LogState::Assigned(index) | LogState::Reassigned(index) => {
                 self.assignment == Some(index) || !self.is_current && index > self.applied
             }
             LogState::Repaired => {
-                // The log does not name its assignment, but no replica can have run for one that this disk never stored.
+                // The log does not record its assignment. However, a replica cannot have run under
+                // an assignment that never reached this disk.
                 let was_stored = |index| self.last_stored.is_none_or(|last| index <= last);
                 let has_applied_all = self.last_stored.is_some_and(|last| last <= self.applied);
                 !(self.is_current || has_applied_all) || self.assignment.is_some_and(was_stored)
@@ -132,7 +158,7 @@ impl AssignmentView {
 /// A replica that is being created: first a log record, then an empty checkpoint.
 #[derive(Debug)]
 struct Creation {
-    /// The first members of a new shard; empty if this node joins an existing one.
+    /// The initial members of a new shard, or empty if this node is joining an existing shard.
     founders: Vec<NodeId>,
     service: ServiceKind,
     protocol: ProtocolKind,
@@ -147,7 +173,8 @@ impl Creation {
         matches!(self.step, CreationStep::WritingCheckpoint)
     }
 
-    /// A checkpoint without chunks stands for the empty state.
+    /// Returns the replica's initial checkpoint, which has no chunks and represents the empty
+    /// state.
     fn first_checkpoint(&self, group: GroupId) -> Contents {
         let members = match self.founders.as_slice() {
             [] => Bytes::new(),
@@ -171,7 +198,8 @@ impl Creation {
 }
 
 impl ShardReconciler {
-    /// `logs` are the logs in `wal` of the groups that have no checkpoint.
+    /// Creates the reconciler at startup. `logs` contains the logs in `wal` of all groups that have
+    /// no checkpoint.
     pub(crate) fn new(
         retained_votes: BTreeMap<GroupId, RetainedVote>,
         logs: BTreeMap<GroupId, GroupRecovered>,
@@ -186,7 +214,8 @@ impl ShardReconciler {
             if state == LogState::Removed {
                 wal.release(group, Index(u64::MAX));
             } else if base_of(&log) > Index::ZERO {
-                // No replica can start from these entries. They stay on disk, because the checkpoints may be put back.
+                // A replica cannot start from these entries alone. Keep them on disk in case the
+                // checkpoints are restored.
                 log.entries.clear();
                 orphans.insert(group, Orphan { state, log });
             } else if log.entries.is_empty() {
@@ -198,7 +227,7 @@ impl ShardReconciler {
         Self { last_stored_metadata, retained_votes, orphans, lost, ..Self::default() }
     }
 
-    /// Stops the process on a violation.
+    /// Panics if an invariant is violated.
     pub(super) fn validate(&self, host: &ReplicaHost) {
         invariant!(I243, self.in_transition().all(|group| !host.groups.has(group)));
         invariant!(I243, self.creating.keys().all(|it| !self.retained_votes.contains_key(it)));
@@ -215,8 +244,9 @@ impl ShardReconciler {
     ) {
         let applied = host.metadata().map_or(Index::ZERO, Metadata::applied);
         if self.reconciled < applied {
-            // After a start the metadata may still assign a shard that this node has given up since. A replica
-            // created for it would get the incarnation of the removed one.
+            // Right after startup, the metadata may still show an assignment that this node has
+            // since given up. A replica created for it would reuse the incarnation of the removed
+            // replica.
             let is_current =
                 host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered());
             let is_current = base::mutant!(BootstrapFromStaleMetadata, is_current, true);
@@ -229,7 +259,8 @@ impl ShardReconciler {
                 self.clear_unassigned_lost(host);
                 self.create_missing(host, is_damaged);
             }
-            // A node under repair replays old metadata, which may name an earlier replica of a shard that has returned.
+            // A node under repair replays old metadata. If a shard has moved away and back, that
+            // metadata may refer to an earlier replica.
             if is_current || !is_damaged {
                 reassign_repaired_logs(host);
             }
@@ -244,12 +275,12 @@ impl ShardReconciler {
         self.write_first_checkpoints(host, out);
     }
 
-    /// The groups that have files on this node but no running replica.
+    /// Returns the groups that have files on this node but no running replica.
     pub(super) fn in_transition(&self) -> impl Iterator<Item = GroupId> {
         self.clearing.keys().chain(self.creating.keys()).copied()
     }
 
-    /// Whether an earlier process of this node may have had a replica of the shard.
+    /// Returns true if this node may have had a replica of the shard before its last restart.
     pub(super) fn may_have_held(&self, shard: &Shard) -> bool {
         self.first_current.is_none_or(|current| shard.made <= current)
     }
@@ -258,7 +289,8 @@ impl ShardReconciler {
         self.creating.contains_key(&group)
     }
 
-    /// Whether every shard that the current metadata assigns to this node has a running replica.
+    /// Returns true if the metadata is current and every shard that it assigns to this node has a
+    /// running replica.
     pub(super) fn has_all(host: &ReplicaHost) -> bool {
         let is_current =
             host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered());
@@ -267,7 +299,8 @@ impl ShardReconciler {
         is_current && host.metadata().is_some_and(|it| !it.keyspaces().shards().any(is_missing))
     }
 
-    /// Drops the votes and log records of deleted shards, once their checkpoints, which need the records, are gone.
+    /// Drops the votes and log records of deleted shards. This waits until their checkpoints are
+    /// gone, because the checkpoints depend on those records.
     fn forget_deleted(&mut self, host: &mut ReplicaHost) {
         self.retained_votes.retain(|group, _| {
             let deleted = host.groups.is_gone(*group);
@@ -279,7 +312,7 @@ impl ShardReconciler {
         });
     }
 
-    /// Releases the logs without a checkpoint whose replicas the metadata does not assign to this node any more.
+    /// Releases orphaned logs whose shards are no longer assigned to this node.
     fn release_removed(&mut self, host: &mut ReplicaHost, is_current: bool) {
         self.orphans.retain(|group, Orphan { state, log }| {
             let Some(metadata) = host.metadata() else { return true };
@@ -303,8 +336,8 @@ impl ShardReconciler {
         });
     }
 
-    /// Deletes the damaged checkpoints of lost replicas whose shards have left this node. No new replica will replace those
-    /// files, and a key rotation would wait for them.
+    /// Deletes the damaged checkpoints of lost replicas whose shards have moved off this node. No
+    /// new replica will overwrite these files, so they would otherwise block key rotation.
     fn clear_unassigned_lost(&mut self, host: &mut ReplicaHost) {
         for group in self.lost.clone() {
             let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
@@ -321,8 +354,9 @@ impl ShardReconciler {
         }
     }
 
-    /// Begins to create the assigned replicas that are missing. That includes a shard which is already moving
-    /// away: only its first members can start it.
+    /// Starts creating the replicas that are assigned to this node but do not exist yet. This
+    /// includes shards that are already moving away, because only a shard's initial members can
+    /// bootstrap it.
     fn create_missing(&mut self, host: &mut ReplicaHost, is_damaged: bool) {
         let Some(keyspaces) = host.metadata().map(Metadata::keyspaces) else { return };
         let exists = |group| {
@@ -348,10 +382,10 @@ impl ShardReconciler {
             let RetainedVote { state: last_state, mut promise } =
                 retained.unwrap_or_else(|| RetainedVote::without_records(group));
             let state = orphan.map_or(LogState::Assigned(assignment), |it| it.state);
-            // A log of this very assignment is resumed even if it has no entries: under Zab its vote also records the
-            // epoch whose empty history it has acknowledged.
+            // A log from the same assignment is resumed even if it has no entries. Under Zab, its
+            // vote also records the epoch whose empty history the replica acknowledged.
             if orphan.is_none() && last_state != state {
-                // A vote that this version cannot decode is kept as it is.
+                // A vote that this version cannot decode is preserved unchanged.
                 promise =
                     base::mutant!(OldReplicaVoteForgotten, promise, None).map(|(ballot, body)| {
                         (ballot, Protocol::without_log(protocol, &body).unwrap_or(body))
@@ -367,8 +401,9 @@ impl ShardReconciler {
         }
     }
 
-    /// A new replica begins with an empty checkpoint, so that its members are known after a crash. One batch is
-    /// written at a time, so the files of the log never wait for more than one.
+    /// Writes the empty initial checkpoints of new replicas, so that their membership survives a
+    /// crash. Only one batch is written at a time, so log maintenance never waits behind more than
+    /// one.
     pub(super) fn write_first_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         if self.creating.values().any(Creation::is_writing) {
             return;
@@ -388,8 +423,8 @@ impl ShardReconciler {
         }
     }
 
-    /// The disk has no space for a checkpoint of `group`. If that was its first one, the replicas of its batch are
-    /// created again later, with the same votes.
+    /// Handles a checkpoint of `group` that failed because the disk is full. If it was the initial
+    /// checkpoint, all replicas in its batch are created again later with the same votes.
     pub(crate) fn cancel_creation(&mut self, group: GroupId) {
         if self.is_creating(group) {
             let batch: BTreeMap<_, _>;
@@ -400,7 +435,7 @@ impl ShardReconciler {
         }
     }
 
-    /// Starts a replica whose first checkpoint is on disk.
+    /// Starts a replica whose initial checkpoint has been written.
     pub(super) fn start_replica(
         &mut self,
         host: &mut ReplicaHost,
@@ -434,17 +469,23 @@ impl ShardReconciler {
         let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
-            Err(why) => invariant!(I148, false, "{group} is new and cannot begin: {why}"),
+            Err(why) => {
+                invariant!(I148, false, "failed to start the new replica of {group}: {why}")
+            }
         }
-        // The preferred leader campaigns before the timers of the others expire, which saves a transfer.
+        // The preferred leader campaigns before the other replicas time out, which avoids a
+        // leadership transfer later.
         let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
         if is_new && !founders.is_empty() && shard.is_some_and(|it| it.leader == host.own.me) {
             host.with_replica(now, out, group, |it, turn| it.step(turn, Input::Campaign));
         }
     }
 
-    /// Removes a replica unless it is busy with a checkpoint. Its requests get an error that makes clients retry:
-    /// the shard has moved, or a new keyspace may have the same name. Its watches follow a shard that has moved.
+    /// Removes a replica unless a job is using its checkpoints.
+    ///
+    /// Its pending requests fail with an error that makes clients retry, since the shard may have
+    /// moved or a new keyspace may have the same name. If the shard has moved, its watches continue
+    /// through a relay.
     fn maybe_remove(
         &mut self,
         host: &mut ReplicaHost,
@@ -477,8 +518,9 @@ impl ShardReconciler {
         out.push(Action::job(JobKind::drop_state(machine)));
     }
 
-    /// Removes an idle replica of a shard that stays assigned to this node. It is then created again as one under repair. The
-    /// tombstone is needed because the new replica has the same assignment, so its records would not void the old ones.
+    /// Removes an idle replica whose shard is still assigned to this node, so that it can be
+    /// recreated and repaired from peers. This needs a tombstone, because the new replica has the
+    /// same assignment and its records would not invalidate the old ones.
     pub(super) fn discard(
         &mut self,
         host: &mut ReplicaHost,
@@ -490,7 +532,7 @@ impl ShardReconciler {
         self.maybe_remove(host, watches, group, out);
         invariant!(I250, !host.groups.has(group));
         let Some(retained) = self.retained_votes.get_mut(&group) else { return };
-        // The new replica keeps only the part of the vote that does not describe the voided log.
+        // The new replica keeps the vote, except for any part that describes the invalidated log.
         retained.state = LogState::Removed;
         let tombstone = void_log(host, now, group, retained.promise.clone());
         self.clearing.insert(group, RemovalStep::AwaitingTombstone(tombstone));
@@ -498,7 +540,8 @@ impl ShardReconciler {
         self.reconciled = Index::ZERO;
     }
 
-    /// Begins to delete the checkpoints of the removed replicas that wait for no tombstone.
+    /// Starts deleting the checkpoints of removed replicas, except those whose tombstones are not
+    /// durable yet.
     fn delete_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         let mut groups = BTreeSet::new();
         for (group, step) in &mut self.clearing {
@@ -517,8 +560,8 @@ impl ShardReconciler {
         }
     }
 
-    /// The checkpoints of these groups are deleted, so their log can be released. In the opposite order a crash
-    /// would leave checkpoints that seem to have lost their log.
+    /// Releases the logs of groups whose checkpoints have been deleted. If the order were reversed,
+    /// a crash could leave checkpoints that appear to have lost their log.
     pub(crate) fn on_cleared(&mut self, disk: &mut Storage, groups: BTreeSet<GroupId>) {
         for group in groups {
             let step = self.clearing.remove(&group);
@@ -528,16 +571,18 @@ impl ShardReconciler {
     }
 }
 
-/// The first step of removing a replica's files.
+/// Starts removing a replica's files, and returns the first step.
 ///
-/// The removal ends by releasing the group's whole log, and only a change of incarnation cancels that release. So a repaired
-/// log needs its tombstone even if it has no records, or the entries of the next replica would count as released.
+/// A removal ends by releasing the group's entire log, and that release stays in effect until the
+/// incarnation changes. A repaired log therefore needs a tombstone even if it has no records.
+/// Otherwise the next replica's entries would be treated as released.
 fn begin_removal(host: &mut ReplicaHost, group: GroupId, retained: &RetainedVote) -> RemovalStep {
     maybe_write_tombstone(host, group, retained)
         .map_or(RemovalStep::Ready, RemovalStep::AwaitingTombstone)
 }
 
-/// Voids the log of a removed replica if it is a repaired one and the shard can return. Returns the record's position.
+/// Writes a tombstone if the removed replica has a repaired log and its shard could move back to
+/// this node. Returns the tombstone's LSN.
 fn maybe_write_tombstone(
     host: &mut ReplicaHost,
     group: GroupId,
@@ -549,20 +594,22 @@ fn maybe_write_tombstone(
     Some(append_first_record(host, group, LogState::Removed, retained.promise.clone()))
 }
 
-/// Voids the log of a discarded replica, and returns the position of the tombstone.
+/// Invalidates the log of a discarded replica, and returns the tombstone's LSN.
 pub(super) fn void_log(
     host: &mut ReplicaHost,
     now: Time,
     group: GroupId,
     promise: Option<(Ballot, Bytes)>,
 ) -> Lsn {
-    // This replaces a commit index that the log has not written yet, which would be attributed to the next replica.
+    // Overwrite any commit index that has not been written yet. It would otherwise be attributed to
+    // the next replica.
     let tombstone = LogState::Removed.in_records(host.own.owner.incarnation);
     host.disk.wal.committed(now, group, tombstone, Index::ZERO);
     append_first_record(host, group, LogState::Removed, promise)
 }
 
-/// Begins a log in the given state. The record voids the group's earlier ones, so it must repeat their vote.
+/// Starts a new log in the given state. The first record invalidates all earlier records for the
+/// group, so it must carry their vote forward.
 pub(super) fn append_first_record(
     host: &mut ReplicaHost,
     group: GroupId,
@@ -578,20 +625,23 @@ pub(super) fn append_first_record(
     host.disk.wal.append(Record { group, incarnation, era: FIRST_ERA, kind, body })
 }
 
-/// Whether a founder without a replica must assume that it has lost one, and would found a second, empty shard.
+/// Returns true if an initial member without a replica must assume that it has already bootstrapped
+/// the shard and lost its copy. Bootstrapping again would create a second, empty shard.
 fn may_have_founded(shard: &Shard, may_be_lost: bool) -> bool {
     let has_moved_with_all = shard.founders.len() <= 2 && shard.settled > shard.made;
-    // A lone founder would ask no other node, and serve the empty shard at once.
+    // A sole initial member would start serving the empty shard immediately, without consulting any
+    // other node.
     has_moved_with_all || may_be_lost && shard.founders.len() == 1
 }
 
-/// The next local replicas of shards that have moved away or were deleted.
+/// Returns the next batch of local replicas whose shards have moved away or been deleted.
 fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
     let Some(metadata) = host.metadata() else { return Vec::new() };
     let me = host.own.me;
     let keyspaces = metadata.keyspaces();
     let has_moved = |(group, replica): &(GroupId, &Replica)| {
-        // A node that leaves the cluster is needed until every group has notified it.
+        // A node that is leaving the cluster keeps its replicas until every group has sent it a
+        // removal notice.
         let Some(shard) = keyspaces.shard(*group).filter(|_| metadata.members().has(me)) else {
             return false;
         };
@@ -608,7 +658,7 @@ fn obsolete_replicas(host: &ReplicaHost, is_current: bool) -> Vec<GroupId> {
     moved.chain(deleted).map(|(group, _)| group).collect()
 }
 
-/// Tells each replica with a repaired log which assignment it serves.
+/// Updates each replica that has a repaired log with its current assignment.
 fn reassign_repaired_logs(host: &mut ReplicaHost) {
     let shards = host.groups.range(GroupId::DEFAULT.next()..);
     let lost = shards.filter(|(_, it)| it.log.state() == LogState::Repaired);
@@ -621,7 +671,8 @@ fn reassign_repaired_logs(host: &mut ReplicaHost) {
     }
 }
 
-/// Whether a message comes from a replica that its shard has removed, or that does not know its incarnation yet.
+/// Returns true if a message comes from a replica that has been removed from its shard, or from one
+/// that does not know its incarnation yet.
 pub(crate) fn is_stale_sender(
     groups: &Groups,
     group: GroupId,
@@ -640,7 +691,8 @@ pub(crate) fn is_stale_sender(
 mod tests {
     use super::*;
 
-    /// A node that has no leader, and has applied the metadata up to `applied`. Its disk had the entries up to 10.
+    /// Returns the view of a leaderless node that has applied the metadata up to `applied`, and had
+    /// entries up to index 10 on disk.
     fn without_leader(assignment: Option<u64>, applied: u64) -> AssignmentView {
         AssignmentView {
             assignment: assignment.map(Index),
@@ -656,15 +708,19 @@ mod tests {
         assert!(without_leader(None, 6).may_need(state), "the assignment is not applied yet");
         assert!(without_leader(Some(7), 10).may_need(state));
         assert!(!without_leader(None, 8).may_need(state));
-        assert!(!without_leader(Some(9), 9).may_need(state), "the shard has left and returned");
+        assert!(!without_leader(Some(9), 9).may_need(state), "the shard moved away and back");
     }
 
-    /// Such a log was released only with a leader, which a node with a full disk may need those segments to follow.
+    /// Regression test: such a log used to be released only once there was a leader, but a node
+    /// with a full disk may need to reclaim those segments before it can follow one.
     #[test]
     fn a_repaired_log_is_released_without_a_leader_once_all_stored_metadata_is_applied() {
         let state = LogState::Repaired;
         assert!(!without_leader(None, 10).may_need(state));
-        assert!(!without_leader(Some(11), 11).may_need(state), "a replica that has never run here");
+        assert!(
+            !without_leader(Some(11), 11).may_need(state),
+            "no replica has run here under this assignment"
+        );
         assert!(without_leader(Some(7), 10).may_need(state));
         assert!(without_leader(None, 9).may_need(state), "entry 10 may assign the shard");
         let under_repair = AssignmentView { last_stored: None, ..without_leader(None, 10) };

@@ -1,8 +1,10 @@
 //! Tracks the other nodes and their addresses.
 //!
-//! The metadata has the addresses, but a node needs its peers to get the metadata. One that was away, or has lost its
-//! log, may not know the present leader and would never catch up. So announced and remembered addresses count too,
-//! until the metadata has caught up.
+//! The metadata group is the source of truth for addresses, but a node has to reach its peers to
+//! replicate the metadata in the first place. If the node was offline for a long time or lost its
+//! log, the current leader may be missing from its copy of the metadata, and it would never catch
+//! up. To break this cycle, the node also uses addresses that peers announce and addresses that it
+//! saved earlier, until its metadata is up to date.
 
 use crate::event::{Peer, Trust};
 use alloc::collections::BTreeMap;
@@ -54,7 +56,7 @@ impl From<PeerRef<'_>> for Peer {
     }
 }
 
-/// The initial peers, from the bootstrap record.
+/// Returns the initial peers listed in the bootstrap record.
 pub(crate) fn first(bootstrap: &Bootstrap, me: NodeId) -> Vec<Peer> {
     bootstrap.members.iter().filter(|it| it.id != me).map(Peer::from).collect()
 }
@@ -63,9 +65,11 @@ pub(crate) fn first(bootstrap: &Bootstrap, me: NodeId) -> Vec<Peer> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peers {
     known: BTreeMap<NodeId, Peer>,
-    /// Members that joined while this node was away, known only from address announcements. At most `MEMBERS_MAX`.
+    /// Members that joined while this node was offline and are known only from address
+    /// announcements. Holds at most `MEMBERS_MAX` entries.
     announced: BTreeMap<NodeId, Peer>,
-    /// The members that the node knew before it lost its log. They override its metadata until that has caught up.
+    /// The members that this node had saved before it lost its log. They take precedence over the
+    /// local metadata until it has caught up.
     pub(crate) remembered: Vec<Peer>,
 }
 
@@ -75,7 +79,7 @@ impl Peers {
         Self { known, ..Self::default() }
     }
 
-    /// Their ids, in ascending order.
+    /// Returns the peer IDs in ascending order.
     pub(crate) fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.known.keys().copied()
     }
@@ -95,13 +99,14 @@ impl Peers {
         }
     }
 
-    /// Whether [`Peers::replace`] with these would change nothing.
+    /// Returns true if calling [`Peers::replace`] with `known` would change nothing.
     pub(crate) fn are(&self, known: &BTreeMap<NodeId, PeerRef<'_>>) -> bool {
         self.announced.is_empty() && known.values().eq(self.known.values())
     }
 
-    /// Sets the peers to `known` plus the announced ones, which get the trust `of_announced`. They are forgotten if that is
-    /// [`Trust::Unknown`]. Returns the new list if it changed.
+    /// Replaces the peer set with `known` plus the announced peers, and returns the new list if it
+    /// changed. Announced peers are given the trust level `of_announced`, or dropped if that level
+    /// is [`Trust::Unknown`].
     pub(crate) fn replace(
         &mut self,
         known: BTreeMap<NodeId, Peer>,
@@ -129,7 +134,11 @@ mod tests {
     #[test]
     fn a_peer_missing_from_the_metadata_is_kept_until_the_metadata_lists_it() {
         let mut peers = Peers::new(vec![peer(1).1]);
-        assert_eq!(peers.replace([peer(1)].into(), Trust::Announced), None, "no news");
+        assert_eq!(
+            peers.replace([peer(1)].into(), Trust::Announced),
+            None,
+            "the peer list is unchanged"
+        );
         peers.on_member_address(NodeId(2), peer(2).1.urls);
         assert!(!peers.has(NodeId(2)));
         assert_eq!(peers.replace([peer(1)].into(), Trust::Announced).map(|all| all.len()), Some(2));

@@ -1,9 +1,24 @@
-//! Tracks which peers are reachable, from node heartbeats and socket state.
+//! Tracks which peers are reachable, based on node heartbeats and socket state.
 //!
-//! A node *monitors* the peers whose failure it must notice. At each tick it sends one frame to those, and to the peers
-//! that monitor it. The frame reports whether the node hears that peer, and carries the per-group state that
-//! `consensus::coordinator` needs. Closed sockets are reported at once, because they reveal a dead process long before a
+//! All-to-all heartbeats do not scale, so a node only *monitors* the peers whose failure would
+//! affect it. On every tick it sends a heartbeat to each peer that it monitors and to each peer
+//! that monitors it. The heartbeat reports whether the sender is receiving the recipient's
+//! heartbeats, which exposes one-way link failures. It also carries the per-group state that
+//! `consensus::coordinator` needs.
+//!
+//! A closed socket is reported immediately, because it reveals a dead process long before any
 //! timeout does.
+//!
+//! The methods distinguish three conditions:
+//!
+//! | method | true if |
+//! |---|---|
+//! | `hears` | a heartbeat arrived within the last `heartbeat_ttl` |
+//! | `reaches` | `hears` is true and the connections have not closed |
+//! | `is_silent` | the peer has been monitored for `heartbeat_ttl` without a heartbeat |
+//!
+//! All three are false for a peer that exchanges no heartbeats with this node, so `!reaches` alone
+//! does not mean that a peer is down.
 
 use crate::event::{Class, Progress};
 use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
@@ -12,14 +27,14 @@ use alloc::vec::Vec;
 use base::{NodeId, Time};
 use core::time::Duration;
 
-/// The heartbeat timer of a node and the state of its links.
+/// A node's heartbeat timer and the state of its links to other nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Connectivity {
-    /// The peers that this node monitors: since when, and until when.
+    /// The peers that this node monitors, with the start and expiry time of each monitor.
     monitored: BTreeMap<NodeId, (Time, Time)>,
-    /// The peers that monitor this node, and until when.
+    /// The peers that monitor this node, with the expiry time of each monitor.
     monitoring: BTreeMap<NodeId, Time>,
-    /// The peer that last said that it leads `default`.
+    /// The peer that most recently claimed to lead the `default` group.
     default_lead: Option<(NodeId, DefaultLead)>,
     every: Duration,
     next: Time,
@@ -27,33 +42,38 @@ pub(crate) struct Connectivity {
     heartbeat_ttl: Duration,
     links: BTreeMap<NodeId, bool>,
     heard: BTreeMap<NodeId, Time>,
-    /// When another node last said that it reaches a monitored peer which this one does not hear.
+    /// For each monitored peer, the last time an indirect probe found it reachable from another
+    /// node.
     heard_by_others: BTreeMap<NodeId, Time>,
-    /// Heartbeats received since a link was reported closed, counted while the peer hears this node.
+    /// The number of consecutive two-way heartbeats from each peer since its link was reported
+    /// closed.
     ticks: BTreeMap<NodeId, u8>,
-    /// Connections that can take no more for now.
+    /// Connections whose send buffers are currently full.
     full: BTreeSet<(NodeId, Class)>,
-    /// Followers that are reachable and did not keep up at the last tick.
+    /// Followers that were reachable but lagging at the last tick.
     pub(crate) lagging: BTreeSet<NodeId>,
-    /// Members whose last heartbeat came from another disk than the metadata names. They cannot vote until they are replaced.
+    /// Members whose last heartbeat came from a different disk than the one registered in the
+    /// metadata. They cannot vote until they are replaced.
     pub(crate) emptied: BTreeSet<NodeId>,
-    /// What the last heartbeat of each peer's registered disk has said.
+    /// The progress that each peer last reported from its registered disk.
     pub(crate) progress: BTreeMap<NodeId, Progress>,
 }
 
-/// This many heartbeats cannot be leftovers from a closed connection.
+/// The number of heartbeats that proves a link is alive. Fewer could be leftovers from a connection
+/// that has since closed.
 const TICKS_ALIVE: u8 = 3;
 
-/// For how many ticks a peer stays monitored after the last reason for it.
+/// The number of ticks after which a monitor expires unless it is renewed.
 pub(crate) const MONITOR_TICKS: u32 = 50;
 
 impl Connectivity {
-    /// The first tick is due immediately.
+    /// Creates the link state. The first tick is due immediately.
     pub(crate) fn new(every: Duration, heartbeat_ttl: Duration, now: Time) -> Self {
         Self { every, next: now, heartbeat_ttl, ..Self::default() }
     }
 
-    /// Whether a tick is due; if so, schedules the next one. Ticks missed during a pause are skipped.
+    /// Returns true if a tick is due, and schedules the next one. Ticks that were missed during a
+    /// pause are skipped.
     pub(crate) fn tick(&mut self, now: Time) -> bool {
         let due = now >= self.next;
         if due {
@@ -62,12 +82,13 @@ impl Connectivity {
         due
     }
 
-    /// Whether the tick is overdue by more than an interval.
+    /// Returns true if the tick is overdue by more than one heartbeat interval.
     pub(crate) fn is_tick_late(&self, now: Time) -> bool {
         now > self.next + self.every
     }
 
-    /// Monitors a peer for the next [`MONITOR_TICKS`]. Returns whether it was not monitored before.
+    /// Monitors a peer for the next [`MONITOR_TICKS`] ticks. Returns true if the peer was not
+    /// already monitored.
     pub(crate) fn monitor(&mut self, now: Time, peer: NodeId) -> bool {
         let count = self.monitored.len();
         let until = now + self.every * MONITOR_TICKS;
@@ -79,26 +100,27 @@ impl Connectivity {
         self.monitored.contains_key(&peer)
     }
 
-    /// Ends the monitoring that was not renewed, in both directions.
+    /// Removes expired monitors in both directions.
     pub(crate) fn expire_monitors(&mut self, now: Time) {
         self.monitored.retain(|_, (_, until)| now < *until);
         self.monitoring.retain(|_, until| now < *until);
         self.heard_by_others.retain(|peer, _| self.monitored.contains_key(peer));
     }
 
-    /// The peers that this node monitors.
+    /// Returns the peers that this node monitors.
     pub(crate) fn monitored(&self) -> impl Iterator<Item = NodeId> {
         self.monitored.keys().copied()
     }
 
-    /// The peers that get this node's heartbeats.
+    /// Returns the peers that this node sends heartbeats to.
     pub(crate) fn neighbours(&self) -> impl Iterator<Item = NodeId> {
         self.monitored().chain(self.monitoring.keys().copied().filter(|peer| !self.monitors(*peer)))
     }
 
-    /// Records what a peer says of itself. Returns whether it has begun to monitor this node, and gets no heartbeats yet.
+    /// Records the node-level state from a peer's heartbeat. Returns true if the peer just started
+    /// monitoring this node and is not yet being sent heartbeats.
     pub(crate) fn on_node_state(&mut self, now: Time, peer: NodeId, state: NodeHeartbeat) -> bool {
-        // A former leader that is still heard does not know of the later term.
+        // A deposed leader may keep claiming leadership until it learns of the newer term.
         let is_newest = |lead: &DefaultLead| {
             self.default_lead(now).is_none_or(|(known, it)| known == peer || it.term <= lead.term)
         };
@@ -110,17 +132,19 @@ impl Connectivity {
             self.monitoring.remove(&peer);
             return false;
         }
-        // Longer than a heartbeat is valid, so that a link that fails in one direction is seen as such.
+        // The monitor outlives the heartbeat TTL. If the link fails in one direction, this node
+        // keeps sending, so the peer can tell that the failure is one-way.
         let until = now + self.every * MONITOR_TICKS;
         self.monitoring.insert(peer, until).is_none() && !self.monitors(peer)
     }
 
-    /// The reachable peer that says that it leads `default`.
+    /// Returns the peer that claims to lead the `default` group, if it is reachable.
     pub(crate) fn default_lead(&self, now: Time) -> Option<(NodeId, DefaultLead)> {
         self.default_lead.filter(|(peer, _)| self.reaches(now, *peer))
     }
 
-    /// A peer's heartbeat came. It says whether it `hears` this node.
+    /// Records a heartbeat from a peer. `hears` is true if the peer is receiving this node's
+    /// heartbeats.
     pub(crate) fn on_heartbeat(&mut self, now: Time, peer: NodeId, hears: bool) {
         self.heard.insert(peer, now);
         if let Some(ticks) = self.ticks.get_mut(&peer) {
@@ -128,58 +152,62 @@ impl Connectivity {
         }
     }
 
-    /// Whether a peer's heartbeat came lately.
+    /// Returns true if the peer's last heartbeat is still valid.
     pub(crate) fn hears(&self, now: Time, peer: NodeId) -> bool {
         self.heard.get(&peer).is_some_and(|heard| now.since(*heard) < self.heartbeat_ttl)
     }
 
-    /// Whether a peer that was heard has missed its last two heartbeats.
+    /// Returns true if the peer has sent heartbeats before but missed the last two.
     pub(crate) fn has_missed_heartbeats(&self, now: Time, peer: NodeId) -> bool {
         self.heard(peer).is_some_and(|heard| now.since(heard) > self.every * 2)
     }
 
-    /// When a peer's heartbeat came last.
+    /// Returns the arrival time of the peer's last heartbeat.
     pub(crate) fn heard(&self, peer: NodeId) -> Option<Time> {
         self.heard.get(&peer).copied()
     }
 
-    /// How long a peer has been monitored without a heartbeat; zero if it is not monitored.
+    /// Returns how long a peer has been monitored without sending a heartbeat, or zero if it is not
+    /// monitored.
     pub(crate) fn silence(&self, now: Time, peer: NodeId) -> Duration {
         let since = self.monitored.get(&peer).map_or(now, |(since, _)| *since);
         now.since(self.heard(peer).map_or(since, |heard| heard.max(since)))
     }
 
-    /// Another node says that it reaches these peers.
+    /// Records that another node can reach these peers.
     pub(crate) fn on_heard_by_other(&mut self, now: Time, peers: &[NodeId]) {
         self.heard_by_others.extend(peers.iter().map(|peer| (*peer, now)));
     }
 
-    /// Whether another node has said lately that it reaches this peer.
+    /// Returns true if another node recently reported that it can reach this peer.
     pub(crate) fn is_heard_by_others(&self, now: Time, peer: NodeId) -> bool {
         self.heard_by_others.get(&peer).is_some_and(|at| now.since(*at) < self.heartbeat_ttl)
     }
 
-    /// How long a peer has been silent for this node and for those that it has asked.
+    /// Returns how long a peer has been unresponsive to both this node and the nodes that probed it
+    /// indirectly.
     pub(crate) fn silence_everywhere(&self, now: Time, peer: NodeId) -> Duration {
         let own = self.silence(now, peer);
         self.heard_by_others.get(&peer).map_or(own, |at| own.min(now.since(*at)))
     }
 
-    /// Whether a peer's heartbeats are overdue. A peer that was not monitored until now is neither heard nor silent.
+    /// Returns true if the peer's heartbeats are overdue. A newly monitored peer gets a full
+    /// heartbeat TTL to respond.
     pub(crate) fn is_silent(&self, now: Time, peer: NodeId) -> bool {
         self.silence(now, peer) >= self.heartbeat_ttl
     }
 
-    /// Whether a peer is reachable: it sent a heartbeat recently and its connections are not closed. After a peer
-    /// restarts, the close of its old connection may be reported after the new one has opened. So continued
-    /// heartbeats in both directions override the reported link state.
+    /// Returns true if the peer sent a heartbeat recently and its connections are not closed.
+    ///
+    /// When a peer restarts, the driver may report that the old connection closed after the new one
+    /// has already opened. A run of two-way heartbeats therefore overrides the reported link state.
     pub(crate) fn reaches(&self, now: Time, peer: NodeId) -> bool {
         let ticks = self.ticks.get(&peer).copied().unwrap_or(TICKS_ALIVE);
         self.hears(now, peer) && (self.is_up(peer) != Some(false) || ticks >= TICKS_ALIVE)
     }
 
-    /// Records the link state and returns whether it changed. A close always counts as a change, because a message in
-    /// flight may have arrived since the previous report.
+    /// Records the link state and returns true if it changed. A close always counts as a change,
+    /// because an in-flight message may have arrived since the previous report.
     pub(crate) fn link(&mut self, peer: NodeId, up: bool) -> bool {
         if !up {
             self.ticks.insert(peer, 0);
@@ -187,12 +215,13 @@ impl Connectivity {
         self.links.insert(peer, up) != Some(up) || !up
     }
 
-    /// Whether the connections to a peer are open, if known.
+    /// Returns whether the connections to a peer are open, or `None` if the driver has not reported
+    /// on them.
     pub(crate) fn is_up(&self, peer: NodeId) -> Option<bool> {
         self.links.get(&peer).copied()
     }
 
-    /// Notes whether a connection can take more.
+    /// Records whether a connection can accept more frames.
     pub(crate) fn on_capacity(&mut self, peer: NodeId, class: Class, free: bool) {
         if free {
             self.full.remove(&(peer, class));
@@ -201,18 +230,18 @@ impl Connectivity {
         }
     }
 
-    /// Whether a connection has capacity for more frames.
+    /// Returns true if a connection can accept more frames.
     pub(crate) fn has_capacity(&self, peer: NodeId, class: Class) -> bool {
         !self.full.contains(&(peer, class))
     }
 
-    /// The peers whose connection of this class can take no more, into `peers`.
+    /// Fills `peers` with the peers whose connection of the given class is full.
     pub(crate) fn without_capacity(&self, class: Class, peers: &mut Vec<NodeId>) {
         peers.clear();
         peers.extend(self.full.iter().filter(|(_, full)| *full == class).map(|(peer, _)| *peer));
     }
 
-    /// When the next tick is due.
+    /// Returns the time of the next tick.
     pub(crate) const fn deadline(&self) -> Time {
         self.next
     }
@@ -238,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_link_up_is_no_change_but_every_link_down_is() {
+    fn link_down_always_counts_as_a_change_but_repeated_link_up_does_not() {
         let mut connectivity = Connectivity::new(Duration::ZERO, ms(250), Time::ZERO);
         assert!(connectivity.link(NodeId(1), true));
         assert!(!connectivity.link(NodeId(1), true));

@@ -1,24 +1,31 @@
-//! The duplicate filter for forwarded commands: the leader proposes each at most once, however often the message is
-//! repeated.
+//! Deduplicates forwarded commands, so that the leader proposes each one at most once (I73).
 //!
-//! A forwarded command names its target ballot, so only duplicates within one ballot need to be detected. The filter
-//! is kept until this node leads again, so even a former leader can confirm that it did not propose a command.
+//! A follower forwards client writes to the leader, and retransmits them if the connection is
+//! replaced. The leader may already have received the first copy, and proposing both would apply
+//! the write twice.
+//!
+//! Each forwarded command names the ballot that it is meant for, so the leader only has to detect
+//! duplicates within a single ballot. The filter is kept until this node wins another election.
+//! This lets even a deposed leader confirm that it never proposed a command, in which case the
+//! sender can safely retry with the new leader.
 
 use crate::peer::wire::{CallId, PeerMessage};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{Ballot, NodeId};
 
-/// Numbers remembered per sender beyond the first missing one.
+/// The maximum number of out-of-order call numbers tracked per sender.
 const WINDOW_MAX: usize = 8192;
-/// Cached responses, for senders whose connection was replaced before the response arrived.
+/// The maximum number of cached responses. A sender needs its response again if the connection was
+/// replaced before the original arrived.
 const ANSWERS_MAX: usize = 4096;
-/// The limit on tracked sender processes.
+/// The maximum number of sender processes tracked.
 const SENDERS_MAX: usize = 256;
 
 /// The forwarded commands received under one ballot.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
-    /// The last ballot under which this process led. The initial value matches no real ballot.
+    /// The most recent ballot under which this process was the leader. The initial value matches no
+    /// real ballot.
     ballot: Ballot,
     taken: ReceivedCalls,
     answers: VecDeque<(NodeId, CallId, PeerMessage)>,
@@ -31,15 +38,22 @@ pub(crate) struct ReceivedCalls(BTreeMap<(NodeId, u64), CallWindow>);
 /// Whether a forwarded command was received before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
-    /// This is the first delivery. Later ones are rejected.
+    /// This is the first delivery. Later deliveries will be rejected.
     Never,
-    /// It is a duplicate, or too old to decide.
+    /// The command is a duplicate, or it is too old to tell.
     Before,
-    /// It targets a ballot that the filter does not cover.
+    /// The command targets a ballot that the filter does not cover.
     Perhaps,
 }
 
-/// I73: every number up to `floor` and every one in `above` was taken or is refused for ever.
+/// A sliding window over one sender's call numbers. Every number up to `floor`, and every number in
+/// `above`, has either been accepted or is permanently rejected (I73).
+///
+/// ```text
+///   received 1, 2, 5    floor = 2, above = {5}
+///   then 3              floor = 3, above = {5}
+///   then 4              floor = 5, above = {}
+/// ```
 #[derive(Debug, Default)]
 struct CallWindow {
     floor: u64,
@@ -47,7 +61,7 @@ struct CallWindow {
 }
 
 impl Duplicates {
-    /// This node leads under `ballot`, from now on.
+    /// Records that this node leads under `ballot`. A new ballot resets the filter.
     pub(crate) fn lead(&mut self, ballot: Ballot) {
         if self.ballot != ballot {
             self.ballot = ballot;
@@ -64,7 +78,8 @@ impl Duplicates {
         self.answers.push_back((from, call_id, answer.clone()));
     }
 
-    /// The cached response for a duplicate, or "may have been proposed" if it was evicted.
+    /// Returns the cached response for a duplicate, or `PerhapsProposed` if the response was
+    /// evicted.
     pub(crate) fn answer(&self, from: NodeId, call_id: CallId) -> PeerMessage {
         let mut answers = self.answers.iter().rev();
         let found = answers.find(|(node, name, _)| (*node, *name) == (from, call_id));
@@ -81,11 +96,12 @@ impl Duplicates {
 }
 
 impl ReceivedCalls {
-    /// Records a call and returns whether it is new.
+    /// Records a call and returns true if it is new.
     pub(crate) fn take(&mut self, from: NodeId, call_id: CallId) -> bool {
         let sender = (from, call_id.process);
         if self.0.len() >= SENDERS_MAX && !self.0.contains_key(&sender) {
-            // After this many restarts, no message from the node's earlier processes is still in flight.
+            // After this many restarts, no messages from the node's earlier processes are still in
+            // flight.
             self.0.retain(|(node, _), _| *node != from);
         }
         let fits = self.0.len() < SENDERS_MAX || self.0.contains_key(&sender);
@@ -138,12 +154,20 @@ mod tests {
     fn delivery_is_unknown_for_a_command_sent_under_another_ballot() {
         let mut duplicates = Duplicates::default();
         let old = Ballot::new(1, NodeId(1));
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "of an earlier life");
+        assert_eq!(
+            duplicates.take(old, FROM, call_id(1)),
+            Delivery::Perhaps,
+            "the ballot belongs to an earlier process"
+        );
         duplicates.lead(old);
         assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Never);
         let new = Ballot::new(3, NodeId(1));
         duplicates.lead(new);
-        assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "forgotten");
+        assert_eq!(
+            duplicates.take(old, FROM, call_id(1)),
+            Delivery::Perhaps,
+            "the old ballot is no longer tracked"
+        );
         assert_eq!(duplicates.take(old, FROM, call_id(2)), Delivery::Perhaps);
         assert_eq!(duplicates.take(new, FROM, call_id(2)), Delivery::Never);
     }
@@ -158,6 +182,6 @@ mod tests {
             assert_eq!(even, Delivery::Never);
         }
         let below = duplicates.take(ballot, FROM, call_id(1));
-        assert_eq!(below, Delivery::Before, "below the window: perhaps taken");
+        assert_eq!(below, Delivery::Before, "a call below the window may have been accepted");
     }
 }

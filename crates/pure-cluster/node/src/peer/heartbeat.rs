@@ -1,4 +1,4 @@
-//! Encodes the node heartbeat: one message per tick for all groups.
+//! Encodes the node heartbeat, a single message per tick that covers all groups.
 
 use alloc::vec::Vec;
 use base::codec::{Codec, Format, Read, Reader, Writer, flag};
@@ -7,14 +7,14 @@ use consensus::coordinator::Heartbeat;
 use consensus::entry::Place;
 use core::time::Duration;
 
-/// The activity that a replica reports in its heartbeats.
+/// The activity level that a replica reports in its heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Activity {
-    /// It has work, or had some recently.
+    /// The replica has pending or recent work.
     Awake,
-    /// It has no work and could quiesce.
+    /// The replica has no work and is ready to quiesce.
     Idle,
-    /// It leads, all members are idle, and it has quiesced.
+    /// The replica is the leader and has quiesced, because all members are idle.
     Quiescent,
 }
 
@@ -25,7 +25,7 @@ const IDLE: u8 = 8;
 const QUIESCENT: u8 = 16;
 const CANDIDATE: u8 = 32;
 
-/// A group with its activity and heartbeat.
+/// One group's entry in a node heartbeat.
 pub(crate) type GroupHeartbeat = (GroupId, Activity, Heartbeat);
 
 /// Flags that describe the sender.
@@ -38,42 +38,44 @@ const IN_DEFAULT: u8 = 32;
 const LIMITS_HISTORY: u8 = 64;
 const OUT_OF_MEMORY: u8 = 128;
 
-/// The part of a heartbeat that concerns the sending node.
+/// The part of a heartbeat that describes the sending node.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct NodeHeartbeat {
-    /// It has heard the receiver lately.
+    /// Whether the sender has recently received a heartbeat from the recipient.
     pub(crate) hears: bool,
-    /// It wants the receiver's heartbeats.
+    /// Whether the sender monitors the recipient, and therefore expects heartbeats in return.
     pub(crate) monitors: bool,
     pub(crate) disk: DiskHealth,
     pub(crate) memory: MemoryHealth,
-    /// Set if it leads `default`. A standby has no other way to learn that.
+    /// Set if the sender leads the `default` group. Standbys are not in that group, so this is how
+    /// they discover its leader.
     pub(crate) leads_default: Option<DefaultLead>,
 }
 
-/// What the leader of `default` tells another node.
+/// The state that the leader of the `default` group advertises to other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DefaultLead {
     pub(crate) term: u64,
-    /// Whether the receiver is a member of the group.
+    /// Whether the recipient is a member of the group.
     pub(crate) includes: bool,
 }
 
 /// The health of the sender's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct DiskHealth {
-    /// It has no space for what must be written.
+    /// The disk has no space for required writes.
     pub(crate) full: bool,
-    /// It has not answered for long.
+    /// The disk has been unresponsive for a long time.
     pub(crate) stalled: bool,
 }
 
-/// How near the sender is to its memory limit.
+/// The sender's memory pressure.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct MemoryHealth {
-    /// Its replicas hold as much as its memory allows.
+    /// The sender's replicas have reached its memory limit.
     pub(crate) is_full: bool,
-    /// Their history takes too much of it: each should keep at most so many bytes.
+    /// The maximum number of bytes of history that each replica should retain. Set only when
+    /// history uses too much of the sender's memory.
     pub(crate) history_max: Option<u64>,
 }
 
@@ -105,7 +107,7 @@ impl Codec for NodeHeartbeat {
     }
 }
 
-/// The format of a group's part of a heartbeat.
+/// The wire format of one group's entry in a heartbeat.
 pub(super) struct GroupState;
 
 impl Format<GroupHeartbeat> for GroupState {

@@ -1,8 +1,9 @@
-//! Encodes and checks the handshake of a peer connection. See docs/internals/formats.md.
+//! Encodes and validates the handshake of a peer connection. See docs/internals/formats.md.
 //!
-//! An address can pass to another node or another cluster, whose votes and entries must not count here. So each side
-//! first names its cluster, itself, the node that it expects and the versions that it speaks, and a mismatch refuses
-//! the connection.
+//! An address can be reassigned to a different node or even a different cluster, whose votes and
+//! log entries must not be accepted here. Each side therefore starts by sending its cluster ID, its
+//! own node ID, the ID of the node it expects to reach, and the protocol versions it supports. Any
+//! mismatch causes the connection to be rejected.
 
 use crate::event::Class;
 use alloc::vec::Vec;
@@ -11,10 +12,10 @@ use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use core::fmt;
 
-/// The version of the handshake and the frames. A release keeps it, or it cannot talk to the previous one: it adds
-/// kinds of messages instead.
+/// The version of the handshake and frame format. Changing it would break compatibility with the
+/// previous release, so new releases add message types instead.
 pub const VERSION: u16 = 4;
-/// If both sides speak this version, each sends an introduction after the two hellos.
+/// If both sides support this version, they exchange introductions after the hellos.
 const VERSION_WITH_INTRODUCTION: u16 = 5;
 const VERSION_MIN: u16 = 4;
 const MAGIC: [u8; 8] = *b"TRIMPEER";
@@ -22,23 +23,24 @@ const MAGIC: [u8; 8] = *b"TRIMPEER";
 /// The handshake that each side of a peer connection sends first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hello {
-    /// The cluster both must belong to.
+    /// The sender's cluster ID, which must match the receiver's.
     pub cluster: ClusterId,
-    /// The sender.
+    /// The sender's node ID.
     pub node: NodeId,
     /// The incarnation of the sender's disk.
     pub incarnation: Incarnation,
-    /// The intended receiver.
+    /// The node ID of the intended receiver.
     pub to: NodeId,
-    /// What the connection is for.
+    /// The class of traffic that the connection carries.
     pub class: Class,
-    /// The disk that the dialling side's metadata has registered for the receiver.
+    /// The disk that is registered for the receiver in the dialling node's metadata, if any.
     pub registered: Option<IncarnationTag>,
-    /// Whether the sender can exchange introductions. Release 0.1 cannot.
+    /// Whether the sender supports introductions. Release 0.1 does not.
     pub introduces: bool,
 }
 
-/// The low 23 bits of an incarnation and a set bit above them. Different tags prove different disks.
+/// A short fingerprint of an incarnation: its low 23 bits, plus a high bit that is always set. If
+/// two tags differ, they belong to different disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IncarnationTag([u8; 3]);
 
@@ -49,25 +51,25 @@ impl From<Incarnation> for IncarnationTag {
     }
 }
 
-/// Why a connection is refused. Nothing was changed.
+/// The reason that a handshake was rejected. A rejected handshake has no side effects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HelloError {
-    /// The bytes are not a handshake.
+    /// The bytes are not a Trimaran handshake.
     NotOurs,
-    /// The other side speaks only versions that are not understood here.
+    /// The two sides have no protocol version in common.
     Version {
-        /// The oldest version it understands.
+        /// The oldest version that the peer supports.
         oldest: u16,
-        /// The newest.
+        /// The newest version that the peer supports.
         newest: u16,
     },
-    /// The other side requires features that are not known here.
+    /// The peer requires features that this node does not support.
     Features(u64),
-    /// The other side encrypts its frames, with this cipher and key.
+    /// The peer encrypts its frames with this cipher and key ID, which this node does not support.
     Cipher(u32),
-    /// The other side belongs to another cluster.
+    /// The peer belongs to a different cluster.
     Cluster(ClusterId),
-    /// The other side meant to connect to another node.
+    /// The handshake names an unexpected node, either as its sender or as its intended receiver.
     WrongNode(NodeId),
     /// The checksum does not match.
     Damaged,
@@ -76,15 +78,21 @@ pub enum HelloError {
 impl fmt::Display for HelloError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotOurs => write!(f, "not a trimaran peer connection"),
+            Self::NotOurs => write!(f, "the peer does not speak the Trimaran peer protocol"),
             Self::Version { oldest, newest } => {
-                write!(f, "the peer speaks versions {oldest} to {newest}, this node {VERSION}")
+                write!(
+                    f,
+                    "incompatible protocol version: the peer supports versions {oldest} to \
+                     {newest}, but this member uses version {VERSION}"
+                )
             }
-            Self::Features(bits) => write!(f, "the peer requires unknown features {bits:#x}"),
-            Self::Cipher(id) => write!(f, "the peer uses the unknown cipher and key {id:#x}"),
-            Self::Cluster(other) => write!(f, "the peer belongs to the cluster {other}"),
-            Self::WrongNode(other) => write!(f, "the peer looks for the node {other}"),
-            Self::Damaged => write!(f, "the handshake is damaged"),
+            Self::Features(bits) => write!(f, "the peer requires unsupported features ({bits:#x})"),
+            Self::Cipher(id) => write!(f, "the peer uses an unsupported cipher or key ({id:#x})"),
+            Self::Cluster(other) => write!(f, "the peer belongs to a different cluster ({other})"),
+            Self::WrongNode(other) => {
+                write!(f, "unexpected member ID {other} in the peer's handshake")
+            }
+            Self::Damaged => write!(f, "checksum mismatch in the peer's handshake"),
         }
     }
 }
@@ -92,10 +100,10 @@ impl fmt::Display for HelloError {
 impl core::error::Error for HelloError {}
 
 impl Hello {
-    /// The length of a handshake.
+    /// The size of an encoded handshake in bytes.
     pub const BYTES: usize = 64;
 
-    /// The bytes on the wire.
+    /// Encodes the handshake in its wire format.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(Self::BYTES);
@@ -104,18 +112,18 @@ impl Hello {
         bytes.put_u16(if self.introduces { VERSION_WITH_INTRODUCTION } else { VERSION });
         bytes.put_u8(self.class as u8);
         bytes.extend_from_slice(&self.registered.map_or([0; 3], |tag| tag.0));
-        bytes.put_u64(0); // feature bits that the other side must know
+        bytes.put_u64(0); // required feature bits
         bytes.put_u64(self.cluster.0);
         bytes.put_u64(self.node.0);
         bytes.put_u64(self.incarnation.0);
         bytes.put_u64(self.to.0);
-        bytes.put_u32(0); // cipher and key id: none
+        bytes.put_u32(0); // cipher and key ID: none
         let crc = base::checksum::crc32c(&bytes);
         bytes.put_u32(crc);
         bytes
     }
 
-    /// Reads a handshake of [`Hello::BYTES`] bytes.
+    /// Decodes a handshake, which must be exactly [`Hello::BYTES`] long.
     pub fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
         let (body, crc) = bytes.split_last_chunk::<4>().ok_or(HelloError::NotOurs)?;
         if bytes.len() != Self::BYTES || !body.starts_with(&MAGIC) {
@@ -154,7 +162,7 @@ impl Hello {
         Ok(if cipher == 0 { Ok(hello) } else { Err(HelloError::Cipher(cipher)) })
     }
 
-    /// Checks the peer's handshake against this node's `own`.
+    /// Validates the peer's handshake against `own`, the handshake of this node.
     pub fn check(&self, own: &Self) -> Result<(), HelloError> {
         if self.cluster != own.cluster {
             return Err(HelloError::Cluster(self.cluster));
@@ -196,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_registered_disk_has_fixed_bytes_that_are_never_all_zero() {
+    fn the_incarnation_tag_has_a_stable_nonzero_encoding() {
         for (incarnation, tag) in [(0x0403_0201, [1, 2, 0x83]), (1 << 24, [0, 0, 0x80])] {
             let hello = Hello { registered: Some(Incarnation(incarnation).into()), ..hello() };
             assert_eq!(hello.encode()[13..16], tag);
@@ -219,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_of_a_handshake_is_refused() {
+    fn a_handshake_with_any_bit_flipped_is_rejected() {
         for bit in 0..Hello::BYTES * 8 {
             let mut bytes = hello().encode();
             bytes[bit / 8] ^= 1 << (bit % 8);

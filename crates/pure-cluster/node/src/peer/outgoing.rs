@@ -1,8 +1,12 @@
-//! Holds outgoing messages until their writes are durable, then batches them into one frame per peer and connection.
+//! Holds outgoing messages until the writes they depend on are durable, then batches them into one
+//! frame per connection.
 //!
-//! A vote or an acknowledgement that left before its record was synced could be forgotten in a crash, after a peer had
-//! counted it. So a protocol message waits for the LSN that it depends on (I71). Urgent messages, entries and
-//! checkpoints use separate connections, so that a heartbeat does not queue behind a large transfer.
+//! If a vote or an acknowledgement were sent before its log record was synced, a crash could erase
+//! it after the peer had already counted it. Each protocol message therefore waits until the log
+//! sequence number (LSN) that it depends on is durable (I71).
+//!
+//! Urgent messages, log entries and checkpoints use separate connections, so a heartbeat never
+//! queues behind a large transfer.
 
 use crate::event::{Action, Class};
 use crate::peer::wire;
@@ -15,45 +19,49 @@ use base::limits::{
 use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
 use consensus::contract::Parcel;
 
-/// A frame is closed before the largest message could overflow it. A full message of entries closes its frame too:
-/// another one would make the buffer grow, which copies it.
+/// The size at which a frame is closed. It leaves enough space for the largest possible message. It
+/// is also low enough that a full batch of entries closes its frame, because appending a second
+/// batch would reallocate and copy the buffer.
 const FRAME_FULL: usize = PROTOCOL_MESSAGE_BYTES_MAX / 2;
 const _: () = assert!(
     FRAME_FULL + PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX + 1024 <= FRAME_BYTES_MAX,
-    "one more message fits"
+    "a frame must have space for one more protocol message"
 );
-const _: () =
-    assert!(FRAME_FULL + FORWARDED_BYTES_MAX + 1024 <= FRAME_BYTES_MAX, "so does a request");
+const _: () = assert!(
+    FRAME_FULL + FORWARDED_BYTES_MAX + 1024 <= FRAME_BYTES_MAX,
+    "a frame must have space for one more request"
+);
 
 /// Identifies the sending replica in every message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sender {
-    /// Its group.
+    /// The replica's group.
     pub(crate) group: GroupId,
-    /// The era that it is in.
+    /// The replica's current era.
     pub(crate) era: Era,
-    /// The incarnation of its disk.
+    /// The incarnation of the replica's disk.
     pub(crate) incarnation: Incarnation,
 }
 
-/// Messages that wait, and frames that are being filled.
+/// Messages that are waiting for a log sync, and frames that have not been sent yet.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    /// I71: in LSN order within a group. No message leaves before its LSN is durable, because only
-    /// [`Parcel::release`] gives access to it.
+    /// Messages that are waiting for a log sync, in LSN order within each group. None can be sent
+    /// early, because [`Parcel::release`] is the only way to access its contents (I71).
     waiting: VecDeque<(Sender, Parcel)>,
     /// The open frames, sorted by peer and connection class.
     frames: Vec<Frame>,
     full: Vec<Frame>,
-    /// The peers that may only learn that they were removed. Other messages to them are dropped.
+    /// Removed members. They are only sent messages about their removal; everything else is
+    /// dropped.
     pub(crate) removed: Vec<NodeId>,
 }
 
-/// The receiver, the connection class and the bytes.
+/// A frame's recipient, connection class and encoded bytes.
 type Frame = (NodeId, Class, Vec<u8>);
 
 impl Outgoing {
-    /// Takes a message; it leaves when its write is durable.
+    /// Sends a message as soon as the log write that it depends on is durable.
     pub(crate) fn send_when_durable(&mut self, sender: Sender, parcel: Parcel, durable: Lsn) {
         match parcel.release(durable) {
             Ok((to, message)) => self.send(sender, to, PeerMessage::ProtocolMessage(message)),
@@ -64,12 +72,12 @@ impl Outgoing {
         }
     }
 
-    /// How many messages wait for their writes.
+    /// Returns the number of messages that are waiting for a log sync.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Puts a message into the frame for `to`.
+    /// Appends a message to the open frame for `to`, choosing the connection class by message type.
     pub(crate) fn send(&mut self, sender: Sender, to: NodeId, message: PeerMessage) {
         let class = match &message {
             PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
@@ -116,7 +124,7 @@ impl Outgoing {
         self.send_over(class, sender, to, message);
     }
 
-    /// Puts a message into the frame for one connection.
+    /// Appends a message to the open frame for a specific connection.
     pub(crate) fn send_over(
         &mut self,
         class: Class,
@@ -136,7 +144,8 @@ impl Outgoing {
         }
     }
 
-    /// The position of the open frame for this connection. There are few, so a vector is cheaper than a tree.
+    /// Returns the index of the open frame for a connection, creating the frame if necessary. There
+    /// are only a few open frames, so a sorted vector is cheaper than a tree.
     fn frame(&mut self, to: NodeId, class: Class) -> usize {
         let found = self.frames.binary_search_by_key(&(to, class), |it| (it.0, it.1));
         found.unwrap_or_else(|place| {

@@ -1,9 +1,20 @@
-//! Decides when to replace connections that are open but deliver nothing.
+//! Decides when to replace connections that are open but no longer deliver anything.
 //!
-//! A firewall can drop a connection silently, and after a long outage TCP backoff delays the next packet about as
-//! long again. So when heartbeats stop in either direction, standby connections are dialled. If one completes its
-//! handshake while the old connections stay silent, the standbys replace them. If the old ones recover, as after a
-//! stall, they are kept, so their data is not lost.
+//! A firewall can drop a connection without notifying either end. And after a long outage, TCP's
+//! retransmission backoff can delay the next packet for about as long as the outage itself. Waiting
+//! for the socket to fail is too slow in both cases. Closing it right away is harmful too: if the
+//! peer was only paused, the buffered data would be lost.
+//!
+//! So when heartbeats stop in either direction, the node dials *standby connections* alongside the
+//! old ones. It switches over only if a standby completes its handshake and the old connections
+//! still deliver nothing.
+//!
+//! ```text
+//!   Open --no heartbeats--> Dialling --handshake--> Greeted --still none--> replace
+//!    ^                         |                       |                       |
+//!    +----heartbeats resume----+-----------------------+                       |
+//!    +-------------------------------------------------------------------------+
+//! ```
 
 use crate::event::Connections;
 use alloc::collections::BTreeMap;
@@ -11,17 +22,20 @@ use alloc::vec::Vec;
 use base::{NodeId, Time};
 use core::time::Duration;
 
-/// Heartbeat intervals to wait after the standby handshake. By then working connections have delivered a heartbeat,
-/// and the peer has replaced its own if only those were dead.
+/// The number of heartbeat intervals to wait after the standby handshake. This gives working
+/// connections time to deliver a heartbeat, and gives the peer time to replace its own connections
+/// if only those were dead.
 const TICKS_AFTER_GREETING: u32 = 4;
 
-/// The time that new connections get to deliver a first response, in units of `heartbeat_ttl`.
+/// How long new connections have to deliver their first response, in multiples of `heartbeat_ttl`.
 const PATIENCE_MIN: u32 = 2;
-/// The limit of the backoff, which doubles after each replacement that did not help.
+/// The maximum backoff, in multiples of `heartbeat_ttl`. The backoff doubles after each replacement
+/// that does not restore heartbeats.
 const PATIENCE_MAX: u32 = 32;
 
-/// Standby connections are dialled to this many peers at once, and then to one more in every second tick. When a
-/// large cluster is overloaded all heartbeats are late, and new connections to everybody would add to the load.
+/// The burst size of the redial rate limit. After a burst, one more peer is dialled every second
+/// tick. When a large cluster is overloaded, all heartbeats are late, and redialling every peer
+/// would only add to the load.
 const DIALS_AT_ONCE: u32 = 8;
 const TICKS_PER_DIAL: u32 = 2;
 
@@ -32,17 +46,17 @@ pub(crate) struct Redial {
     /// How long a heartbeat stays valid.
     heartbeat_ttl: Duration,
     peers: BTreeMap<NodeId, RedialState>,
-    /// What may be dialled now, in ticks.
+    /// The rate limiter's tokens. Each tick adds one, and each dial costs `TICKS_PER_DIAL`.
     credit: u32,
 }
 
 #[derive(Clone, Debug)]
 struct RedialState {
-    /// Whether its last heartbeat said that it hears this node.
+    /// Whether the peer's last heartbeat confirmed that it receives this node's heartbeats.
     hears: bool,
-    /// When its connections were opened or replaced.
+    /// When the connections were last opened or replaced.
     since: Time,
-    /// In units of `heartbeat_ttl`.
+    /// The current backoff, in multiples of `heartbeat_ttl`.
     patience: u32,
     stage: RedialStage,
 }
@@ -61,7 +75,7 @@ impl RedialState {
         Self { hears: true, since: now, patience: PATIENCE_MIN, stage: RedialStage::Open }
     }
 
-    /// Returns the command for this peer's connections, if any.
+    /// Advances the state machine and returns the resulting connection command, if any.
     fn tick(
         &mut self,
         now: Time,
@@ -100,12 +114,12 @@ impl Redial {
         }
     }
 
-    /// A peer's heartbeat came, and says whether it hears this node.
+    /// Records a heartbeat. `hears` is true if the peer is receiving this node's heartbeats.
     pub(crate) fn on_heartbeat(&mut self, now: Time, peer: NodeId, hears: bool) {
         self.peers.entry(peer).or_insert(RedialState::new(now)).hears = hears;
     }
 
-    /// The connections to a peer are new.
+    /// Records that the connections to a peer were reopened, and cancels any redial in progress.
     pub(crate) fn on_opened(&mut self, now: Time, peer: NodeId) -> Option<Connections> {
         let peer = self.peers.entry(peer).or_insert(RedialState::new(now));
         peer.since = now;
@@ -113,7 +127,7 @@ impl Redial {
         (before != RedialStage::Open).then_some(Connections::Keep)
     }
 
-    /// A standby connection completed its handshake.
+    /// Records that a standby connection completed its handshake.
     pub(crate) fn on_greeted(&mut self, now: Time, peer: NodeId) {
         if let Some(peer) = self.peers.get_mut(&peer)
             && peer.stage == RedialStage::Dialling
@@ -122,7 +136,8 @@ impl Redial {
         }
     }
 
-    /// Returns the connection commands for this tick. `peers` yields each peer that should be heard, and whether it is.
+    /// Returns the connection commands for this tick. `peers` yields each peer that is expected to
+    /// send heartbeats, and whether they are arriving.
     pub(crate) fn tick(
         &mut self,
         now: Time,
@@ -163,14 +178,14 @@ mod tests {
     const HEARTBEAT: Duration = Duration::from_millis(100);
     const LATELY: Duration = Duration::from_millis(500);
 
-    /// Ticks, as the time of the test goes on.
+    /// Drives a `Redial` with a simulated clock.
     struct Ticks {
         redial: Redial,
         now: Time,
     }
 
     impl Ticks {
-        /// Connections that have been open for long.
+        /// Starts with connections that have been open for a long time.
         fn new() -> Self {
             let mut redial = Redial::new(HEARTBEAT, LATELY);
             redial.on_opened(Time::ZERO, PEER);
@@ -183,7 +198,8 @@ mod tests {
             wanted.first().map(|(_, connections)| *connections)
         }
 
-        /// The next command while the peer is silent, and the number of ticks until then.
+        /// Ticks without heartbeats until a command is issued. Returns the tick count and the
+        /// command.
         fn next(&mut self) -> Option<(u32, Connections)> {
             (1..1000).find_map(|ticks| Some((ticks, self.tick(false)?)))
         }
@@ -194,7 +210,7 @@ mod tests {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(true), None);
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
-        assert_eq!(ticks.next(), None, "nothing is replaced by what nobody has greeted");
+        assert_eq!(ticks.next(), None, "a replacement requires a completed handshake");
         ticks.redial.on_greeted(ticks.now, PEER);
         assert_eq!(ticks.next(), Some((TICKS_AFTER_GREETING, Connections::Replace)));
     }
@@ -210,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_connection_is_kept_if_the_peer_is_heard_during_a_redial() {
+    fn the_old_connection_is_kept_if_heartbeats_resume_during_a_redial() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
         ticks.redial.on_greeted(ticks.now, PEER);
@@ -243,7 +259,11 @@ mod tests {
         assert_eq!(pauses, [1, 20, 40, 80, 160, 160, 160, 160]);
         ticks.tick(true);
         ticks.redial.on_opened(ticks.now, PEER);
-        assert_eq!(ticks.next(), Some((10, Connections::DialBeside)), "it was heard");
+        assert_eq!(
+            ticks.next(),
+            Some((10, Connections::DialBeside)),
+            "a heartbeat resets the backoff"
+        );
     }
 
     #[test]

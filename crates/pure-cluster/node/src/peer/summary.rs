@@ -1,4 +1,5 @@
-//! Decodes frames for tools: into summaries for diagrams of simulated runs, and back into bytes for fuzzing.
+//! Frame inspection for tools: summaries for the simulator's diagrams, and re-encoding for fuzz
+//! tests.
 
 use crate::peer::wire;
 use crate::peer::wire::PeerMessage;
@@ -10,42 +11,43 @@ use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use consensus::message::ProtocolMessage;
 
-/// One message of a frame.
+/// A summary of one message in a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MessageSummary {
     /// The group that the message belongs to.
     pub group: GroupId,
-    /// Its bytes in the frame.
+    /// The encoded size of the message in bytes.
     pub bytes: usize,
-    /// The kind of message.
+    /// The message type.
     pub what: What,
 }
 
-/// The kind of a message, with the details that diagrams show.
+/// The type of a message, with the details needed to draw it in a diagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum What {
-    /// A message of the group's protocol.
+    /// A consensus protocol message.
     ProtocolMessage(ProtocolMessage),
-    /// A client's command on its way to the leader.
+    /// A client command being forwarded to the leader.
     Forward {
-        /// Its encoded bytes.
+        /// The size of the encoded command in bytes.
         bytes: usize,
     },
-    /// The index of a forwarded command in the leader's log, if it was appended.
+    /// The leader's response to a forwarded command: its log index, or `None` if it is unknown
+    /// whether the command was proposed.
     Forwarded(Option<Index>),
     /// A forwarded command was not proposed and never will be.
     NotProposed,
-    /// A question about a lease, or its answer.
+    /// A lease query or its response.
     Lease,
-    /// A question whether groups are still quiescent, or its answer.
+    /// A quiescence query or its response.
     QuiescentRead,
-    /// An offer of a checkpoint at this index to a lagging replica.
+    /// An offer to send a lagging replica the checkpoint at this index.
     Offer(Index),
     /// A request for part of a checkpoint.
     Want,
-    /// A part of a checkpoint.
+    /// Part of a checkpoint.
     Part {
-        /// Its bytes.
+        /// The size of the part in bytes.
         bytes: usize,
     },
     /// The requested part no longer exists.
@@ -54,18 +56,18 @@ pub enum What {
     Eligibility,
     /// A node heartbeat.
     Heartbeat,
-    /// A log position query from a node under repair, or its response.
+    /// A log position query from a node that is repairing its log, or the response to that query.
     Healing,
-    /// A member's address or a removal notice.
+    /// A membership message, such as an address announcement or a removal notice.
     Membership,
     /// A forwarded client request or its response.
     RemoteRequest {
-        /// Its encoded bytes.
+        /// The size of the encoded request or response in bytes.
         bytes: usize,
     },
 }
 
-/// Summarizes the messages of a frame. The result is empty if the frame is invalid.
+/// Summarizes the messages in a frame. Returns an empty list if the frame is invalid.
 #[must_use]
 pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
     let envelopes = wire::decode_frame(frame.clone()).unwrap_or_default();
@@ -77,7 +79,8 @@ pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
     envelopes.into_iter().map(seen).collect()
 }
 
-/// Decodes a frame with the forwarded requests and responses in it, and encodes it again; `None` if a part is invalid.
+/// Decodes a frame, including any forwarded requests and responses, and encodes it again. Returns
+/// `None` if any part is invalid.
 #[must_use]
 pub fn reencode(frame: &Bytes) -> Option<Bytes> {
     let mut out = wire::begin_frame();
@@ -98,7 +101,8 @@ pub fn reencode(frame: &Bytes) -> Option<Bytes> {
     Some(out.into())
 }
 
-/// The encoding is canonical, so encoding again gives the original size.
+/// Returns the encoded size of a message. The encoding is canonical, so re-encoding yields the
+/// original size.
 fn size(envelope: &wire::GroupMessage) -> usize {
     let mut bytes = Vec::new();
     wire::put_envelope(&mut bytes, envelope);

@@ -1,14 +1,31 @@
-//! Learns how long each peer may be silent, and suspects one that is silent for longer
+//! An adaptive failure detector that learns a timeout for each peer
 //! (docs/decisions/0063-adaptive-failure-detector.md).
+//!
+//! A fixed election timeout has to allow for the slowest network and disk that the cluster might
+//! run on, so failover on healthy hardware takes longer than necessary. This detector measures each
+//! link, and suspects a peer as soon as the gap in its traffic is unusually long for that link:
 //!
 //! ```text
 //!   failure timeout = heartbeat interval + 4 x lateness + 10 x (round trip + sync)
 //!                     at least three heartbeat intervals, at most the election timeout
 //! ```
 //!
-//! The lateness says how likely a false alarm is, as the distribution of arrivals does in the phi accrual detector
-//! (Hayashibara et al., 2004). The round trip and the sync say what a false alarm would cost. A suspicion is only a
-//! hint: it can cost an election, but never safety.
+//! *Lateness* is the longest recent heartbeat delay. It estimates how likely a false alarm is, like
+//! the arrival distribution in the phi accrual detector (Hayashibara et al., 2004). The round-trip
+//! time and the disk sync latency estimate what a false alarm would cost.
+//!
+//! For example, with a 100 ms heartbeat interval and a 1 s election timeout:
+//!
+//! | link | lateness | round trip + sync | failure timeout |
+//! |---|---|---|---|
+//! | steady LAN | 0 ms | 2 ms | 300 ms (the minimum) |
+//! | LAN after one late heartbeat | 150 ms | 2 ms | 720 ms |
+//! | between regions | 0 ms | 40 ms | 500 ms |
+//! | between continents | 0 ms | 101 ms | 1 s (the maximum) |
+//!
+//! If a suspected peer turns out to be alive, its link falls back to the election timeout for a
+//! while, with exponential backoff. A suspicion is only a hint: it can cause an unnecessary
+//! election, but it never affects safety.
 
 use crate::peer::round_trip::Stamp;
 use alloc::collections::BTreeMap;
@@ -18,26 +35,28 @@ use base::{NodeId, Time};
 use consensus::contract::Timing;
 use core::time::Duration;
 
-/// The shortest failure timeout, in heartbeat intervals: two heartbeats are missing, and the third is due.
+/// The minimum failure timeout, in heartbeat intervals. At that point two heartbeats have been
+/// missed and the third is due.
 const HEARTBEATS_MIN: u32 = 3;
 
-/// A heartbeat may be this many times later than the latest one so far. Pauses have a long tail, which a variance
-/// would underestimate.
+/// The safety margin applied to the worst observed lateness. Pause times have a long tail, so a
+/// margin based on the variance would be too small.
 const LATENESS_FACTOR: u32 = 4;
 
-/// Each heartbeat lowers the lateness by one part in this many, which halves it in 355 heartbeats.
+/// Each heartbeat reduces the lateness by 1/512, which gives a half-life of 355 heartbeats.
 const LATENESS_DECAY: u32 = 512;
 
-/// The failure timeout lasts at least this many commits, of one round trip and one sync each. An election takes about
-/// three.
+/// The minimum failure timeout, in commit latencies (one round trip plus one sync). For comparison,
+/// an election takes about three.
 const COMMITS_MIN: u32 = 10;
 
-/// The first false alarm suspends early suspicion of a peer for this many election timeouts. Each further one doubles
-/// that, up to [`BACKOFF_DOUBLINGS_MAX`] times.
+/// The number of election timeouts for which early suspicion of a peer is disabled after a false
+/// alarm. Each further false alarm doubles the period, up to [`BACKOFF_DOUBLINGS_MAX`] times.
 const BACKOFF_ELECTIONS: u32 = 60;
 const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 
-/// The number of samples of which a median is taken. A link with fewer is not known yet.
+/// The window size of the moving medians. A link uses the election timeout until it has this many
+/// samples.
 const SAMPLES: usize = 7;
 
 /// The failure timeouts of the monitored peers.
@@ -45,20 +64,20 @@ const SAMPLES: usize = 7;
 pub(crate) struct Suspicions {
     timing: Timing,
     links: BTreeMap<NodeId, LinkHistory>,
-    /// The latency of the local disk. The peers' disks are assumed to be like it.
+    /// The sync latency of the local disk. Peers are assumed to have similar disks.
     syncs: Median,
-    /// When this node's last pause ended. It could not have heard anything during the pause.
+    /// When this node last resumed from a pause. It could not receive anything while it was paused.
     resumed: Time,
-    /// No failure timeout ends before this time.
+    /// The earliest time at which a failure timeout can expire.
     due: Option<Time>,
 }
 
-/// What is known of one process of a peer.
+/// The measurements for one peer. They are reset when the peer restarts.
 #[derive(Debug)]
 struct LinkHistory {
-    /// The stamp of its last heartbeat, and when that arrived.
+    /// The stamp from the peer's last heartbeat, and its arrival time.
     last: (Stamp, Time),
-    /// When its last frame of any kind arrived.
+    /// When the last frame of any kind arrived from the peer.
     heard: Time,
     /// The longest recent delay of a heartbeat beyond the interval.
     lateness: Duration,
@@ -66,11 +85,12 @@ struct LinkHistory {
     is_suspected: bool,
     /// The number of false alarms, up to [`BACKOFF_DOUBLINGS_MAX`].
     doublings: u32,
-    /// Until then only the election timeout applies.
+    /// Early suspicion is disabled until this time, so only the election timeout applies.
     backoff_until: Time,
 }
 
-/// The median of the last [`SAMPLES`] durations. Unlike a mean, it ignores the few samples that a pause distorts.
+/// The median of the last [`SAMPLES`] durations. Unlike a mean, it is not distorted by the few
+/// outliers that a pause produces.
 #[derive(Debug, Default)]
 struct Median([Option<Duration>; SAMPLES]);
 
@@ -85,8 +105,8 @@ impl Suspicions {
         }
     }
 
-    /// Notices a pause of this node, by a tick that is overdue. Every silence then counts from now, because what the
-    /// peers have sent meanwhile may still be in the sockets.
+    /// Detects a pause of this node from an overdue tick, and restarts all failure timeouts.
+    /// Messages that peers sent during the pause may still be waiting in the socket buffers.
     pub(crate) fn check_own_pause(&mut self, now: Time, tick_due: Time) {
         if now.since(tick_due) > self.timing.heartbeat / 2 {
             self.resumed = now;
@@ -98,7 +118,7 @@ impl Suspicions {
         self.syncs.push(latency);
     }
 
-    /// Learns from the stamp of a heartbeat, and from the round trip that it has measured.
+    /// Updates a link's statistics from a heartbeat stamp and the round-trip time measured with it.
     pub(crate) fn on_stamp(
         &mut self,
         now: Time,
@@ -111,10 +131,11 @@ impl Suspicions {
             *link = LinkHistory::new(now, stamp);
         }
         let (previous, arrived) = core::mem::replace(&mut link.last, (stamp, now));
-        // The sender's clock shows its pauses even if this node paused too. The arrivals add the network's delays.
+        // Send times reveal the sender's pauses even if this node was paused too. Arrival times
+        // also capture network delays.
         let gap = stamp.sent.since(previous.sent).max(now.since(arrived.max(self.resumed)));
         link.lateness -= link.lateness / LATENESS_DECAY;
-        // A longer gap was a failure by any measure.
+        // A longer gap was a real failure, so it does not count as lateness.
         if gap < self.timing.election {
             link.lateness = link.lateness.max(gap.saturating_sub(self.timing.heartbeat));
         }
@@ -123,8 +144,9 @@ impl Suspicions {
         }
     }
 
-    /// Ends a peer's silence. Returns its length if the peer was suspected wrongly, that is, if the election timeout
-    /// alone would have let it pass.
+    /// Restarts a peer's failure timeout when a frame arrives. Returns the length of the gap if it
+    /// caused a false alarm, meaning that the peer was suspected but responded within the election
+    /// timeout.
     pub(crate) fn on_frame(&mut self, now: Time, from: NodeId) -> Option<Duration> {
         let link = self.links.get_mut(&from)?;
         let silence = now.since(core::mem::replace(&mut link.heard, now));
@@ -136,7 +158,7 @@ impl Suspicions {
         Some(silence)
     }
 
-    /// Forgets all peers but these.
+    /// Retains only the peers for which `keeps` returns true.
     pub(crate) fn retain(&mut self, keeps: impl Fn(NodeId) -> bool) {
         self.links.retain(|peer, _| keeps(*peer));
     }
@@ -146,14 +168,15 @@ impl Suspicions {
         self.links.remove(&peer);
     }
 
-    /// How long a peer may be silent now.
+    /// Returns the current failure timeout for a peer.
     pub(crate) fn timeout(&self, now: Time, peer: NodeId) -> Duration {
         let early = |link: &LinkHistory| link.early_timeout(now, self.timing, self.syncs.value()?);
         self.links.get(&peer).and_then(early).unwrap_or(self.timing.election)
     }
 
-    /// Suspects the peers whose failure timeout has ended, and returns them with their silences. A silence is
-    /// reported once. Call this at every tick and at the [`deadline`](Self::deadline).
+    /// Returns the peers whose failure timeout has expired, and how long each has been
+    /// unresponsive. A peer is reported only once until it responds again. Call this on every tick
+    /// and at the [`deadline`](Self::deadline).
     pub(crate) fn take_suspects(&mut self, now: Time) -> Vec<(NodeId, Duration)> {
         let mut suspects = Vec::new();
         self.due = None;
@@ -171,7 +194,7 @@ impl Suspicions {
         suspects
     }
 
-    /// When a failure timeout may end next.
+    /// Returns the earliest time at which a failure timeout can expire.
     pub(crate) const fn deadline(&self) -> Option<Time> {
         self.due
     }
@@ -190,7 +213,8 @@ impl LinkHistory {
         }
     }
 
-    /// The failure timeout, if it is shorter than the election timeout. The election coordinator enforces that one.
+    /// Returns the failure timeout if it is shorter than the election timeout. The election timeout
+    /// itself is enforced by the election coordinator.
     fn early_timeout(&self, now: Time, timing: Timing, sync: Duration) -> Option<Duration> {
         let commit = self.round_trips.value()? + sync;
         let learned = timing.heartbeat + self.lateness * LATENESS_FACTOR + commit * COMMITS_MIN;
@@ -205,7 +229,7 @@ impl Median {
         self.0[0] = Some(sample);
     }
 
-    /// `None` while samples are missing.
+    /// Returns the median, or `None` until the window is full.
     fn value(&self) -> Option<Duration> {
         let mut sorted = self.0;
         sorted.sort_unstable();
@@ -225,7 +249,7 @@ mod tests {
         Duration::from_millis(count)
     }
 
-    /// A node that hears one peer.
+    /// A node that monitors a single peer.
     struct Observer {
         suspicions: Suspicions,
         now: Time,
@@ -240,14 +264,14 @@ mod tests {
             Self { suspicions, now: Time::ZERO, process: 1, round_trip, sync }
         }
 
-        /// It knows a fast link and a fast disk.
+        /// Returns an observer that has measured a fast link and a fast disk.
         fn near() -> Self {
             let mut observer = Self::new(ms(1), ms(1));
             observer.steady(10);
             observer
         }
 
-        /// A heartbeat arrives now. Returns whether it ends a false alarm.
+        /// Delivers a heartbeat. Returns true if it reveals a false alarm.
         fn receive(&mut self, sent: Time) -> bool {
             let Self { suspicions, now, process, round_trip, sync } = self;
             suspicions.on_sync(*sync);
@@ -257,7 +281,7 @@ mod tests {
             was_wrong
         }
 
-        /// The peer sends its next heartbeat after `gap`. Returns whether that was a false alarm.
+        /// Delivers the next heartbeat after `gap`. Returns true if the gap caused a false alarm.
         fn after(&mut self, gap: Duration) -> bool {
             self.now += gap;
             self.suspicions.take_suspects(self.now);
@@ -303,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn far_links_and_slow_disks_lengthen_the_timeout_up_to_the_election_timeout() {
+    fn slow_links_and_disks_lengthen_the_timeout_up_to_the_election_timeout() {
         for (round_trip, sync, timeout) in [(30, 10, 500), (100, 1, 1000), (1, 2000, 1000)] {
             let mut observer = Observer::new(ms(round_trip), ms(sync));
             observer.steady(10);
@@ -356,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_for_an_election_timeout_is_no_false_alarm_and_keeps_the_timeout() {
+    fn a_gap_of_a_full_election_timeout_is_not_a_false_alarm() {
         let mut observer = Observer::near();
         assert!(!observer.after(TIMING.election));
         assert_eq!(observer.timeout(), ms(300));

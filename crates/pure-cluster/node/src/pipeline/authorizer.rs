@@ -1,11 +1,16 @@
-//! Authorizes requests and watches with this node's copy of the users.
+//! Authorizes requests and watches against this node's copy of the *auth state* (users, roles and
+//! permissions).
 //!
-//! An authorized request carries the revision of the users that allowed it. Its shard rejects it if a right has
-//! been revoked since ([`crate::pipeline::revocations`]). Weak reads and watches consult no other node, so the node
-//! confirms its copy with linearizable reads, and rejects both once the last confirmation is [`RIGHTS_AGE_MAX`] old.
+//! The auth state is stored in the metadata group. Checking a local copy avoids a round trip per
+//! request, but the copy can be stale. There are three safeguards:
 //!
-//! A node that is new, has lost its disk or repairs its log may know of no users although there are some. It holds
-//! requests back until one such read has completed ([`users_are_trusted`]).
+//! - An authorized request carries the auth revision that it was checked against. Its shard rejects
+//!   the request if a permission has been revoked since then ([`crate::pipeline::revocations`]).
+//! - Weak reads and watches involve no other node, so that check is not enough for them. The node
+//!   periodically *confirms* its copy with a linearizable read, and rejects weak reads and watches
+//!   if the last confirmation is older than [`RIGHTS_AGE_MAX`].
+//! - A node that is new, has lost its disk or is repairing its log may not know that any users
+//!   exist. It queues requests until its first confirmation completes ([`users_are_trusted`]).
 
 use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
@@ -32,39 +37,44 @@ use model::contract::Response as _;
 use model::session::fingerprint_keys;
 use model::{Access, Forbidden, Unavailable, Version};
 
-/// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
+/// How long a confirmation of the auth state remains valid. Watches are terminated within a second
+/// after it expires.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
 
-/// A node confirms its copy of the users again when the last confirmation is this old.
+/// The age at which a confirmation is renewed.
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
 
 /// The first stage of the request pipeline.
 #[derive(Debug, Default)]
 pub(crate) struct Authorizer {
     rights: Rights,
-    /// It decides while authentication is disabled.
+    /// Decides on requests while authentication is disabled.
     pub(crate) enforcer: Enforcer,
-    /// The authentication settings that the driver has, and the revision of the users that they are from.
+    /// The authentication settings that were last passed to the driver, and the auth revision that
+    /// they came from.
     identity: Identity,
     identity_revision: u64,
-    /// Requests that wait for a confirmation of the users, oldest first. Each is an admitted request.
+    /// Requests that are waiting for the auth state to be confirmed, oldest first. Each is an
+    /// admitted request.
     waiting: VecDeque<WaitingRequest>,
-    /// The sessions whose keys are being read. Requests share these reads: a list of keys for each renewal would let a
-    /// few kilobytes of requests take any amount of memory.
+    /// The sessions whose keys are currently being read. Requests share these reads. If each
+    /// renewal fetched its own key list, a few kilobytes of requests could use an unbounded amount
+    /// of memory.
     lookups: BTreeMap<KeyspaceSession, SessionLookup>,
 }
 
-/// The admitted requests that depend on the keys of one session.
+/// The admitted requests that are waiting for one session's keys.
 #[derive(Debug)]
 struct SessionLookup {
     query: Query,
-    /// They came before the read that is running.
+    /// Requests that arrived before the current read started.
     current: Vec<SessionCheck>,
-    /// They came later and need the next read: the running one may miss a key that was attached before they came.
+    /// Requests that arrived later. They must wait for the next read, because the current one may
+    /// miss a key that was attached before they arrived.
     next: Vec<SessionCheck>,
 }
 
-/// A request that waits for the keys of the last session in `granted`.
+/// A request that is waiting for the keys of the last session in `granted`.
 #[derive(Debug)]
 struct SessionCheck {
     id: RequestId,
@@ -76,7 +86,7 @@ struct SessionCheck {
 struct WaitingRequest {
     id: RequestId,
     request: Box<Request>,
-    /// The confirmation must have been requested at this time or later.
+    /// The request needs a confirmation that was started no earlier than this time.
     since: Time,
 }
 
@@ -85,8 +95,9 @@ impl Authorizer {
         Self { enforcer: Enforcer::new(access), ..Self::default() }
     }
 
-    /// Returns the request if its caller may execute it, and `None` if that depends on the keys of a session or on a
-    /// confirmation of the users, which are then read first.
+    /// Authorizes a request, and returns it if it may proceed. Returns `None` if the request has
+    /// been queued, because a session's keys must be read or the auth state must be confirmed
+    /// first.
     pub(crate) fn authorize(
         &mut self,
         host: &mut ReplicaHost,
@@ -106,7 +117,7 @@ impl Authorizer {
         Ok(None)
     }
 
-    /// Authorizes a request with the local copy of the users.
+    /// Authorizes a request against the local copy of the auth state.
     fn check(
         &mut self,
         host: &mut ReplicaHost,
@@ -137,7 +148,8 @@ impl Authorizer {
                     && request.target_keyspace().is_some()
                     && !users_are_fresh(host, now)
                 {
-                    // A linearizable read meets the fence of any revocation, so that choice remains.
+                    // A linearizable read is subject to the shard's latest fence, so it is still
+                    // safe if the caller prefers that level.
                     let first = request.consistency.first();
                     if first.level != Level::Linearizable {
                         return Err(Unavailable::RightsUnconfirmed.into());
@@ -153,7 +165,7 @@ impl Authorizer {
                 granted.revision
             }
         };
-        // A shard that was created after a revocation has no fence for it.
+        // A shard created after a revocation has no fence for it, so check here as well.
         if auth_revision < users.fence() {
             return Err(Unavailable::RightsChanged.into());
         }
@@ -161,7 +173,8 @@ impl Authorizer {
         Ok(Some(request))
     }
 
-    /// Authorizes and resumes the requests whose confirmation has come. Returns whether replicas may have new work.
+    /// Authorizes and resumes the requests whose confirmation has completed. Returns true if
+    /// replicas may have new work to do.
     pub(crate) fn resume_confirmed(
         &mut self,
         host: &mut ReplicaHost,
@@ -191,7 +204,7 @@ impl Authorizer {
         resumed || requested
     }
 
-    /// Rejects the waiting requests whose deadline has passed. None of them has had any effect.
+    /// Rejects the queued requests that have timed out. None of them has had any effect.
     pub(crate) fn expire(&mut self, requests: &mut Requests, expired: &BTreeSet<RequestId>) {
         self.waiting.retain(|it| {
             let is_expired = expired.contains(&it.id);
@@ -202,7 +215,7 @@ impl Authorizer {
         });
     }
 
-    /// Continues the authorizations that waited for this read of a session's keys.
+    /// Continues authorizing the requests that were waiting for a session's keys.
     pub(crate) fn on_session_keys(
         &mut self,
         host: &mut ReplicaHost,
@@ -228,7 +241,7 @@ impl Authorizer {
                 .iter()
                 .for_each(|it| host.requests.complete(it.id, served.clone(), response.clone()));
         };
-        // The keys are visited once for each caller, not for each request.
+        // Check the keys once per caller rather than once per request.
         let mut checked = BTreeMap::new();
         let mut fingerprint = None;
         for mut check in current {
@@ -241,7 +254,8 @@ impl Authorizer {
                 host.requests.fail(check.id, Forbidden::Denied);
                 continue;
             }
-            // With several shards, no single one has all keys of the session.
+            // In a sharded keyspace, no single shard has all of the session's keys, so the
+            // fingerprint could not be verified.
             if body.ends_session() && !is_sharded(&host.groups, session.keyspace) {
                 *session_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
             }
@@ -255,7 +269,8 @@ impl Authorizer {
         }
     }
 
-    /// Waits for the keys of the next session that must be checked, or resumes the request as authorized if none is left.
+    /// Starts checking the request's next session, or resumes the request as authorized if none
+    /// remain.
     fn check_next_session(
         &mut self,
         requests: &mut Requests,
@@ -283,7 +298,7 @@ impl Authorizer {
         Ok(())
     }
 
-    /// Reads the keys of a session for these requests.
+    /// Starts reading a session's keys on behalf of the given requests.
     fn start_lookup(
         &mut self,
         subrequests: &mut Subrequests,
@@ -296,7 +311,7 @@ impl Authorizer {
         subrequests.submit(read, Continuation::SessionKeys(session));
     }
 
-    /// Checks that the caller of a watch may read its keys.
+    /// Checks that a watch's caller may read the watched keys.
     pub(crate) fn authorize_watch(
         &mut self,
         users: &Users,
@@ -305,7 +320,7 @@ impl Authorizer {
         self.rights.of_watch(users, open).map(drop)
     }
 
-    /// Checks that a caller has one permission in a keyspace.
+    /// Checks that a caller has a specific permission in a keyspace.
     pub(crate) fn authorize_need(
         &mut self,
         users: &Users,
@@ -316,7 +331,7 @@ impl Authorizer {
         self.rights.of_need(users, caller, keyspace, need)
     }
 
-    /// Passes changed authentication settings to the driver.
+    /// Notifies the driver if the authentication settings have changed.
     pub(crate) fn publish_identity(&mut self, groups: &Groups, out: &mut Vec<Action>) {
         let Some(users) = groups.users().filter(|it| it.revision() != self.identity_revision)
         else {
@@ -331,13 +346,14 @@ impl Authorizer {
     }
 }
 
-/// Whether a keyspace is known to have more than one shard.
+/// Returns true if a keyspace is known to have more than one shard.
 fn is_sharded(groups: &Groups, keyspace: KeyspaceId) -> bool {
     groups.keyspace(keyspace).is_some_and(|it| it.spread().count > 1)
 }
 
-/// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
-/// that: they overtake entries on a narrow link, and wait in the socket of a paused process.
+/// Returns true if the local auth state was recently confirmed to be current. Heartbeats from the
+/// leader would not prove this, because they can overtake log entries on a slow link, or sit in the
+/// socket buffer of a paused process.
 pub(crate) fn users_are_fresh(host: &ReplicaHost, now: Time) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let heard = || replica.log.leader().and_then(|leader| host.net.links.heard(leader));
@@ -350,9 +366,12 @@ pub(crate) fn users_are_fresh(host: &ReplicaHost, now: Time) -> bool {
     )
 }
 
-/// Whether this node may conclude anything from its copy of the users. It may once it has confirmed the copy. Until
-/// then the log must be its own and intact: it registers this disk, and has no unapplied entry that enables
-/// authentication or closes the cluster. Such a copy can only be behind, which fences and the metadata group detect.
+/// Returns true if the local auth state can be used to authorize requests.
+///
+/// That is always the case after the first confirmation. Before then, the metadata log must be
+/// intact, must register this disk, and must have no unapplied entry that enables authentication or
+/// closes the cluster. Such a copy can at worst be stale, which the shard fences and the metadata
+/// group will detect.
 pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let is_intact = || {
@@ -367,7 +386,8 @@ pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
                 {
                     return false;
                 }
-                // A new node has yet to learn that the cluster may inherit a level from version 1.
+                // A new node does not know yet whether the cluster will inherit a protection level
+                // from version 1.
                 Change::Publish { supported, .. }
                     if supported.newest == Version::V1 && registered.is_none() =>
                 {
@@ -385,7 +405,8 @@ pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
     mutant!(NoUsersAssumed, mutant!(UnconfirmedPermissionsUsed, knows, true), true)
 }
 
-/// If a request must wait for a confirmation of the users: the earliest time at which that may have been requested.
+/// Returns `None` if a request can be authorized right away. Otherwise the request must wait for a
+/// confirmation that was started no earlier than the returned time.
 fn required_confirmation(
     host: &ReplicaHost,
     enforcer: &Enforcer,
@@ -395,7 +416,8 @@ fn required_confirmation(
     use StateQuery::{Drained, Keyspaces, Members, Rebuild, Users};
     match &request.body {
         _ if request.auth_revision.is_some() => None,
-        // Operators need these to find out why a node has no leader. They hold no keys and no users.
+        // Operators need these requests to diagnose a node that has no leader. The responses
+        // contain no keys or user data.
         Body::Status
         | Body::KeyspaceStatus
         | Body::Shards { .. }
@@ -404,23 +426,23 @@ fn required_confirmation(
         | Body::Read(
             Members | Keyspaces | Drained | Rebuild | Users(UsersQuery::Right(Need::User)),
         ) => None,
-        // These take effect without a log entry, so nothing checks them again.
+        // These take effect without a log entry, so they are never rechecked.
         Body::Defragment if host.groups.users().is_none_or(|it| it.enabled()) => Some(now),
         Body::MoveLeader(_) if host.groups.leads(GroupId::DEFAULT) => Some(now),
-        // Nothing checks this one again either, and it must reach the shards that the keyspace has now.
+        // This is never rechecked either, and it must be sent to the keyspace's current shards.
         Body::AllowLocks(_) => Some(now),
         _ if enforcer.awaits_level(&host.groups, request) => Some(Time::ZERO),
         _ => (!users_are_trusted(host)).then_some(Time::ZERO),
     }
 }
 
-/// When the last completed confirmation was requested.
+/// Returns the start time of the most recent completed confirmation.
 fn confirmed(groups: &Groups) -> Option<Time> {
     groups.get(GroupId::METADATA)?.reads.pending.confirmed().map(|round| round.requested)
 }
 
-/// Starts a confirmation if one is due. Confirmations begin with the first user, so that rights are known at the
-/// moment when authentication is enabled.
+/// Starts a confirmation if one is due. Confirmations begin as soon as the first user exists, so
+/// that the auth state is already fresh when authentication is enabled.
 pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
     if host.groups.users().is_some_and(|it| !it.users.is_empty())
         && confirmed(&host.groups).is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
@@ -429,7 +451,8 @@ pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
     }
 }
 
-/// Starts a linearizable read of the metadata, unless one is running. Returns whether it did.
+/// Starts a linearizable read of the metadata unless one is already running. Returns true if a read
+/// was started.
 fn request_confirmation(host: &mut ReplicaHost, now: Time) -> bool {
     let is_idle = host.groups.get(GroupId::METADATA).is_some_and(|it| !it.reads.pending.any());
     if is_idle && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA) {

@@ -1,8 +1,10 @@
-//! Queues the reads that are too costly for the event loop, and gives each a snapshot for its job
-//! (docs/decisions/0099-costly-reads.md).
+//! Queues reads that are too expensive for the event loop, and runs them on snapshots in background
+//! jobs (docs/decisions/0099-costly-reads.md).
 //!
-//! A snapshot keeps all that later entries replace. So a read gets one only when a job is free, and waits as an admitted
-//! request without any state. The callers take turns.
+//! A snapshot keeps alive all the data that later writes overwrite. To limit this memory, a read
+//! takes its snapshot only when a job slot is available. Until then it waits as an admitted request
+//! that holds no state. Callers are served in round-robin order, so one client cannot starve the
+//! others.
 
 use crate::event::{Action, RequestError, Response};
 use crate::host::ReplicaHost;
@@ -17,31 +19,33 @@ use base::limits::{READ_SNAPSHOTS_MAX, REQUESTS_MAX};
 use base::{GroupId, Time, sometimes};
 use model::{Unavailable, UnknownOutcome};
 
-/// The clients of one keyspace with one [`source_of`]. Other nodes have no address.
+/// The unit of fair queueing: a keyspace and a client address, as identified by [`source_of`].
+/// Requests from other nodes have no address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Share {
     first_group: GroupId,
     source: Option<u64>,
 }
 
-/// The costly reads of a lane.
+/// The queued and running expensive reads of a lane.
 #[derive(Default, Debug)]
 pub(crate) struct CostlyReads {
-    /// None of these is empty.
+    /// The queued reads for each share. Empty queues are removed.
     queues: BTreeMap<Share, VecDeque<QueuedResponse>>,
-    /// The keys of `queues`, in the order of their turns.
+    /// The keys of `queues`, in round-robin order (I295).
     turns: VecDeque<Share>,
     waiting: usize,
     running: usize,
 }
 
 impl CostlyReads {
-    /// How many wait or run.
+    /// Returns the number of queued and running reads.
     pub(crate) const fn count(&self) -> usize {
         self.waiting + self.running
     }
 
-    /// Takes over a deferred read, and returns any other response. A caller gets no more places than remain free.
+    /// Queues a deferred read, or returns the response unchanged if it is not one. A caller is
+    /// rejected once it occupies as many queue slots as remain free.
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -71,9 +75,11 @@ impl CostlyReads {
         None
     }
 
-    /// The next read for a job, with its snapshot. Its result must be passed to [`CostlyReads::on_done`].
+    /// Returns the next read to run, with its snapshot attached. The job's result must be passed to
+    /// [`CostlyReads::on_done`].
     pub(crate) fn start(&mut self, host: &mut ReplicaHost) -> Option<QueuedResponse> {
         while self.running < READ_SNAPSHOTS_MAX {
+            base::invariant!(I295, self.turns.len() == self.queues.len());
             let share = self.turns.pop_front()?;
             let queue = self.queues.get_mut(&share)?;
             let mut queued = queue.pop_front()?;
@@ -95,7 +101,7 @@ impl CostlyReads {
         None
     }
 
-    /// Responds with the result of a job.
+    /// Sends the result of a finished job to its caller.
     pub(crate) fn on_done(
         &mut self,
         requests: &mut Requests,
@@ -111,12 +117,14 @@ impl CostlyReads {
     }
 }
 
-/// Gives a read the replica's present state, unless it has one. Rights may have been revoked while it waited.
+/// Attaches a snapshot of the replica's current state to a read that has none yet. Also rechecks
+/// the fence, because permissions may have been revoked while the read was queued.
 fn take_snapshot(groups: &Groups, queued: &mut QueuedResponse) -> Result<(), RequestError> {
     if let (Response::Deferred(read), Some(served)) = (&mut queued.response, &mut queued.served)
         && read.state.is_none()
     {
-        // All requests to a removed replica get this error, and the APIs repeat a read after it.
+        // This is the error for all requests to a removed replica. The API layers retry reads that
+        // fail with it.
         let lost = UnknownOutcome::LeaderChanged;
         let replica = groups.get(served.group).ok_or(lost)?;
         let state = replica.state.service().filter(|it| it.applied() >= served.index);
@@ -133,7 +141,8 @@ fn take_snapshot(groups: &Groups, queued: &mut QueuedResponse) -> Result<(), Req
     Ok(())
 }
 
-/// Drops a response that nobody wants. A job frees a large one, which costs nearly as much as building it.
+/// Drops a response that is no longer needed. Large responses are freed in a background job,
+/// because that is nearly as expensive as building them.
 pub(crate) fn discard(response: Response, out: &mut Vec<Action>) {
     const SMALL_BYTES_MAX: usize = 16 << 10;
     if matches!(response, Response::Deferred(_)) || response.service_bytes() > SMALL_BYTES_MAX {

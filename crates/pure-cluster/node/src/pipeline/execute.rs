@@ -1,8 +1,10 @@
-//! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
+//! The last stage of the request pipeline, which validates a request, admits it, and passes it to
+//! the local replica.
 //!
-//! Once an entry is committed, every replica must store it. So the size of a write, the quota and the disk space are
-//! checked here, before it is proposed. A request that cannot be answered at once is admitted before the replica gets
-//! it, so that it counts against the node's limits and has a deadline.
+//! Once an entry is committed, every replica has to store it. The write size, quota and disk space
+//! are therefore checked here, before the entry is proposed. A request that cannot complete
+//! immediately is admitted before the replica receives it, so that it counts against the node's
+//! limits and has a timeout.
 
 use crate::event::StalledMove;
 use crate::event::{
@@ -44,10 +46,12 @@ use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use placement::sizing::LogRoom;
 
-/// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
+/// The result of starting a request: `Ok(Some(_))` if it completed immediately, or `Ok(None)` if it
+/// was admitted and will complete later.
 pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
 
-/// A request that a local replica is to serve. Its body is the argument of the method that starts it.
+/// The context for executing a request on a local replica. The request body is passed separately to
+/// the method that starts it.
 pub(crate) struct Execution<'a> {
     pub(crate) host: &'a mut ReplicaHost,
     pub(crate) now: Time,
@@ -58,8 +62,11 @@ pub(crate) struct Execution<'a> {
 }
 
 impl Execution<'_> {
-    /// Starts a write. A command that is invalid in every state costs no log entry, and one that does not fit at most a
-    /// small one. A numbered write goes to the log in any case: a rejected command uses up its number too.
+    /// Starts a write.
+    ///
+    /// A command that is invalid in every state is rejected without a log entry, and one that
+    /// exceeds the quota needs at most a small entry. An idempotent write always goes through the
+    /// log, because even a rejected command must consume its sequence number.
     pub(crate) fn write(self, mut command: Command) -> ExecuteResult {
         let Self { now, id, request, group, .. } = self;
         let host = &mut *self.host;
@@ -115,7 +122,7 @@ impl Execution<'_> {
                 Ok(None)
             }
             Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
-            // Only a number must be used up in the log.
+            // No log entry is needed unless an alarm changes or a sequence number must be consumed.
             Admission::Refused(refusal) if refusal.effect == AlarmEffect::Keep && !numbered => {
                 Ok(state.map(|it| Response::Service(it.no_space())))
             }
@@ -125,13 +132,13 @@ impl Execution<'_> {
         }
     }
 
-    /// Starts the write of a fence.
+    /// Proposes an auth fence.
     pub(crate) fn fence(self, auth_revision: u64) -> ExecuteResult {
         let body = encode_fence(&self.request.envelope(), auth_revision);
         self.propose(body, 0)
     }
 
-    /// Starts the write of a step of a rebuild.
+    /// Proposes a rebuild step.
     pub(crate) fn rebuild(self, step: &RebuildStep) -> ExecuteResult {
         let body = encode_rebuild(&self.request.envelope(), step);
         if step.needs_no_space() {
@@ -148,7 +155,7 @@ impl Execution<'_> {
         if replica.machine().service().is_some_and(|it| !it.has_space_for(growth, &space)) {
             return Err(Unavailable::NoSpace.into());
         }
-        // An empty page only tests the shard, and the last steps store nothing.
+        // An empty page only probes the shard, and the final steps store no data.
         let stores_items =
             matches!(&step.action, RebuildAction::Fill(page) if !page.items.is_empty());
         if stores_items && host.disk.least_headroom(replica.log.members().voters()) == 0 {
@@ -158,7 +165,8 @@ impl Execution<'_> {
         self.propose(body, growth)
     }
 
-    /// Starts the write of an entry that adds `growth` to the state. One that adds nothing may use the reserve of a full disk.
+    /// Proposes an entry that adds `growth` bytes to the state. An entry that adds nothing may use
+    /// the reserve on a full disk.
     fn propose(self, body: Bytes, growth: u64) -> ExecuteResult {
         let Self { host, now, id, request, group, out } = self;
 
@@ -178,21 +186,24 @@ impl Execution<'_> {
         started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
     }
 
-    /// Starts a read, or serves it if the local state is recent enough.
+    /// Starts a read, or serves it immediately if the local state is fresh enough.
     pub(crate) fn read(self, query: StateQuery) -> ExecuteResult {
         let Self { now, id, request, group, .. } = self;
         let host = &mut *self.host;
         let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
-        // Metadata never waits: operators need the list of members most when there is no leader.
+        // Eventual reads of the metadata never wait, because operators need the member list most
+        // when there is no leader.
         if group == GroupId::METADATA && request.consistency == Consistency::EVENTUAL {
             let mut response = match read_locally(&mut host.budget, request, replica, &query)? {
-                // Until the first entry of the metadata is applied, the node knows only its initial cluster.
+                // Until the first metadata entry is applied, the node only knows the initial
+                // members.
                 Response::Members(none) if none.is_empty() => {
                     Response::Members(host.own.bootstrap.members.clone())
                 }
                 response => response,
             };
-            // Without a leader, nothing records in the metadata who has fallen silent.
+            // Without a leader, the metadata does not record which members are unresponsive, so use
+            // this node's own view.
             if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
                 for it in members {
                     it.is_silent = host.net.links.is_silent(now, it.id)
@@ -218,7 +229,9 @@ impl Execution<'_> {
         Ok(None)
     }
 
-    /// Serves a read at once if the replica meets its first level. That wakes no group unless a refresh is due.
+    /// Serves a weak read immediately if the replica meets its preferred consistency level, and
+    /// queues it otherwise. An immediate read does not wake a quiescent group unless a refresh is
+    /// due.
     fn read_weakly(self, query: StateQuery) -> ExecuteResult {
         let Self { host, now, id, request, group, out } = self;
         let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
@@ -247,7 +260,7 @@ impl Execution<'_> {
         Ok(None)
     }
 
-    /// Starts a query that only the leader can answer.
+    /// Starts a query that only the leader can serve.
     pub(crate) fn query_leader(self, query: Query) -> ExecuteResult {
         let Self { host, now, id, request, group, out } = self;
         if host.groups.get(group).and_then(|it| it.machine().kind()) != Some(query.service()) {
@@ -260,7 +273,8 @@ impl Execution<'_> {
         Ok(None)
     }
 
-    /// Transfers the leadership of `default`, and that of the metadata group if this node has it too.
+    /// Transfers leadership of the `default` group, and of the metadata group if this node leads it
+    /// too.
     pub(crate) fn move_leader(self, to: NodeId) -> ExecuteResult {
         let Self { host, now, id, request, out, .. } = self;
         if !host.groups.leads(GroupId::DEFAULT) {
@@ -301,13 +315,14 @@ pub(crate) fn write_metadata(
     Ok(None)
 }
 
-/// What a weak read must see: all that its session has seen, and all that the node of its client has shown.
+/// Returns the minimum state that a weak read must observe. This covers everything that its session
+/// has seen, and everything that the client's node has already exposed to clients.
 fn read_start(groups: &Groups, now: Time, request: &Request, replica: &Replica) -> ReadStart {
     let shown = request.shown.max(groups.shown(replica.log.sender.group).unwrap_or_default());
     ReadStart::new(&replica.reads.pending, now, request.session_floor()).after(shown)
 }
 
-/// Answers a weak read of one shard if that needs neither a wait nor a refresh.
+/// Serves a weak read of a single shard if it can complete without waiting or refreshing.
 pub(crate) fn read_if_fresh(
     groups: &Groups,
     budget: &mut TurnBudget,
@@ -330,7 +345,8 @@ pub(crate) fn read_if_fresh(
     is_ready.then(|| read_state(budget, replica, Requester::of(request), query, freshness))
 }
 
-/// Answers a query from the state of a shard, which is known to have this freshness.
+/// Serves a query from a shard's state, which the caller has established to have the given
+/// freshness.
 pub(crate) fn read_state(
     budget: &mut TurnBudget,
     replica: &Replica,
@@ -345,7 +361,7 @@ pub(crate) fn read_state(
     (Some(served), budget.read(replica.log.sender.group, replica.machine(), query, || requester))
 }
 
-/// Rejects a request that was authorized before the replica's fence.
+/// Rejects a request whose auth revision is older than the replica's fence.
 fn check_fence(request: &Request, replica: &Replica) -> Result<(), RequestError> {
     let is_current = request.auth_revision.unwrap_or_default() >= replica.state.fence();
     is_current.then_some(()).ok_or(RequestError::Unavailable(Unavailable::RightsChanged))
@@ -362,7 +378,7 @@ fn read_locally(
     Ok(budget.read(replica.log.sender.group, replica.machine(), query, || Requester::of(request)))
 }
 
-/// The status of this node and its replica of `group`.
+/// Returns the status of this node and its replica of `group`.
 pub(crate) fn status(
     host: &ReplicaHost,
     now: Time,
@@ -413,7 +429,7 @@ pub(crate) fn status(
         lacks_vote: host.lacks_vote(),
     };
     if !host.groups.holds(group) {
-        // A dormant replica may be empty or years old.
+        // A dormant replica may be empty or years out of date, so do not report its state.
         let (leader, term) = host.leaders().default_leader(now).unzip();
         status.leader = leader;
         status.term = term.unwrap_or(NO_TERM);
@@ -424,21 +440,23 @@ pub(crate) fn status(
     Ok(status)
 }
 
-/// The status of every replica on this node, in the order of the groups: the metadata comes first.
+/// Returns the status of every replica on this node, ordered by group ID. The metadata group comes
+/// first.
 pub(crate) fn shards(
     host: &ReplicaHost,
     now: Time,
     caller: &Caller,
     scans_sessions: bool,
 ) -> Response {
-    // Only a caller that may restore a keyspace needs the lifetime of its locks, which takes a scan of all sessions.
+    // Computing the lock lifetime requires a scan of all sessions, so only do it for callers that
+    // may restore a keyspace.
     let scans_sessions =
         scans_sessions && host.groups.users().is_some_and(|it| check_change(it, caller).is_ok());
     let held = host.groups.iter().filter(|it| host.groups.holds(it.0));
     Response::Shards(held.map(|(_, it)| shard_status(host, now, it, scans_sessions)).collect())
 }
 
-/// The rank of a replica's log, and what a recovery would take from it.
+/// Returns the position of a replica's log, and the data that a recovery from it would use.
 fn survivor_status(host: &ReplicaHost, replica: &Replica) -> (Place, SurvivorStatus) {
     let awaits_repair = host.version >= Version::V3 && replica.awaits_repair();
     let Some(log) = SurvivingLog::of(&host.groups, replica) else {

@@ -1,8 +1,9 @@
-//! The relays of a lane, one for each shard on other nodes that has watches here: sends their polls, and shares the
-//! node's limits among them.
+//! Manages a lane's watch relays. A relay serves local watches on a remote shard by polling a node
+//! that holds the shard.
 //!
-//! A node may relay hundreds of shards, so a limit for each relay alone would not bound its memory. The relays get
-//! equal shares of one budget for buffered changes, and have one common limit on the reads of history in flight.
+//! A node may relay hundreds of shards, so per-relay limits alone would not bound its memory use.
+//! Instead, all relays get an equal share of one budget for buffered changes, and share one limit
+//! on concurrent history reads.
 
 use crate::event::{Action, Body, Queues, Request};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
@@ -15,19 +16,21 @@ use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::time::earliest;
 use base::{GroupId, Index, NodeId, Time, WatchKey};
 
-/// Bytes of changes that all relays keep for their watches. No local history shares that memory.
+/// The total size in bytes of the changes that relays may buffer. Unlike the backlog of a local
+/// replica, these changes do not share memory with any local history.
 const RELAY_BACKLOG_BYTES_MAX: u64 = 4 * WATCH_BACKLOG_BYTES_MAX;
 
-/// Reads of history that all relays have in flight. Beside them each relay has at most two polls.
+/// The maximum number of concurrent history reads across all relays. Each relay may also have up to
+/// two polls in flight.
 const HISTORY_READS_MAX: usize = 256;
 
 /// All relays of a lane.
 #[derive(Debug, Default)]
 pub(crate) struct Relays {
     all: BTreeMap<GroupId, Relay>,
-    /// Those that have changed since the last turn ended.
+    /// The relays that have changed during this turn.
     touched: BTreeSet<GroupId>,
-    /// Those that have events to deliver or history to read in later turns.
+    /// The relays that still have events to deliver or history to read in later turns.
     busy: BTreeSet<GroupId>,
     last_poll: u64,
 }
@@ -37,14 +40,14 @@ impl Relays {
         self.all.get(&group)
     }
 
-    /// Accesses a relay, which then gets its part of the end of the turn.
+    /// Returns a relay, and marks it to be processed at the end of the turn.
     pub(super) fn touch(&mut self, group: GroupId) -> Option<&mut Relay> {
         let relay = self.all.get_mut(&group)?;
         self.touched.insert(group);
         Some(relay)
     }
 
-    /// Begins to open a watch. Its client waits for that until `deadline`.
+    /// Starts opening a watch. The client waits for it to open until `deadline`.
     pub(super) fn open(
         &mut self,
         group: GroupId,
@@ -60,7 +63,7 @@ impl Relays {
         );
     }
 
-    /// Continues the watches of a local replica. Returns their keys.
+    /// Moves the watches of a local replica to a relay, and returns their keys.
     pub(super) fn take_over(&mut self, group: GroupId, local: &mut Watches) -> Vec<WatchKey> {
         let mut relay = self.all.remove(&group);
         let keys = Relay::take_over(&mut relay, local);
@@ -69,7 +72,7 @@ impl Relays {
         keys
     }
 
-    /// Drops the relays of these groups. The responses to their polls are ignored.
+    /// Drops the relays of matching groups. Any responses to their outstanding polls are ignored.
     pub(super) fn remove(&mut self, is_gone: impl Fn(GroupId) -> bool) {
         self.all.retain(|group, _| !is_gone(*group));
     }
@@ -78,12 +81,13 @@ impl Relays {
         self.all.keys().copied()
     }
 
-    /// What the backlogs of each relay may hold, in bytes.
+    /// Returns the number of bytes that each relay may buffer.
     pub(super) fn backlog_share(&self) -> u64 {
         (RELAY_BACKLOG_BYTES_MAX / self.all.len().max(1) as u64).min(WATCH_BACKLOG_BYTES_MAX)
     }
 
-    /// Retries failed polls, and drops the relays without watches. Returns the watches that were refused.
+    /// Retries failed polls, and drops relays that have no watches left. Returns the watches that
+    /// failed to open.
     pub(super) fn tick(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
         let mut refused = Vec::new();
         self.all.retain(|group, relay| {
@@ -94,8 +98,8 @@ impl Relays {
         refused
     }
 
-    /// Notifies watches and queues the next polls. `served` is the index of a group that clients may have seen.
-    /// Returns the watches that ended.
+    /// Delivers events to watches and queues the next polls. `served` returns the highest index of
+    /// a group that clients may have seen. Returns the watches that have ended.
     pub(super) fn end_turn(
         &mut self,
         subrequests: &mut Subrequests,
@@ -110,7 +114,7 @@ impl Relays {
         for group in &groups {
             ended.extend(self.all.get_mut(group).into_iter().flat_map(|it| it.fill(now, out)));
         }
-        // A relay with reads in flight stays busy, so all of them are among these.
+        // A relay with reads in flight stays in `busy`, so `groups` covers all reads.
         let reads: usize = groups.iter().filter_map(|it| self.get(*it)).map(Relay::reads).sum();
         let last_number = &mut self.last_poll;
         let reads_left = &mut HISTORY_READS_MAX.saturating_sub(reads);
@@ -128,13 +132,13 @@ impl Relays {
         ended
     }
 
-    /// When a relay needs the next turn.
+    /// Returns the next time at which a relay needs a turn.
     pub(super) fn deadline(&self) -> Option<Time> {
         let busy = self.busy.iter().filter_map(|group| self.get(*group)).map(Relay::deadline);
         busy.fold((!self.touched.is_empty()).then_some(Time::ZERO), earliest)
     }
 
-    /// Adds the watches of all relays to the counts of a node.
+    /// Adds the relayed watches to the node's statistics.
     pub(super) fn count(&self, queues: &mut Queues) {
         for own in self.all.values().map(Relay::queues) {
             queues.watches += own.watches;

@@ -1,10 +1,20 @@
-//! Delays the response to a change of the users until no shard accepts what the change forbids.
+//! Delays the response to a permission change until every shard enforces it.
 //!
-//! Each shard gets a log entry, the *fence*, that names the new revision of the users. After it the shard rejects
-//! every request that was authorized against an older revision, whichever node it comes from.
+//! Requests are authorized against each node's own copy of the auth state, which may be stale.
+//! Without further measures, a write could succeed after the administrator was told that the
+//! permission had been revoked. To prevent this, each shard commits a *fence*, a log entry that
+//! contains the new auth revision. From then on, the shard rejects any request that was authorized
+//! against an older revision, no matter which node it comes from.
 //!
-//! A shard without a leader gets no fence. That holds up no grant, and a revocation is reported as pending. The shard's next
-//! leader writes the fence.
+//! ```text
+//!   1. Node A authorizes a write at auth revision 7.
+//!   2. The metadata group commits a revocation, which creates revision 8.
+//!   3. Every shard commits Fence(8), and the administrator gets a response.
+//!   4. The write reaches its shard and is rejected, because 7 < 8.
+//! ```
+//!
+//! A shard without a leader cannot commit a fence. In that case a grant still succeeds, but a
+//! revocation is reported as pending. The shard's next leader writes the fence.
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
@@ -18,16 +28,17 @@ use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, mutant};
 use metadata::users::Users;
 
-/// A revocation waits so many election timeouts for a shard that has no leader.
+/// The number of election timeouts that a revocation waits for a leaderless shard.
 const LEADERLESS_TIMEOUTS: u32 = 3;
 
-/// The changes of the users that are applied but not acknowledged. Each is an admitted request.
+/// Permission changes that have been applied but not yet acknowledged. Each is an admitted request.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
-    /// The shards that this node led without the newest fence at the last look, and the time of the next one.
+    /// The shards led by this node that were missing the latest fence at the last check, and the
+    /// time of the next check.
     unfenced: BTreeSet<GroupId>,
     next_look: Time,
-    /// All shards are known to have a fence at this revision of the users, or a later one.
+    /// The auth revision up to which all shards are known to be fenced.
     fenced: u64,
     pending: BTreeMap<u64, PendingRevocation>,
     last: u64,
@@ -39,15 +50,15 @@ struct PendingRevocation {
     served: Option<Served>,
     response: Response,
     revision: u64,
-    /// If it takes rights away: until when it waits for shards without a leader.
+    /// If the change revokes permissions, the deadline for waiting on leaderless shards.
     revokes_until: Option<Time>,
-    /// The shards that lack the fence, and whether it is in flight to each.
+    /// The shards that still need the fence, and whether a fence request is in flight to each.
     shards: BTreeMap<GroupId, bool>,
 }
 
 impl Revocations {
-    /// The metadata group has answered a change of the users. Even one that changed nothing needs fences: an
-    /// earlier attempt may not have reached all shards.
+    /// Handles the metadata group's response to a permission change. Fences are needed even if the
+    /// change was a no-op, because an earlier attempt may not have reached all shards.
     pub(crate) fn on_users_changed(
         &mut self,
         host: &mut ReplicaHost,
@@ -76,7 +87,8 @@ impl Revocations {
         self.send_fences(&host.requests, subrequests);
     }
 
-    /// Ends the changes that wait only for shards without a leader, and repeats the other fences. Runs once per heartbeat interval.
+    /// Completes the changes that are only waiting on leaderless shards, and retries all other
+    /// fences. Runs once per heartbeat interval.
     pub(crate) fn tick(
         &mut self,
         host: &mut ReplicaHost,
@@ -107,7 +119,7 @@ impl Revocations {
         }
     }
 
-    /// Completes the revocations that have missed a shard which this node leads now.
+    /// Fences the shards led by this node that missed an earlier revocation.
     fn fence_own_shards(&mut self, groups: &Groups, subrequests: &mut Subrequests) {
         let fence = groups.users().map_or(0, Users::fence);
         let lacking = groups.iter().map(|(_, it)| it).filter(|it| {
@@ -121,9 +133,9 @@ impl Revocations {
         }
     }
 
-    /// Sends the fences that are missing and not in flight.
+    /// Sends the missing fences that are not already in flight.
     fn send_fences(&mut self, requests: &Requests, subrequests: &mut Subrequests) {
-        // The client of an expired request was told that its outcome is unknown.
+        // Drop expired requests. Their clients have already received an unknown outcome.
         self.pending.retain(|_, it| requests.has(it.client));
         for (number, PendingRevocation { shards, revision, .. }) in &mut self.pending {
             for (group, in_flight) in shards.iter_mut().filter(|(_, in_flight)| !**in_flight) {
@@ -145,7 +157,8 @@ impl Revocations {
     ) {
         let Some(PendingRevocation { shards, .. }) = self.pending.get_mut(&number) else { return };
         let applied = *response == Response::Done;
-        // "No such keyspace" proves nothing: the other node may not know of the shard yet.
+        // A "no such keyspace" error does not prove that the shard is gone, because the other node
+        // may not have learned of it yet.
         if applied || groups.is_gone(group) {
             shards.remove(&group);
         } else if let Some(in_flight) = shards.get_mut(&group) {
@@ -160,8 +173,8 @@ impl Revocations {
     }
 }
 
-/// The fences that shards are not known to have. An attempt that has timed out may have set some, and on slow disks
-/// no single attempt has the time for all.
+/// Returns the shards that are not known to have the fence. Skipping the others lets retries make
+/// progress, which matters on slow disks where no single attempt has time to fence every shard.
 fn missing_fences(groups: &Groups, revision: u64) -> BTreeMap<GroupId, bool> {
     let keyspaces = groups.metadata().into_iter().flat_map(|it| it.keyspaces().all());
     keyspaces

@@ -1,7 +1,9 @@
-//! Requests that a lane makes to itself: for another node, for a part of a range, or as a step of another request.
+//! Subrequests, which a lane issues to itself: on behalf of another node, for one shard's part of a
+//! range, or as a step in a larger request.
 //!
-//! A component queues a request here, with a [`Continuation`] that says who gets the response. The lane runs it
-//! through the same pipeline as a client's request before the current event ends.
+//! The lane cannot block, so a component that needs the result of a request queues it here together
+//! with a [`Continuation`], which identifies the receiver of the response. Before the lane finishes
+//! the current event, it runs the subrequest through the same pipeline as a client request.
 
 use crate::peer::wire::PeerCall;
 
@@ -12,10 +14,10 @@ use any_model::sharding::MissingReferences;
 use base::{GroupId, KeyspaceId, RequestId, Time, WatchKey};
 use model::session::ConnectionId;
 
-/// Set in the id of every subrequest, and in no id of a client's request.
+/// The bit that distinguishes subrequest IDs from client request IDs.
 const SUBREQUEST: u64 = 1 << 63;
 
-/// A write that waits for references to other shards.
+/// A write that is waiting for its references to other shards to be resolved.
 #[derive(Debug)]
 pub(crate) struct ReferringWrite {
     pub(crate) id: RequestId,
@@ -23,66 +25,68 @@ pub(crate) struct ReferringWrite {
     pub(crate) missing: MissingReferences,
 }
 
-/// A session of a keyspace.
+/// Identifies a session within a keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct KeyspaceSession {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) id: i64,
 }
 
-/// What happens with the response to a subrequest.
+/// Determines how the response to a subrequest is handled.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// It goes to the node that forwarded the request.
+    /// Sends the response to the node that forwarded the request.
     Peer { call: PeerCall, group: GroupId },
-    /// It is one part of a range over several shards.
+    /// Merges the response into the multi-shard range with this number.
     Part(u64),
-    /// A write continues that waits for references to other shards.
+    /// Continues a write that is waiting for references to other shards.
     Reference(ReferringWrite),
-    /// This shard has verified some of its references.
+    /// Handles the result of verifying some of this shard's references.
     Verification(GroupId),
-    /// The users have changed as this request wanted; the fences come next.
+    /// Starts fencing the shards after the metadata group has applied a permission change.
     UsersChanged(ChangeOfUsers),
-    /// The metadata has answered the change of members that this request asks for; the groups come next.
+    /// Starts waiting for the groups after the metadata group has applied a membership change.
     MembersChanged(RequestId),
-    /// A shard has applied the fence of a revocation, or has failed to.
+    /// Records whether a shard has applied the fence for a revocation.
     Fence(u64, GroupId),
-    /// Authorizations continue with the keys of this session.
+    /// Continues the authorizations that need this session's keys.
     SessionKeys(KeyspaceSession),
-    /// The metadata is now current, so a request for an unknown keyspace is routed again.
+    /// Routes a request for an unknown keyspace again, now that the metadata is current.
     Route { id: RequestId, request: Box<Request> },
-    /// The same for a watch.
+    /// Opens a watch, now that the metadata is current.
     Watch { key: WatchKey, open: WatchOpen },
-    /// It has changes for the relayed watches of this shard. The number identifies the poll.
+    /// Delivers changes to this shard's relay. The number identifies the poll.
     Poll(GroupId, u64),
-    /// It answers the oldest requests of an ordered connection.
+    /// Completes the oldest requests on an ordered connection.
     Client(ConnectionId),
-    /// It confirms the session of an ordered connection.
+    /// Confirms the session of an ordered connection.
     Renewal(ConnectionId),
-    /// It has the changes for the ordered connections to a keyspace. The number identifies the feed.
+    /// Delivers changes to a keyspace's ordered connections. The number identifies the feed.
     Feed(KeyspaceId, u64),
-    /// It ends one attempt of a request to a keyspace that is being rebuilt.
+    /// Completes one attempt of a request to a keyspace that is being rebuilt.
     Attempt(SupervisedRequest),
-    /// A shard has its part of this upload, or has allowed its locks for this request.
+    /// Records one shard's result for an upload or an `AllowLocks` request.
     Upload(RequestId),
-    /// It answers this call of the running rebuild.
+    /// Completes this call of the rebuild coordinator.
     Rebuild(u64),
-    /// It tells a starting node whether its access settings fit the cluster.
+    /// Continues the startup check of the node's access settings.
     AccessCheck,
-    /// It is dropped. The sender retries by itself.
+    /// Discards the response. The sender is responsible for retrying.
     Ignore,
 }
 
-/// A request that the lane is to run next.
+/// A request that is ready to run.
 #[derive(Debug)]
 pub(crate) struct QueuedRequest {
     pub(crate) id: RequestId,
     pub(crate) request: Box<Request>,
-    /// Its shard, if the sender has chosen one. The request is forwarded if this node cannot serve that shard.
+    /// The target shard, if the sender has chosen one. The request is forwarded if this node cannot
+    /// serve that shard.
     pub(crate) shard: Option<GroupId>,
 }
 
-/// The subrequests of a lane. Admission control bounds them: each is admitted or rejected like any request.
+/// A lane's outstanding subrequests. Their number is bounded, because they go through admission
+/// control like any other request.
 #[derive(Debug, Default)]
 pub(crate) struct Subrequests {
     last: u64,
@@ -95,7 +99,7 @@ impl Subrequests {
         id.0 & SUBREQUEST != 0
     }
 
-    /// Returns a new id whose response goes to `continuation`.
+    /// Allocates a subrequest ID whose response will be passed to `continuation`.
     pub(crate) fn register(&mut self, continuation: Continuation) -> RequestId {
         self.last += 1;
         let id = RequestId(SUBREQUEST | self.last);
@@ -109,7 +113,7 @@ impl Subrequests {
         self.resume(id, Box::new(request), None);
     }
 
-    /// Queues a new request for one shard.
+    /// Queues a new request for a specific shard.
     pub(crate) fn submit_to(
         &mut self,
         shard: GroupId,
@@ -120,7 +124,7 @@ impl Subrequests {
         self.resume(id, Box::new(request).of_shard(shard), Some(shard));
     }
 
-    /// Queues a request that already has an id.
+    /// Queues a request that already has an ID.
     pub(crate) fn resume(&mut self, id: RequestId, request: Box<Request>, shard: Option<GroupId>) {
         self.queue.push_back(QueuedRequest { id, request, shard });
     }
@@ -129,7 +133,7 @@ impl Subrequests {
         self.queue.pop_front()
     }
 
-    /// Ends a subrequest that has its response.
+    /// Removes a completed subrequest and returns its continuation.
     pub(crate) fn complete(&mut self, id: RequestId) -> Option<Continuation> {
         self.continuations.remove(&id)
     }
@@ -138,12 +142,12 @@ impl Subrequests {
         self.continuations.get(&id)
     }
 
-    /// Whether this is an attempt of another request.
+    /// Returns true if the subrequest is an attempt made on behalf of a paused request.
     pub(crate) fn is_attempt(&self, id: RequestId) -> bool {
         matches!(self.continuations.get(&id), Some(Continuation::Attempt(_)))
     }
 
-    /// The shards that wait for the verification of their references.
+    /// Returns the shards that have a reference verification in flight.
     pub(crate) fn verifying(&self) -> BTreeSet<GroupId> {
         let verifies = |continuation: &Continuation| match continuation {
             Continuation::Verification(group) => Some(*group),
@@ -152,27 +156,28 @@ impl Subrequests {
         self.continuations.values().filter_map(verifies).collect()
     }
 
-    /// Cancels a watch that waits to be opened.
+    /// Cancels a watch that is still waiting to be opened.
     pub(crate) fn cancel_watch(&mut self, closed: WatchKey) {
         self.continuations
             .retain(|_, it| !matches!(it, Continuation::Watch { key, .. } if *key == closed));
     }
 }
 
-/// A request to change the users.
+/// A request to change users, roles or permissions.
 #[derive(Debug)]
 pub(crate) struct ChangeOfUsers {
     pub(crate) client: RequestId,
     pub(crate) is_revocation: bool,
-    /// The fence when it came. If that has risen afterwards, a grant may have narrowed an earlier one.
+    /// The fence at the time the request arrived. If the fence is higher afterwards, the change may
+    /// have revoked access, for example by narrowing an earlier grant.
     pub(crate) fence_before: u64,
 }
 
-/// A request whose attempts run as subrequests.
+/// A request that is executed as a series of attempts, each of which is a subrequest.
 #[derive(Debug)]
 pub(crate) struct SupervisedRequest {
     pub(crate) id: RequestId,
     pub(crate) request: Box<Request>,
-    /// No attempt begins after this time.
+    /// The deadline for starting another attempt.
     pub(crate) until: Time,
 }

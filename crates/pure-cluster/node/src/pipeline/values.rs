@@ -1,9 +1,10 @@
-//! Suspends responses that lack large values, resumes all work that has waited for some, and
-//! exchanges values with peers that cannot read them.
+//! Suspends responses until their large values have been loaded from disk, and exchanges values
+//! with peers that cannot read their own copies.
 //!
-//! Entries go on being applied while the disk reads, but a response must show the state at which its read was served.
-//! So a deferred read keeps that state, and runs on it again once the values are in memory. No response leaves with a
-//! value missing: it waits or fails.
+//! The replica keeps applying entries while the disk read is in progress, but a response must
+//! reflect the state at which the read was served. A deferred read therefore holds on to that
+//! state, and runs on it again once the values are in memory. A response is never sent with a value
+//! missing: it either waits or fails.
 
 use crate::disk::values::{LoadFailure, PeerQuestion, Resumed, Suspended};
 use crate::event::{Action, Class, Note, Response, Served};
@@ -22,11 +23,11 @@ use bytes::Bytes;
 use model::contract::Change as _;
 use model::value::{ValueHandle, ValueNeeds};
 
-/// After so many attempts, the log names a value that cannot be read.
+/// The number of attempts after which an unreadable value is logged.
 const REPORTED_ATTEMPT: u32 = 3;
 const REPORTED_PER_TURN_MAX: usize = 4;
 
-/// Returns the response if it lacks no value, and otherwise suspends it.
+/// Returns the response if it has all of its values. Otherwise suspends it until they are loaded.
 #[inline]
 pub(crate) fn complete(
     host: &mut ReplicaHost,
@@ -56,7 +57,7 @@ fn complete_by(
     Some(QueuedResponse { id, served: None, response: Response::Error(failure.into()) })
 }
 
-/// Goes on with the work whose wait for values has an outcome.
+/// Resumes all work whose values have finished loading or have failed to load.
 pub(crate) fn resume(
     host: &mut ReplicaHost,
     remote: &mut RemoteCalls,
@@ -70,7 +71,7 @@ pub(crate) fn resume(
             }
             (Suspended::Response(mut queued, deadline), Ok(())) => {
                 if let Response::Deferred(read) = &mut queued.response {
-                    // A costly read needs them until its job has run.
+                    // An expensive read must keep the values in memory until its job has run.
                     read.needs.held = held;
                 }
                 if let Some(it) = complete_by(host, deadline, *queued) {
@@ -90,7 +91,8 @@ pub(crate) fn resume(
     }
 }
 
-/// A poll names the changes that are lost, so that only the watches end that need them.
+/// Fails a response whose values could not be loaded. A poll reports the gap instead of an error,
+/// so that only the watches that need the lost changes are terminated.
 fn fail(requests: &mut Requests, mut queued: QueuedResponse, failure: LoadFailure) {
     if let (Response::Changes(poll), LoadFailure::Lost) = (&mut queued.response, failure) {
         poll.changes = Err(HistoryGap::Unreadable { next: poll.next() });
@@ -100,7 +102,8 @@ fn fail(requests: &mut Requests, mut queued: QueuedResponse, failure: LoadFailur
     }
 }
 
-/// A peer cannot read a value. Returns whether the local state still has it.
+/// Handles a request from a peer that cannot read a value. Returns true if the local state still
+/// contains the value.
 pub(crate) fn on_request(host: &mut ReplicaHost, to: NodeId, group: GroupId, name: &[u8]) -> bool {
     let found = host.groups.get(group).and_then(|it| it.state.service()?.value_named(name));
     let Some(value) = found else { return false };
@@ -113,7 +116,8 @@ pub(crate) fn on_request(host: &mut ReplicaHost, to: NodeId, group: GroupId, nam
     true
 }
 
-/// Gives a response the values that it lacks. If some are not in memory, returns what to load.
+/// Fills in the values that a response is missing. If some are not in memory, returns the values to
+/// load.
 fn fill(
     host: &mut ReplicaHost,
     served: Option<&Served>,
@@ -125,14 +129,15 @@ fn fill(
         Response::Deferred(read) if !read.is_costly => {
             let work = read_again(response, Some(host.budget.read_work_inline));
             served.iter().for_each(|it| host.budget.charge(it.group, WorkKind::Reads, work));
-            // It has finished, is costly, or lacks further values.
+            // The read may have finished, turned out to be expensive, or found more missing values.
             fill(host, served, response)
         }
         Response::Changes(poll) => {
             let (changes, next) = poll.changes.as_mut().ok()?;
             changes.iter().for_each(|it| it.need_values(&mut needs));
             if host.disk.values.is_too_much_for_events(&needs) {
-                // Each watch then asks for that history with its own filter, so only those end that want all of it.
+                // Each watch will then request this history with its own filter, so only watches
+                // that need all of it are terminated.
                 poll.changes = Err(HistoryGap::NotRetained { next: *next });
             } else if needs.is_met() {
                 changes.iter_mut().for_each(|it| it.fill_values());
@@ -160,7 +165,8 @@ fn send_value(net: &mut Network, to: NodeId, group: GroupId, value: &ValueHandle
     }
 }
 
-/// Asks for each value that could not be read. Its attempts go round the replicas that are heard.
+/// Requests each unreadable value from a peer. Successive attempts cycle through the reachable
+/// replicas.
 pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let mut reported = 0;
     for PeerQuestion { group, name, attempt } in core::mem::take(&mut host.disk.values.questions) {
@@ -185,7 +191,7 @@ pub(crate) fn ask_peers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>
     }
 }
 
-/// A peer has sent a value.
+/// Handles a value received from a peer.
 pub(crate) fn on_peer_value(
     host: &mut ReplicaHost,
     now: Time,

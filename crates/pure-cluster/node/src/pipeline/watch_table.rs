@@ -1,9 +1,12 @@
-//! The open watches of a lane: which replica or relay serves each, and whether its caller still has the right to it.
+//! Tracks a lane's open watches, including which replica or relay serves each one and whether it is
+//! still authorized.
 //!
-//! A watch outlives the conditions under which it was opened. Without this table it would fall silent when its shard
-//! moves away, and go on delivering after its right was revoked. So a relay takes over the watches of a replica that
-//! gets no more entries, and all watches are authorized again when the users change. A watch ends with an error if its
-//! shard is gone, or its right is lost or cannot be confirmed.
+//! A watch is long-lived, so the conditions under which it was opened can change. If its shard
+//! moves away, the local replica stops receiving entries, and a relay takes over the watch by
+//! polling another node. If permissions change, all watches are authorized again.
+//!
+//! A watch is terminated with an error if its shard is deleted, if its permission is revoked, or if
+//! the node can no longer confirm that its auth state is current.
 
 use crate::event::{
     Action, NO_TERM, Queues, Request, RequestError, Response, Served, WatchEvent, WatchOpen,
@@ -36,21 +39,24 @@ use metadata::users::Users;
 use model::contract::{Filter as _, NotRetained};
 use model::{BadRequest, Forbidden, Unavailable};
 
-/// How many watches one turn authorizes again: all of them in less than a second.
+/// The number of watches that are reauthorized per turn. At this rate, all of them are checked in
+/// less than a second.
 const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
 
-/// All watches of a lane; at most [`WATCHES_MAX`].
+/// All of a lane's watches, at most [`WATCHES_MAX`].
 #[derive(Debug, Default)]
 pub(crate) struct WatchTable {
     all: BTreeMap<WatchKey, WatchEntry>,
     relays: Relays,
-    /// The local replicas that may have watches, or polls of other nodes.
+    /// The local replicas that may have watches or pending polls from other nodes.
     watched: BTreeSet<GroupId>,
-    /// The revision of the users against which all watches are authorized.
+    /// The auth revision against which all watches have been authorized.
     checked: u64,
-    /// The revision against which they are being authorized, and the last watch that was.
+    /// The auth revision of the reauthorization pass in progress, and the last watch that it
+    /// checked.
     checking: Option<(u64, WatchKey)>,
-    /// The level against which all watches are authorized while authentication is disabled.
+    /// The protection level against which all watches have been authorized while authentication is
+    /// disabled.
     checked_level: Protection,
 }
 
@@ -58,14 +64,15 @@ pub(crate) struct WatchTable {
 struct WatchEntry {
     keyspace: KeyspaceId,
     group: GroupId,
-    /// A relay serves it, not the local replica.
+    /// Whether the watch is served by a relay rather than by the local replica.
     is_relayed: bool,
-    /// Its caller and keys; `None` if it was opened without credentials while authentication was disabled.
+    /// The caller and keys, for reauthorization. `None` if the watch was opened without credentials
+    /// while authentication was disabled.
     request: Option<Box<WatchOpen>>,
     purpose: RequestPurpose,
 }
 
-/// What serves a watch.
+/// The source of a watch's events.
 enum Source<'a> {
     Local(&'a mut Watches),
     Relayed(&'a mut Relay),
@@ -176,7 +183,8 @@ impl WatchTable {
         }
     }
 
-    /// Has the first watch of each shard notified if all of these watches in that shard are up to date.
+    /// Handles a progress request. For each shard, the first watch receives a progress notification
+    /// if all the given watches on that shard are up to date.
     pub(crate) fn progress(&mut self, host: &mut ReplicaHost, now: Time, all: Vec<WatchKey>) {
         let mut by_shard: BTreeMap<Option<GroupId>, Vec<WatchKey>> = BTreeMap::new();
         for key in all {
@@ -192,7 +200,7 @@ impl WatchTable {
         }
     }
 
-    /// Closes a watch. Returns the term of its group if it was open.
+    /// Closes a watch. If the watch was open, returns its group's term.
     pub(crate) fn close(
         &mut self,
         host: &mut ReplicaHost,
@@ -212,7 +220,7 @@ impl WatchTable {
         Some(term.or_else(|| Some(host.groups.served_locally(group)?.term)).unwrap_or(NO_TERM))
     }
 
-    /// What serves a watch. It gets its part of the end of the turn.
+    /// Returns a watch's source, and marks that source to be processed at the end of the turn.
     fn source<'a>(
         &'a mut self,
         host: &'a mut ReplicaHost,
@@ -228,29 +236,29 @@ impl WatchTable {
         Some(Source::Local(&mut replica.watches))
     }
 
-    /// Continues the watches of a replica that gets no more entries through a relay.
+    /// Moves the watches of a replica that no longer receives entries to a relay.
     pub(crate) fn relay(&mut self, group: GroupId, local: &mut Watches) {
         for key in self.relays.take_over(group, local) {
             self.all.entry(key).and_modify(|watch| watch.is_relayed = true);
         }
     }
 
-    /// Whether watches of this group are relayed.
+    /// Returns true if this group has a relay.
     pub(crate) fn is_relaying(&self, group: GroupId) -> bool {
         self.relays.get(group).is_some()
     }
 
-    /// Adds the relayed watches to the counts of a node.
+    /// Adds the relayed watches to the node's statistics.
     pub(crate) fn count(&self, queues: &mut Queues) {
         self.relays.count(queues);
     }
 
-    /// When relayed watches need the next turn.
+    /// Returns the next time at which relayed watches need a turn.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.relays.deadline()
     }
 
-    /// Starts the poll of a node that relays changes of a local replica.
+    /// Handles a poll from a node that relays the changes of a local replica.
     pub(crate) fn poll(
         &mut self,
         host: &mut ReplicaHost,
@@ -278,7 +286,7 @@ impl WatchTable {
         Ok(None)
     }
 
-    /// Handles the response to a poll of a relay.
+    /// Handles the response to a relay's poll.
     pub(crate) fn on_polled(
         &mut self,
         groups: &Groups,
@@ -305,7 +313,8 @@ impl WatchTable {
         self.end(|watch| watch.is_relayed && watch.group == group, term, why, out);
     }
 
-    /// Runs once per heartbeat interval: follows shards that have moved or were deleted, and ends long waits.
+    /// Handles shards that have moved or been deleted, and expires long polls. Runs once per
+    /// heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         for group in core::mem::take(&mut self.watched) {
             let is_held = host.groups.holds(group);
@@ -328,7 +337,8 @@ impl WatchTable {
         self.relays.tick(now, out).iter().for_each(|key| drop(self.all.remove(key)));
     }
 
-    /// Ends the watches of deleted groups. If their keyspace has new shards, their clients open them again there.
+    /// Terminates the watches on deleted groups. If the keyspace was rebuilt, the error makes
+    /// clients reopen their watches on the new shards.
     pub(crate) fn on_gone(
         &mut self,
         groups: &Groups,
@@ -342,7 +352,7 @@ impl WatchTable {
         self.fail(&is_gone, term, BadRequest::NoSuchKeyspace.into(), out);
     }
 
-    /// Ends the watches of these groups.
+    /// Terminates the watches on all matching groups.
     pub(crate) fn fail(
         &mut self,
         is_gone: impl Fn(GroupId) -> bool,
@@ -354,7 +364,7 @@ impl WatchTable {
         self.end(|watch| is_gone(watch.group), term, why, out);
     }
 
-    /// Ends watches whose replica or relay does not serve them any more.
+    /// Terminates matching watches, which their replica or relay must no longer be serving.
     fn end(
         &mut self,
         ends: impl Fn(&WatchEntry) -> bool,
@@ -369,8 +379,8 @@ impl WatchTable {
         });
     }
 
-    /// Ends the watches that have lost their right, and sends new events to the others. Answers the polls of other
-    /// nodes, and queues those of this one.
+    /// Terminates watches that are no longer authorized, and sends new events to the rest. Also
+    /// responds to polls from other nodes, and queues this node's own polls.
     pub(crate) fn end_turn(
         &mut self,
         host: &mut ReplicaHost,
@@ -409,7 +419,8 @@ impl WatchTable {
         }
     }
 
-    /// The watches that must end because the level of protection has risen, or has taken the place of the users.
+    /// Returns the watches that must be terminated because the protection level has been raised, or
+    /// now applies because authentication was disabled.
     fn find_shut_out(&mut self, level: Protection) -> Vec<(WatchKey, RequestError)> {
         let mut shut_out = Vec::new();
         if core::mem::replace(&mut self.checked_level, level) < level {
@@ -424,7 +435,8 @@ impl WatchTable {
         shut_out
     }
 
-    /// Authorizes the next watches again if the users have changed. Returns those that must end.
+    /// Reauthorizes the next batch of watches if the auth state has changed, and returns those that
+    /// must be terminated.
     fn find_unauthorized(
         &mut self,
         host: &ReplicaHost,
@@ -442,7 +454,8 @@ impl WatchTable {
         if self.all.is_empty() || self.checked == users.revision() && confirmed {
             return unauthorized;
         }
-        // After a pause of the process all watches end at once: none may get the events that have waited for it.
+        // If the auth state is unconfirmed, as it is after a process pause, terminate all watches
+        // at once. None of them may receive the events that queued up in the meantime.
         let count = if confirmed { CHECKS_PER_TURN } else { usize::MAX };
         let (revision, from) = match self.checking.filter(|_| confirmed) {
             Some((revision, last)) => (revision, Bound::Excluded(last)),
@@ -459,7 +472,7 @@ impl WatchTable {
             unauthorized.extend(mutant!(WatchSurvivesRevocation, why, None).map(|why| (*key, why)));
         }
         if watches.next().is_none() {
-            // Changes that were made during this round start another one.
+            // If the auth state changed again during this pass, another pass will follow.
             self.checked = revision;
             self.checking = None;
         }
@@ -467,7 +480,8 @@ impl WatchTable {
     }
 }
 
-/// The service of a shard if a new watch of it must be relayed. A shard's replica that is catching up is no source.
+/// Returns the shard's service if a new watch has to be relayed, because the shard has no local
+/// replica or the replica is still catching up.
 fn relayed_service(groups: &Groups, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
     if group == GroupId::DEFAULT {
         let is_behind = groups.get(group).is_some_and(Replica::is_left_behind);
@@ -477,8 +491,9 @@ fn relayed_service(groups: &Groups, group: GroupId, open: &WatchOpen) -> Option<
     groups.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
 }
 
-/// Whether the local replica of a group can expect more entries, and how long a poll may wait for them. A replica that
-/// is cut off from its group has no leader, so it sends polls to the others.
+/// Returns whether the local replica can expect more entries, and how long a poll may wait for
+/// them. A replica that is cut off from its group has no leader, so it declines polls and they go
+/// to other replicas.
 fn poll_conditions(host: &ReplicaHost, group: GroupId) -> PollConditions {
     let is_led = host.groups.get(group).is_some_and(|it| it.log.leader().is_some());
     PollConditions {
@@ -496,8 +511,8 @@ fn respond(requests: &mut Requests, replica: &Replica, answers: impl IntoIterato
     }
 }
 
-/// Whether the fence of a shard shows that the cluster was closed, while this node's copy of the users does not
-/// say so yet.
+/// Returns true if a shard's fence shows that access has been restricted, but the local auth state
+/// does not reflect that yet.
 fn is_unknown_fence(users: Option<&Users>, fence: u64) -> bool {
     users.is_none_or(|users| !users.enabled() && users.revision() < fence)
 }

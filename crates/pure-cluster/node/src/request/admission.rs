@@ -1,9 +1,20 @@
-//! Admission control: limits the number, size and duration of pending requests, and queues their responses.
+//! Admission control: limits the number, size and duration of pending requests, and queues their
+//! responses.
 //!
-//! Without a limit, a group that cannot commit would collect requests until the node runs out of memory. A request
-//! beyond the limits is refused before it has any effect. An admitted one counts until it finishes or reaches the
-//! node's timeout, even if its client has gone: the group may still hold it, and clients that give up and retry would
-//! otherwise evade the limits.
+//! Without a limit, a group that cannot commit would accumulate requests until the node ran out of
+//! memory. A request that exceeds the limits is rejected before it has any effect.
+//!
+//! An admitted request counts against the limits until it finishes or reaches the node's request
+//! timeout, even if its client has disconnected. The group may still be holding the request, so
+//! releasing it early would let clients bypass the limits by giving up and retrying.
+//!
+//! ```text
+//!   admit --> pending --complete or fail--> response queued
+//!                |
+//!                +--client disconnects or its deadline expires--> abandoned
+//!                                                                     |
+//!                                released <--finishes or times out----+
+//! ```
 
 use super::Request;
 use super::deferred::Requester;
@@ -25,18 +36,20 @@ pub(crate) struct QueuedResponse {
     pub(crate) response: Response,
 }
 
-/// The requests that have no response yet.
+/// The table of pending requests, and the queue of responses that are ready to send.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     timeout: Duration,
-    /// I70: `bytes` is the sum over `held`.
+    /// The pending requests. `bytes` is the sum of their sizes (I70).
     held: BTreeMap<RequestId, PendingRequest>,
     bytes: usize,
-    /// The sum of `growth` over `held`, for each group that has any.
+    /// The total `growth` of the pending requests, per group. Groups with a total of zero are
+    /// omitted.
     growth: BTreeMap<GroupId, u64>,
-    /// When each pending request reaches `timeout`. Finished ones stay until they are at the front at the end of a turn.
+    /// The time at which each pending request reaches `timeout`, oldest first. Entries for finished
+    /// requests are removed lazily from the front at the end of a turn.
     timeouts: VecDeque<(Time, RequestId)>,
-    /// The pending requests whose own deadline comes before that.
+    /// The pending requests whose own deadline is earlier than the node's timeout.
     deadlines: BTreeSet<(Time, RequestId)>,
     /// The responses produced in this step.
     responses: VecDeque<QueuedResponse>,
@@ -46,18 +59,19 @@ pub(crate) struct Requests {
 struct PendingRequest {
     group: GroupId,
     bytes: usize,
-    /// What it may add to the state of its group.
+    /// The number of bytes that the request may add to its group's state.
     growth: u64,
-    /// Its client is gone. The group may hold it until it times out.
+    /// Whether the client has stopped waiting. The group may still hold the request until it times
+    /// out.
     abandoned: bool,
-    /// Its deadline is its entry in `deadlines`.
+    /// If `requester.deadline` is set, it is the request's key in `deadlines`.
     requester: Requester,
-    /// Kept only for the metadata group, which checks its rights again.
+    /// Stored only for requests to the metadata group, which rechecks the caller's permissions.
     caller: Option<Caller>,
 }
 
 impl Requests {
-    /// No requests yet; each may take `timeout`.
+    /// Creates an empty table in which requests expire after `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
         Self { timeout, ..Self::default() }
     }
@@ -66,17 +80,18 @@ impl Requests {
         self.timeout
     }
 
-    /// When a new request that cannot finish must be told why, so that its caller gets that and not a timeout.
+    /// Returns the time by which a long-running request should respond, so that the caller receives
+    /// an explanation rather than a timeout.
     pub(crate) fn reply_by(&self, now: Time, request: &Request) -> Time {
         now + request.deadline.since(now).min(self.timeout) * 4 / 5
     }
 
-    /// The caller of a pending request to the metadata group.
+    /// Returns the caller of a pending request to the metadata group.
     pub(crate) fn caller(&self, id: RequestId) -> &Caller {
         self.held.get(&id).and_then(|held| held.caller.as_ref()).unwrap_or(&Caller::Anonymous)
     }
 
-    /// The auth revision of a pending request.
+    /// Returns the auth revision of a pending request.
     pub(crate) fn auth_revision(&self, id: RequestId) -> u64 {
         self.requester(id).auth_revision
     }
@@ -85,7 +100,8 @@ impl Requests {
         self.held.get(&id).map(|held| held.requester).unwrap_or_default()
     }
 
-    /// Admits a request that holds `bytes` while it waits for `group`, unless a limit is reached.
+    /// Admits a request that occupies `bytes` of memory while it waits for `group`. Fails if a
+    /// limit is reached or the deadline has already passed.
     pub(crate) fn admit(
         &mut self,
         now: Time,
@@ -113,7 +129,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Records what a pending write may add to the state of its group.
+    /// Reserves the number of bytes that a pending write may add to its group's state.
     pub(crate) fn reserve(&mut self, id: RequestId, growth: u64) {
         if let Some(held) = self.held.get_mut(&id).filter(|_| growth > 0) {
             held.growth += growth;
@@ -121,22 +137,22 @@ impl Requests {
         }
     }
 
-    /// What the pending writes of a group may add to its state.
+    /// Returns the number of bytes that a group's pending writes may add to its state.
     pub(crate) fn growth(&self, group: GroupId) -> u64 {
         self.growth.get(&group).copied().unwrap_or(0)
     }
 
-    /// What one pending write may add.
+    /// Returns the number of bytes reserved for one pending write.
     pub(crate) fn growth_of(&self, id: RequestId) -> u64 {
         self.held.get(&id).map_or(0, |held| held.growth)
     }
 
-    /// What the pending writes of all groups may add.
+    /// Returns the number of bytes reserved for pending writes across all groups.
     pub(crate) fn all_growth(&self) -> u64 {
         self.growth.values().sum()
     }
 
-    /// Finishes a pending request, and responds if its client still waits.
+    /// Finishes a pending request, and queues the response if the client is still waiting.
     pub(crate) fn complete(&mut self, id: RequestId, served: Option<Served>, response: Response) {
         if self.finish(id) {
             self.respond(id, served, response);
@@ -148,18 +164,19 @@ impl Requests {
         self.complete(id, None, Response::Error(why.into()));
     }
 
-    /// Responds to a request that was not admitted.
+    /// Queues the response to a request that is not pending.
     pub(crate) fn respond(&mut self, id: RequestId, served: Option<Served>, response: Response) {
         let served = served.filter(|_| !matches!(response, Response::Error(_)));
         self.responses.push_back(QueuedResponse { id, served, response });
     }
 
-    /// Responds with an error to a request that was not admitted.
+    /// Queues an error response to a request that is not pending.
     pub(crate) fn reject(&mut self, id: RequestId, why: impl Into<RequestError>) {
         self.respond(id, None, Response::Error(why.into()));
     }
 
-    /// Fails the deferred reads among the queued responses, which a lane that stops would never finish.
+    /// Fails any deferred reads in the response queue. Called when the lane stops, because they
+    /// would never finish.
     pub(crate) fn fail_deferred(&mut self, why: RequestError) {
         for queued in &mut self.responses {
             if matches!(queued.response, Response::Deferred(_)) {
@@ -169,32 +186,33 @@ impl Requests {
         }
     }
 
-    /// Takes the oldest queued response.
+    /// Removes and returns the oldest queued response.
     pub(crate) fn next_response(&mut self) -> Option<QueuedResponse> {
         self.responses.pop_front()
     }
 
-    /// Drops the leading timeouts of finished requests, at the end of a turn.
+    /// Drops the timeouts of finished requests from the front of the queue. Called at the end of a
+    /// turn.
     pub(crate) fn forget_finished(&mut self) {
         while self.timeouts.front().is_some_and(|(_, id)| !self.held.contains_key(id)) {
             self.timeouts.pop_front();
         }
     }
 
-    /// Whether a client still waits for this request.
+    /// Returns true if the request is pending and its client is still waiting.
     pub(crate) fn has(&self, id: RequestId) -> bool {
         self.held.get(&id).is_some_and(|held| !held.abandoned)
     }
 
-    /// Suppresses the response because the client is gone. The request counts against the limits until it finishes or
-    /// times out.
+    /// Suppresses the response because the client has stopped waiting. The request counts against
+    /// the limits until it finishes or times out.
     pub(crate) fn abandon(&mut self, id: RequestId) {
         if let Some(held) = self.held.get_mut(&id) {
             held.abandoned = true;
         }
     }
 
-    /// Removes a request and returns whether its client still waits.
+    /// Removes a request, and returns true if its client is still waiting.
     pub(crate) fn finish(&mut self, id: RequestId) -> bool {
         let Some(held) = self.held.remove(&id) else { return false };
         self.bytes -= held.bytes;
@@ -211,16 +229,18 @@ impl Requests {
         !held.abandoned
     }
 
-    /// The pending requests of one group.
+    /// Returns the pending requests for one group.
     pub(crate) fn of(&self, group: GroupId) -> Vec<RequestId> {
         let of_it = self.held.iter().filter(|(_, held)| held.group == group);
         of_it.map(|(id, _)| *id).collect()
     }
 
-    /// The requests that have reached the node's timeout. They stay pending.
+    /// Returns the requests that have reached the node's timeout. They remain pending until the
+    /// caller finishes them.
     ///
-    /// A request that has reached its own, earlier deadline gets its response here and is abandoned. Its entry may still
-    /// be on its way to the log, so it goes on counting against the limits.
+    /// A request that has reached its own, earlier deadline is sent a timeout error and marked as
+    /// abandoned. Its entry may still be on its way to the log, so it continues to count against
+    /// the limits.
     pub(crate) fn expired(&mut self, now: Time) -> Vec<(GroupId, RequestId)> {
         while let Some((deadline, id)) =
             self.deadlines.first().copied().filter(|(at, _)| *at <= now)
@@ -244,22 +264,22 @@ impl Requests {
         expired
     }
 
-    /// Starts the timeout of a request again that [`Requests::expired`] has returned.
+    /// Restarts the timeout of a request that was returned by [`Requests::expired`].
     pub(crate) fn extend(&mut self, now: Time, id: RequestId) {
         self.timeouts.push_back((now + self.timeout, id));
     }
 
-    /// The number and total size of pending requests.
+    /// Returns the number of pending requests and their total size in bytes.
     pub(crate) fn pending(&self) -> (usize, usize) {
         (self.held.len(), self.bytes)
     }
 
-    /// When the next request times out.
+    /// Returns the time at which the next request times out.
     pub(crate) fn deadline(&self) -> Option<Time> {
         earliest(self.timeouts.front().map(|it| it.0), self.deadlines.first().map(|it| it.0))
     }
 
-    /// Removes all requests when the lane stops. Returns those whose clients still wait.
+    /// Removes all requests when the lane stops, and returns those whose clients are still waiting.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         self.bytes = 0;
         self.growth.clear();

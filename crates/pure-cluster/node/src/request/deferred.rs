@@ -1,4 +1,5 @@
-//! A read that the event loop cannot finish at once, because it is costly or needs large values which are not in memory.
+//! Reads that cannot finish on the event loop, because they are expensive or need large values that
+//! are not in memory.
 
 use super::{Request, StateQuery};
 use any_model::State;
@@ -6,20 +7,22 @@ use base::Time;
 use core::net::IpAddr;
 use model::value::ValueNeeds;
 
-/// A read whose consistency level is met. Any later state meets it too.
+/// A read that has met its consistency level but has not been executed yet. It can run on any later
+/// state, since that meets the level too.
 #[derive(Clone, Debug)]
 pub struct DeferredRead {
     pub(crate) query: StateQuery,
     pub(crate) requester: Requester,
-    /// Its snapshot; `None` while a costly read waits for its first job. It is kept during a wait for values, so that the read
-    /// then needs the same ones.
+    /// The snapshot to read from, or `None` while an expensive read is waiting for its first job.
+    /// The snapshot is kept while large values are loaded, so that the next attempt needs the same
+    /// values.
     pub(crate) state: Option<State>,
     pub(crate) needs: ValueNeeds,
-    /// It was interrupted, and only a job may run it.
+    /// Whether the read was interrupted for being too expensive, and must run in a background job.
     pub(crate) is_costly: bool,
 }
 
-/// What a deferred read keeps of its [`Request`].
+/// The fields of a [`Request`] that a deferred read still needs.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Requester {
     pub(crate) from: Option<IpAddr>,
@@ -34,7 +37,7 @@ impl Requester {
     }
 }
 
-/// States at the same position of one log are equal.
+/// Compares snapshots by position, since two states at the same position in a log are identical.
 impl PartialEq for DeferredRead {
     fn eq(&self, other: &Self) -> bool {
         let position = |it: &Self| it.state.as_ref().map(State::applied);

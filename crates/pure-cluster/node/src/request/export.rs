@@ -1,4 +1,4 @@
-//! The requests by which a rebuild copies and verifies a shard.
+//! The requests that a rebuild uses to copy and verify shards.
 
 use any_model::State;
 use base::{Index, NodeId, record, variants};
@@ -7,14 +7,16 @@ use model::transfer::{TransferCursor, TransferPage};
 use model::value::ValueNeeds;
 use model::{Meter, Metered};
 
-/// Asks a shard for its report or for a page of its items. It is answered in every phase.
+/// Requests either a shard's report or a page of its items. A shard serves this query in every
+/// rebuild phase.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExportQuery {
-    /// Where the page starts; `None` asks for the report.
+    /// The position at which the page starts, or `None` to request the report.
     pub from: Option<TransferCursor>,
-    /// About the most bytes of a page.
+    /// The approximate maximum size of the page, in bytes.
     pub bytes_max: u64,
-    /// For a shard without a quorum: the node that answers from all of its log. Otherwise the read is linearizable.
+    /// For a shard that has lost its quorum, the node that serves the query from its entire log. If
+    /// `None`, the read is linearizable.
     pub survivor: Option<NodeId>,
 }
 
@@ -30,17 +32,18 @@ pub enum Exported {
 
 variants!(Exported { 1 => Report(report), 2 => Page(page) });
 
-/// Items for the new shards of a rebuild.
+/// A page of items to write to the new shards of a rebuild.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upload {
-    /// The metadata entry that began it.
+    /// The index of the metadata entry that started the rebuild.
     pub rebuild: Index,
-    /// The items.
+    /// The items to write.
     pub page: TransferPage,
 }
 
 impl ExportQuery {
-    /// Reads a state. The error names large values that must be read first.
+    /// Runs the query against `state`. On error, returns the large values that must be loaded
+    /// first.
     pub(crate) fn run(&self, state: &State) -> Result<Metered<Exported>, ValueNeeds> {
         let Some(from) = &self.from else {
             let work = state.sessions().map_or(0, |it| it.work_of_scan());

@@ -1,4 +1,4 @@
-//! Encodes the client requests that are forwarded to a node that holds the shard, and their responses.
+//! Encodes client requests that are forwarded to another node, and the responses to them.
 
 use super::poll::{Poll, PollResponse};
 use super::response::{Response, Served};
@@ -17,7 +17,7 @@ use metadata::users::Caller;
 use model::contract::Query as _;
 use model::{Consistency, Envelope, RequestError, Unavailable};
 
-/// Kinds of requests.
+/// Request tags.
 const WRITE: u8 = 1;
 const FENCE: u8 = 2;
 const READ: u8 = 3;
@@ -26,7 +26,7 @@ const READ_SNAPSHOT: u8 = 5;
 const REBUILD: u8 = 6;
 const EXPORT: u8 = 7;
 
-/// Kinds of responses.
+/// Response tags.
 const ERROR: u8 = 0;
 const DONE: u8 = 1;
 const SERVICE: u8 = 2;
@@ -34,11 +34,12 @@ const CHANGES: u8 = 3;
 const SNAPSHOT: u8 = 4;
 const EXPORTED: u8 = 5;
 
-/// The caller name of a node's own requests. It is not a valid user name.
+/// The caller name used for a node's internal requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
 
-/// Whether a request is safe to repeat. Reads and fences are, and so are numbered writes outside `default`. In
-/// `default` a write must enter the log only once, numbered or not.
+/// Returns true if a request is safe to retry. This holds for reads, fences, and writes with a
+/// sequence number. The exception is the `default` group, where a write must enter the log only
+/// once even if it has a sequence number.
 pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     match &request.body {
         Body::Write(_) => group != GroupId::DEFAULT && request.sequence.is_some(),
@@ -46,7 +47,7 @@ pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     }
 }
 
-/// Whether only a replica that knows a leader can serve a request.
+/// Returns true if the request can only be served by a replica that has a leader.
 pub(crate) fn needs_leader(request: &Request) -> bool {
     match &request.body {
         Body::Write(_) | Body::Fence(_) | Body::Rebuild(_) => true,
@@ -56,7 +57,8 @@ pub(crate) fn needs_leader(request: &Request) -> bool {
     }
 }
 
-/// Whether a request is about this node's replica, so that it is forwarded only if the node does not hold the shard.
+/// Returns true if the request is about this node's own replica. Such a request is forwarded only
+/// if the node does not hold the shard.
 pub(crate) fn is_about_replica(request: &Request) -> bool {
     match &request.body {
         Body::Write(_) | Body::Fence(_) | Body::Rebuild(_) | Body::Poll(_) => false,
@@ -65,8 +67,11 @@ pub(crate) fn is_about_replica(request: &Request) -> bool {
     }
 }
 
-/// Encodes a request; `None` if it cannot be forwarded. Its deadline stays with the node that has the client, but a
-/// read that may give up a level takes along the time that is left at `now`, and the index that this node has `shown`.
+/// Encodes a request, or returns `None` if it cannot be forwarded.
+///
+/// The deadline is enforced by the node that the client is connected to. A read that may fall back
+/// to a weaker consistency level also carries its remaining time as of `now`, and `shown`, the
+/// highest index that this node has exposed to clients.
 pub(crate) fn encode_request(request: &Request, now: Time, shown: Index) -> Option<Bytes> {
     let mut bytes = Vec::with_capacity(128);
     Envelope { caller: encode_caller(&request.caller), ..request.envelope() }.put(&mut bytes);
@@ -109,15 +114,15 @@ fn decode_caller(caller: Bytes) -> Caller {
     match &*caller {
         [] => Caller::Anonymous,
         NODE => Caller::Node,
-        // Its rights are checked already.
+        // The forwarding node has already checked the user's permissions.
         _ => Caller::User { name: caller, since: u64::MAX },
     }
 }
 
-/// The inverse of [`encode_request`].
+/// Decodes a request that was encoded by [`encode_request`].
 pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
     if body.len() > FORWARDED_BYTES_MAX {
-        return invalid("length of a forwarded request", body.len() as u64);
+        return invalid("forwarded request length", body.len() as u64);
     }
     let mut reader = Reader::new(body.clone());
     let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, user_since, session_keys } =
@@ -144,7 +149,7 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         REBUILD => Body::Rebuild(Codec::take(&mut reader)?),
         EXPORT => Body::Read(StateQuery::Export(Codec::take(&mut reader)?)),
         READ_SNAPSHOT => Body::Read(StateQuery::Snapshot { partial: bool::take(&mut reader)? }),
-        other => return invalid("kind of forwarded request", other),
+        other => return invalid("forwarded request type", other),
     };
     reader.finish()?;
     let request = Request::new(decode_caller(caller), keyspace, body);
@@ -163,7 +168,7 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
     })
 }
 
-/// Encodes the response to a forwarded request, which one shard has served. Of a snapshot it encodes only the head.
+/// Encodes a shard's response to a forwarded request. For a snapshot, only the header is encoded.
 pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> Bytes {
     let error = |why: RequestError| {
         let mut bytes = Vec::from([ERROR]);
@@ -190,7 +195,7 @@ pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> B
     })
 }
 
-/// The inverse of [`encode_response`].
+/// Decodes a response that was encoded by [`encode_response`].
 pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
     let mut reader = Reader::new(body);
     let kind = reader.u8()?;
@@ -202,7 +207,7 @@ pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
         EXPORTED => Response::Exported(Codec::take(&mut reader)?),
         CHANGES => Response::Changes(Box::new(PollResponse::take(&mut reader)?)),
         SNAPSHOT => Response::Snapshot(Snapshot::take(&mut reader)?),
-        other => return invalid("kind of response", other),
+        other => return invalid("response type", other),
     };
     reader.finish().map(|()| (served, response))
 }
@@ -224,7 +229,7 @@ mod tests {
     };
 
     #[test]
-    fn golden_requests_are_unchanged_and_read_back() {
+    fn golden_requests_are_unchanged_and_round_trip() {
         let range =
             RangeQuery { limit: 7, keys_only: true, ..RangeQuery::of(KeyRange::From("a".into())) };
         let put = Put { key: "k".into(), value: None, lease: None, want_previous: true };
@@ -289,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn golden_responses_are_unchanged_and_read_back() {
+    fn golden_responses_are_unchanged_and_round_trip() {
         let freshness = Freshness { linearizable: false, session: true, age_ms: Some(400) };
         let group = GroupId(5);
         let index = Index(300);

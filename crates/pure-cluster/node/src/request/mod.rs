@@ -1,5 +1,34 @@
-//! Requests and responses: their types, the rights that they need, their admission and their encoding between nodes.
-//! This folder uses no other one of the crate.
+//! Client requests and responses: their types, permission checks, admission control and wire
+//! encoding.
+//!
+//! The etcd, ZooKeeper and Consul front ends all translate their calls into the same [`Request`]
+//! type, and receive a [`response::Response`] in return. Any node accepts any request. Within the
+//! node, the request passes through these stages, which are implemented in the `pipeline` module:
+//!
+//! ```text
+//!   Request --> authorize --> route --> execute --> local replica ----> Response
+//!                               |                                          ^
+//!                               +--> forward to a node that has the shard -+
+//! ```
+//!
+//! 1. **Authorize.** The node checks the caller's permissions against its local copy of the users
+//!    and roles, and records the auth revision that it used. The shard later rejects the request if
+//!    a permission has been revoked since that revision.
+//! 2. **Route.** The node maps the keys to a shard. If no local replica can serve that shard, it
+//!    forwards the request to another node. A read that spans several shards is split up, and the
+//!    results are merged.
+//! 3. **Execute.** A write is checked against the size, quota and disk limits, and then proposed to
+//!    the shard's log. A read is served from the replica's state as soon as that state meets the
+//!    requested consistency level.
+//!
+//! A request that has to wait at any stage must first be *admitted*. Admission control bounds the
+//! number and total size of pending requests, and gives each one a timeout.
+//!
+//! Errors distinguish between a request that was rejected and one whose outcome is unknown, such as
+//! a write that timed out. The latter may still take effect. To make retries safe, a client can
+//! attach a client ID and sequence number to a write ([`Request::sequence`]).
+//!
+//! This module does not use any other module in the crate.
 
 pub(crate) mod admission;
 pub(crate) mod deferred;
@@ -29,120 +58,131 @@ use any_model::{Command, Filter, Query, ServiceKind};
 use model::{Consistency, Envelope, Version};
 use poll::Poll;
 
-/// A request. It keeps this shape from the API to the replica, here or at another node.
+/// A request to the cluster. The same type is used all the way from the API layer to the replica,
+/// even if the request is forwarded to another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// The caller.
+    /// The identity of the caller.
     pub caller: Caller,
-    /// ZooKeeper's or Consul's API has permitted the call that needs this request. That counts only without users, and
-    /// only for the few requests that those APIs need. Only the node that authorizes the request reads it.
+    /// Whether the ZooKeeper or Consul API has already authorized the call behind this request.
+    /// This only applies while authentication is disabled, and only to the few administrative
+    /// requests that those APIs issue. It is read by the authorizing node and is not forwarded.
     pub is_permitted_by_api: bool,
-    /// The target keyspace; `default` for requests about the cluster or a node.
+    /// The target keyspace. Requests about the cluster or a node use `default`.
     pub keyspace: KeyspaceId,
-    /// The shard of that keyspace to which the caller restricts the request; `None` leaves the choice to its keys.
+    /// Restricts the request to one shard of the keyspace. If `None`, the shard is determined by
+    /// the keys.
     pub shard: Option<GroupId>,
     /// The consistency levels that a read accepts.
     pub consistency: Consistency,
-    /// What the caller's session has seen; `None` is a new session.
+    /// The log positions that the caller's session has already observed, or `None` for a new
+    /// session.
     pub session: Option<Arc<Positions>>,
-    /// For a weak read that another node has forwarded: the highest index of the shard that its clients have seen.
+    /// For a forwarded weak read, the highest index of the shard that the forwarding node has
+    /// exposed to its clients. The read must not return an older state.
     pub shown: Index,
-    /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
+    /// The client ID and sequence number of an idempotent write. Retries with the same pair take
+    /// effect at most once.
     pub sequence: Option<(u64, u64)>,
-    /// The caller's Unix time in milliseconds. Informational only.
+    /// The caller's wall clock, as Unix time in milliseconds. This is only informational.
     pub wall_ms: u64,
-    /// The caller's address; `None` for a node. Informational only.
+    /// The caller's IP address, or `None` if the caller is a node.
     pub from: Option<IpAddr>,
-    /// The auth revision at which the request was authorized. The serving replica verifies that no permission was
-    /// revoked since.
+    /// The auth revision at which the request was authorized, or `None` if it has not been
+    /// authorized yet. The serving replica verifies that no permission has been revoked since.
     pub auth_revision: Option<u64>,
-    /// What the authorizer adds for a numbered write: [`Envelope::user_since`].
+    /// Set by the authorizer for an idempotent write. See [`Envelope::user_since`].
     pub user_since: u64,
-    /// What the authorizer adds for the end of a session: [`Envelope::session_keys`].
+    /// Set by the authorizer for a request that ends a session. See [`Envelope::session_keys`].
     pub session_keys: Option<u64>,
-    /// What the authorizer adds for a user other than root: the fingerprint of its permissions to write in the keyspace. Only
-    /// the router of the same node reads it.
+    /// A fingerprint of the caller's write permissions in the keyspace. The authorizer sets it for
+    /// users other than root, and only the router on the same node reads it.
     pub write_rights: Option<u64>,
-    /// The node time at which the caller stops waiting, and gets [`model::UnknownOutcome::TimedOut`]. It can only shorten
-    /// the node's request timeout, which bounds every request.
+    /// The time, on this node's clock, at which the caller stops waiting and receives
+    /// [`model::UnknownOutcome::TimedOut`]. The node's request timeout still applies if it expires
+    /// first.
     pub deadline: Time,
-    /// The operation.
+    /// The operation to perform.
     pub body: Body,
 }
 
-/// The operation of a request.
+/// The operation that a request performs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
-    /// Change the keyspace: goes through its log.
+    /// Modifies the keyspace by committing a command to its log.
     Write(Command),
-    /// Make a shard reject all requests that were authorized before this auth revision. Only nodes send it.
+    /// Makes a shard reject all requests that were authorized before this auth revision. Only sent
+    /// by nodes.
     Fence(u64),
-    /// Take a shard one step further in the rebuild of its keyspace. Only nodes send it.
+    /// Applies one step of a keyspace rebuild to a shard. Only sent by nodes.
     Rebuild(Box<RebuildStep>),
-    /// Divide items among the new shards of a rebuild.
+    /// Distributes a page of items across the new shards of a rebuild.
     Upload(Box<Upload>),
-    /// End the delay of locks in all shards of this keyspace.
+    /// Ends the lock delay in all shards of this keyspace.
     AllowLocks(KeyspaceId),
-    /// Get the changes of a shard for the watches of another node. Only nodes send it.
+    /// Fetches a shard's changes on behalf of the watches on another node. Only sent by nodes.
     Poll(Box<Poll>),
-    /// Read the state of the keyspace, or of the metadata group.
+    /// Reads the state of the keyspace or of the metadata group.
     Read(StateQuery),
-    /// Change the cluster membership.
+    /// Changes the cluster membership.
     ChangeMembers(MemberChange),
-    /// Make, change or delete a keyspace.
+    /// Creates, modifies or deletes a keyspace.
     ChangeKeyspaces(KeyspaceChange),
-    /// Change users or roles.
+    /// Modifies users or roles.
     ChangeUsers(UsersChange),
-    /// Hand the leadership over to another node. Only the leader does it.
+    /// Transfers leadership to another node. Must be sent to the current leader.
     MoveLeader(NodeId),
-    /// Remove the garbage from this node's checkpoints. The response comes when the space is free, which may take longer than
-    /// the request timeout.
+    /// Removes garbage from this node's checkpoints. The response is sent once the space has been
+    /// freed, which may take longer than the request timeout.
     Defragment,
-    /// Report the status of this node and its replica of the keyspace, from local state.
+    /// Reports the status of this node and its replica of the keyspace. Served from local state.
     Status,
-    /// Report the health of the keyspace, as this node knows it. That may take an election timeout if the node has no
-    /// replica of some shard.
+    /// Reports the health of the keyspace as seen from this node. This can take up to an election
+    /// timeout if the node has no replica of one of the shards.
     KeyspaceStatus,
-    /// List this node's replicas of the metadata and of shards, from local state.
+    /// Lists this node's replicas, including that of the metadata group. Served from local state.
     Shards {
-        /// Whether to find [`response::ShardStatus::lock_lifetime_ms`].
+        /// Whether to compute [`response::ShardStatus::lock_lifetime_ms`], which requires a scan of
+        /// all sessions.
         scans_sessions: bool,
     },
-    /// Report what this node has served of each keyspace, from local state.
+    /// Reports the load that this node has served for each keyspace. Served from local state.
     Load,
-    /// Report the watches of this node's ordered connections to the keyspace. Only the node asks.
+    /// Reports the watches that this node's ordered connections have set in the keyspace. Only
+    /// issued by the node itself.
     Watches {
-        /// It lists those that take the first so many bytes of memory.
+        /// Limits the report to the watches that fit in this many bytes of memory.
         bytes_max: usize,
     },
 }
 
 impl Body {
-    /// Whether it ends a session, together with that session's keys.
+    /// Returns true if the operation ends a session, which also deletes the session's keys.
     pub(crate) fn ends_session(&self) -> bool {
         matches!(self, Self::Write(command) if command.ended_session().is_some())
     }
 }
 
-/// What can be read from the state machine of a group.
+/// A query against a group's state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateQuery {
-    /// A query for the keyspace's service.
+    /// A query against the keyspace's data model.
     Service(Query),
-    /// The whole state.
+    /// A snapshot of the entire state.
     Snapshot {
-        /// Accept the local state if no majority is reachable. The response is then marked as partial.
+        /// Falls back to the local state if no majority is reachable. The response is then marked
+        /// as partial.
         partial: bool,
     },
-    /// The data of a shard, for a rebuild. Only nodes ask.
+    /// Exports a shard's data for a rebuild. Only sent by nodes.
     Export(Box<ExportQuery>),
-    /// The rebuild that runs, or else the last one.
+    /// The running rebuild, or the most recent one if none is running.
     Rebuild,
     /// The members of the cluster.
     Members,
-    /// The keyspaces other than `default`, and where their shards are.
+    /// All keyspaces other than `default`, including the placement of their shards.
     Keyspaces,
-    /// What the metadata remembers of Consul's ACLs. Only nodes ask.
+    /// The Consul ACL state that is recorded in the metadata. Only sent by nodes.
     Acls,
     /// The drained members.
     Drained,
@@ -150,7 +190,7 @@ pub enum StateQuery {
     Servers,
     /// The cluster version, and the versions that the members support.
     Versions,
-    /// Users and roles.
+    /// A query about users and roles.
     Users(UsersQuery),
 }
 
@@ -162,93 +202,103 @@ impl<Q: Into<Query>> From<Q> for StateQuery {
 
 /// A requested membership change.
 ///
-/// A promotion, removal, drain or reconfiguration succeeds when every affected group has committed it. If the deadline
-/// comes first, the response is [`metadata::member::MemberError::UnderWay`], or
-/// [`response::Response::Blocked`] if the change waits for a particular member.
+/// A promotion, removal, drain or reconfiguration succeeds only after every affected group has
+/// committed it. If the deadline expires first, the response is
+/// [`metadata::member::MemberError::UnderWay`], or [`response::Response::Blocked`] if a specific
+/// member is holding up the change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberChange {
-    /// Add a node under a new id. Once it has started and caught up, it gets a vote if one is free.
+    /// Adds a member with a new ID. Once it has started and caught up, it becomes a voter unless
+    /// the cluster already has the maximum number of voters.
     Add {
-        /// Where other nodes reach it.
+        /// The URLs at which other nodes can reach the member.
         peer_urls: Vec<String>,
-        /// It gets no vote until it is promoted.
+        /// If true, the member does not vote until it is promoted.
         learner: bool,
     },
-    /// Like [`Self::Add`] without `learner`, but refused if a vote is free and the members that run would be no quorum with
-    /// the new one counted as down.
+    /// Like [`Self::Add`] without `learner`, but with etcd's strict reconfiguration check. If the
+    /// new member would become a voter, the request is rejected unless the running members form a
+    /// quorum of the enlarged cluster on their own.
     AddIfHealthy {
-        /// Where other nodes reach it.
+        /// The URLs at which other nodes can reach the member.
         peer_urls: Vec<String>,
     },
-    /// Add a running node that asks for that itself. If a voter is missing, it takes that one's place.
+    /// Adds a running node at its own request. If a voter is missing, the new member replaces it.
     Join {
-        /// Where other nodes reach it.
+        /// The URLs at which other nodes can reach the member.
         peer_urls: Vec<String>,
     },
-    /// Move a member's shards to others, and its vote to a standby if there is one.
+    /// Moves a member's shards to other members, and its vote to a standby if one is available.
     Drain(NodeId),
-    /// Let a learner hold shards, and vote if a vote is free.
+    /// Promotes a learner, so that it can hold shards and become a voter.
     Promote(NodeId),
-    /// Remove a member permanently.
+    /// Permanently removes a member.
     Remove(NodeId),
-    /// Remove a dead member whose name or address a new server needs. Unlike [`Self::Remove`], it never affects a member that
-    /// responds. The response comes when the removal is recorded.
+    /// Removes a dead member whose name or address is needed by a new server. Unlike
+    /// [`Self::Remove`], this never removes a member that is responding. The response is sent as
+    /// soon as the removal is recorded.
     Evict(NodeId),
-    /// Begin the removal of a member, if enough others stay. The response comes when that is recorded, unless another
-    /// member blocks it. It is for a node that
-    /// removes itself: that node learns of the end by [`crate::event::Halt::Removed`].
+    /// Starts removing a member, provided that enough voters remain. This is meant for a node that
+    /// removes itself. The response is sent as soon as the removal is recorded, unless another
+    /// member blocks it. When the removal completes, the node stops with
+    /// [`crate::event::Halt::Removed`].
     Retire {
-        /// Which member.
+        /// The member to remove.
         node: NodeId,
-        /// How many running voters must stay.
+        /// The minimum number of running voters that must remain.
         kept: u64,
     },
-    /// Add a removed member again, under a new id. It is asked for a peer that has proved these URLs to be its own.
-    /// A node's rights suffice only if that member has retired.
+    /// Adds a previously removed member back under a new ID. The request is made on behalf of a
+    /// peer that has proved that it owns these URLs. Only an administrator can readmit a member,
+    /// unless the member retired voluntarily.
     Readmit {
-        /// The id under which it was removed.
+        /// The ID that the member had when it was removed.
         former: NodeId,
-        /// They must be those that it had then.
+        /// The member's peer URLs, which must be the same as when it was removed.
         peer_urls: Vec<String>,
     },
-    /// Change a member's peer URLs.
+    /// Changes a member's peer URLs.
     Update {
-        /// Which member.
+        /// The member to update.
         node: NodeId,
-        /// Where other nodes reach it from now on.
+        /// The new URLs at which other nodes can reach the member.
         peer_urls: Vec<String>,
     },
-    /// Raise the cluster version. From then on every member must support it.
+    /// Raises the cluster version. From then on, every member must support the new version.
     RaiseVersion(Version),
-    /// Change the list of servers.
+    /// Changes the server list.
     Reconfigure(Reconfiguration),
-    /// Add the server of this line in a member's configuration file. Only a node asks, for a peer that has proved that address.
+    /// Adds a server that is listed in a member's configuration file. Only sent by nodes, on behalf
+    /// of a peer that has proved that it owns the listed address.
     Admit(model::servers::Server),
 }
 
 /// The parameters of a new watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchOpen {
-    /// The caller.
+    /// The identity of the caller.
     pub caller: Caller,
-    /// The keyspace.
+    /// The keyspace to watch.
     pub keyspace: KeyspaceId,
-    /// The shard of that keyspace to which the caller restricts the watch; `None` leaves the choice to its keys.
+    /// Restricts the watch to one shard of the keyspace. If `None`, the shard is determined by the
+    /// keys.
     pub shard: Option<GroupId>,
-    /// Which changes.
+    /// Selects the changes to report.
     pub filter: Filter,
-    /// The start revision; `None` starts at the next one.
+    /// The first revision to report. If `None`, the watch starts after the current revision.
     pub from: Option<Revision>,
-    /// Batches of events that may be sent before more credit is given.
+    /// The initial flow control credit: the number of event batches that may be sent before the
+    /// client grants more.
     pub credit: u32,
 }
 
 impl Request {
-    /// Creates a linearizable request without a deadline of its own. Requests about the cluster ignore `keyspace`.
+    /// Creates a linearizable request with no deadline other than the node's request timeout.
+    /// Requests about the cluster ignore `keyspace`.
     #[must_use]
     pub const fn new(caller: Caller, keyspace: KeyspaceId, body: Body) -> Self {
         Self {
-            // A node's own request needs no authorization, however it is routed.
+            // Internal requests need no authorization, regardless of where they are routed.
             auth_revision: if matches!(caller, Caller::Node) {
                 Some(Envelope::OF_NODE)
             } else {
@@ -279,19 +329,19 @@ impl Request {
         self
     }
 
-    /// A node's own request to one shard.
+    /// Creates an internal request from this node to a single shard.
     pub(crate) const fn of_node(group: GroupId, body: Body) -> Self {
         Self::new(Caller::Node, KeyspaceId(group.0), body)
     }
 
-    /// The index that the replica of a request to one shard must have applied for its session; `None` if only a
-    /// linearizable read will do.
+    /// Returns the index that the target shard's replica must have applied to provide session
+    /// consistency, or `None` if only a linearizable read can provide it.
     pub(crate) fn session_floor(&self) -> Option<Index> {
         let group = GroupId(self.keyspace.0);
         self.session.as_ref().map_or(Some(Index::ZERO), |seen| seen.floor(group))
     }
 
-    /// The service whose command or query it is.
+    /// Returns the service that the command or query belongs to.
     pub(crate) const fn service(&self) -> Option<ServiceKind> {
         match &self.body {
             Body::Write(command) => Some(command.service()),
@@ -300,7 +350,7 @@ impl Request {
         }
     }
 
-    /// The version that introduced its command or query.
+    /// Returns the cluster version that introduced the command or query.
     pub(crate) fn since(&self) -> Version {
         match &self.body {
             Body::ChangeMembers(MemberChange::Retire { .. }) => Version::V2,
@@ -313,7 +363,7 @@ impl Request {
         }
     }
 
-    /// The target keyspace; `None` for requests about the cluster.
+    /// Returns the target keyspace, or `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{
             Acls, Drained, Export, Keyspaces, Members, Rebuild, Servers, Service, Snapshot, Users,
@@ -332,7 +382,8 @@ impl Request {
         (!of_cluster).then_some(self.keyspace)
     }
 
-    /// The group that serves it here: a keyspace of one shard has the number of its group.
+    /// Returns the group that serves the request locally. Once a request is addressed to a single
+    /// shard, its keyspace ID equals that shard's group ID.
     pub(crate) fn group(&self) -> GroupId {
         match (self.target_keyspace(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
@@ -349,12 +400,12 @@ impl Request {
         }
     }
 
-    /// The only node that can serve it, if there is one.
+    /// Returns the node that must serve the request, if it is pinned to one.
     pub(crate) fn only_node(&self) -> Option<NodeId> {
         if let Body::Read(StateQuery::Export(query)) = &self.body { query.survivor } else { None }
     }
 
-    /// Addresses the request to one shard. A shard's state uses its group id as its keyspace id.
+    /// Addresses the request to one shard. A shard's state uses its group ID as its keyspace ID.
     pub(crate) fn of_shard(mut self: Box<Self>, group: GroupId) -> Box<Self> {
         if self.target_keyspace().is_some() {
             self.keyspace = KeyspaceId(group.0);
@@ -362,8 +413,8 @@ impl Request {
         self
     }
 
-    /// Whether the response is built in one piece and may be as large as the keyspace. A plain range of `default` is
-    /// read in pages where possible.
+    /// Returns true if the response is built in one piece and could be as large as the entire
+    /// keyspace. Plain range reads on the `default` keyspace are paginated where possible.
     #[must_use]
     pub fn has_large_response(&self) -> bool {
         match &self.body {
@@ -375,7 +426,7 @@ impl Request {
         }
     }
 
-    /// The envelope that is logged with the command.
+    /// Returns the envelope that is written to the log along with the command.
     pub(crate) fn envelope(&self) -> Envelope {
         let caller = match &self.caller {
             Caller::User { name, .. } | Caller::Token { name } => name.clone(),

@@ -1,54 +1,58 @@
-//! The request with which a node gets the changes of a shard that it does not hold, and its response.
+//! The request and response that a node uses to fetch changes from a shard on another node, in
+//! order to serve watches.
 
 use alloc::vec::Vec;
 use any_model::{Change, Filter};
 use base::codec::{Codec, Read, Reader, Writer, invalid, read_number};
 use base::{Index, NodeId, Revision};
 
-/// A request for the next changes of a shard.
+/// A request for a shard's next changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Poll {
-    /// The node that relays them.
+    /// The node that relays the changes to its watches.
     pub node: NodeId,
-    /// Which changes.
+    /// Selects the changes to return.
     pub filter: Filter,
-    /// The first revision; `None` is the one after the newest.
+    /// The first revision to return. If `None`, the poll starts after the current revision.
     pub from: Option<Revision>,
-    /// When it is answered.
+    /// Determines when the response is sent.
     pub mode: PollMode,
 }
 
-/// When a poll is answered.
+/// Determines when a replica responds to a poll.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PollMode {
-    /// At once. It is for watches that are behind, and does not replace the node's other poll.
+    /// Respond immediately. This is used for watches that are catching up, and does not replace the
+    /// node's other outstanding poll.
     History,
-    /// As soon as the replica has applied this index, which the node has shown to its clients.
+    /// Respond once the replica has applied this index, which the polling node has already exposed
+    /// to its clients.
     Current(Index),
-    /// When there is a change, or after some time without one.
+    /// Respond when there is a change, or after a timeout if there is none (a long poll).
     Wait,
 }
 
 /// The response to a poll.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PollResponse {
-    /// The newest revision of the replica.
+    /// The replica's current revision.
     pub revision: Revision,
-    /// The replica's fence: the least revision of the users that it accepts.
+    /// The replica's fence, which is the minimum auth revision that it accepts.
     pub fence: u64,
-    /// All matching changes before a revision, in order, and that revision.
+    /// The matching changes in order, and the revision at which the next poll should start.
     pub changes: Result<(Vec<Change>, Revision), HistoryGap>,
 }
 
-/// Why a response lacks the changes from the poll's first revision on.
+/// The reason that a response cannot include the changes starting at the poll's first revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HistoryGap {
-    /// They are compacted, or have too many large values for one response.
+    /// The changes have been compacted, or contain too many large values for one response.
     NotRetained {
         /// The first revision after the gap.
         next: Revision,
     },
-    /// Neither the replica's disk nor a peer gives one of their large values.
+    /// One of the changes has a large value that cannot be read from the replica's disk or from any
+    /// peer.
     Unreadable {
         /// The first revision after the gap.
         next: Revision,
@@ -64,7 +68,7 @@ impl HistoryGap {
 }
 
 impl PollResponse {
-    /// The revision at which the next poll begins.
+    /// Returns the revision at which the next poll should start.
     pub(crate) fn next(&self) -> Revision {
         self.changes.as_ref().map_or_else(|gap| gap.next(), |(_, next)| *next)
     }
@@ -112,7 +116,7 @@ impl Codec for PollResponse {
             0 => Err(HistoryGap::NotRetained { next: Revision::take(reader)? }),
             1 => Ok((Vec::take(reader)?, Revision::take(reader)?)),
             2 => Err(HistoryGap::Unreadable { next: Revision::take(reader)? }),
-            other => return invalid("result of a poll", other),
+            other => return invalid("poll result type", other),
         };
         Ok(Self { revision, fence, changes })
     }

@@ -27,33 +27,35 @@ use model::servers::ServerList;
 use model::value::ValueNeeds;
 pub use model::{BadRequest, RequestError, Summary};
 
-/// The term that clients see where no replica gave one.
+/// The term reported to clients when no replica is available to provide one.
 pub const NO_TERM: u64 = 1;
 
 /// The point in a group's log at which a request was served.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Served {
-    /// The group; of several shards, the one that responded first.
+    /// The group that served the request. For a multi-shard read, this is the first shard that
+    /// responded.
     pub group: GroupId,
-    /// The index of a write's entry, or the last index that the state had applied when it was read. A replica that has
-    /// applied it shows everything that the response shows.
+    /// For a write, the index of its log entry. For a read, the applied index of the state that was
+    /// read. Any replica that has applied this index reflects everything in the response.
     pub index: Index,
-    /// The term that clients see; of several shards, the highest.
+    /// The term reported to clients. For a multi-shard read, this is the highest term of any shard.
     pub term: u64,
-    /// How current the response is; of several shards, the least current. It meets one of the request's levels.
+    /// How up to date the response is, which always meets one of the requested consistency levels.
+    /// For a multi-shard read, this describes the stalest shard.
     pub freshness: Freshness,
-    /// The group and index of each further shard that contributed to the response.
+    /// The group and index of every other shard that contributed to the response.
     pub other_shards: Vec<(GroupId, Index)>,
 }
 
 impl Served {
-    /// Records that a session has seen this response.
+    /// Advances a session's positions to include this response.
     pub fn advance(&self, session: &mut Positions) {
         session.advance(self.group, self.index);
         self.other_shards.iter().for_each(|(group, index)| session.advance(*group, *index));
     }
 
-    /// Adds the position of another shard.
+    /// Merges in the position of another shard.
     pub(crate) fn add(&mut self, other: &Self) {
         self.term = self.term.max(other.term);
         self.freshness = self.freshness.and(other.freshness);
@@ -64,60 +66,63 @@ impl Served {
 /// The response to a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
-    /// The response of the keyspace's service.
+    /// A response from the keyspace's data model.
     Service(ServiceResponse),
-    /// The members, in the order of their ids.
+    /// The members, ordered by ID.
     Members(Vec<Member>),
     /// A member was added.
     Joined {
-        /// Its id.
+        /// The ID of the new member.
         node: NodeId,
         /// All members, including the new one.
         members: Vec<Member>,
     },
     /// The membership change was rejected.
     Unchanged(MemberError),
-    /// The keyspaces other than `default`, in the order of their ids.
+    /// All keyspaces other than `default`, ordered by ID.
     Keyspaces(Vec<Keyspace>),
     /// The keyspace change was rejected.
     KeyspaceUnchanged(KeyspaceError),
-    /// The rebuild that runs, or else the last one.
+    /// The running rebuild, or the most recent one if none is running.
     Rebuild(Option<Box<Rebuild>>),
-    /// A part of a shard, for a rebuild.
+    /// Data exported from a shard for a rebuild.
     Exported(Box<Exported>),
-    /// The users have changed, but these shards have no leader, and may still accept what the change forbids.
+    /// The permission change was committed, but these shards have no leader and may still accept
+    /// requests that it forbids.
     RevocationPending(Vec<ShardName>),
-    /// A membership change is not complete, and waits for a particular member.
+    /// The membership change is incomplete because it is waiting for a specific member.
     Blocked(Box<BlockedChange>),
-    /// This node's replicas: that of the metadata, then those of shards.
+    /// The status of this node's replicas, starting with the metadata group.
     Shards(Vec<ShardStatus>),
-    /// What this node has served of each keyspace, `default` first.
+    /// The load that this node has served for each keyspace, starting with `default`.
     Load(Vec<KeyspaceLoad>),
-    /// The watches of this node's ordered connections.
+    /// The watches set by this node's ordered connections.
     Watches(WatchReport),
-    /// The drained members, in the order of their ids.
+    /// The drained members, ordered by ID.
     Drained(Vec<NodeId>),
     /// The members as a list of numbered servers.
     Servers(ServerList),
     /// The cluster version, and the versions that the members support.
     Versions(VersionReport),
-    /// What the metadata remembers of Consul's ACLs.
+    /// The Consul ACL state that is recorded in the metadata.
     Acls(model::acl_memory::AclMemory),
-    /// The result of a change or query of users and roles.
+    /// The result of a query or change involving users and roles.
     Users(Result<UsersResponse, UsersError>),
     /// The status of this node.
     Status(Box<Status>),
     /// The health of a keyspace.
     KeyspaceStatus(Box<KeyspaceStatus>),
-    /// A whole state.
+    /// A snapshot of a group's entire state.
     Snapshot(Snapshot),
-    /// Changes for the watches of another node.
+    /// Changes to relay to the watches on another node.
     Changes(Box<PollResponse>),
-    /// Large values that are in memory while this is held.
+    /// Large values, which stay pinned in memory for as long as this response exists.
     Values(ValueNeeds),
-    /// A read that waits for a job or for large values. It does not leave the lane.
+    /// A read that is waiting for a background job or for large values. This variant is internal to
+    /// the lane.
     Deferred(Box<DeferredRead>),
-    /// A response that a job has encoded for another node. It does not reach the driver.
+    /// A response that a background job has already encoded for another node. It is never passed to
+    /// the driver.
     Encoded(Bytes),
     /// The request succeeded and has no data to return.
     Done,
@@ -125,34 +130,35 @@ pub enum Response {
     Error(RequestError),
 }
 
-/// A membership change that cannot finish before something happens to one member.
+/// A membership change that cannot finish because of a problem with one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BlockedChange {
-    /// The state of the request: [`MemberError::UnderWay`], [`MemberError::HoldsShards`] or
+    /// The status of the change: [`MemberError::UnderWay`], [`MemberError::HoldsShards`] or
     /// [`MemberError::ListChanging`].
     pub why: MemberError,
-    /// The member that the change waits for.
+    /// The member that is blocking the change.
     pub member: Member,
-    /// What is wrong with that member.
+    /// The problem with that member.
     pub obstacle: ChangeObstacle,
 }
 
-/// Why a member holds up a membership change.
+/// The reason that a member is blocking a membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChangeObstacle {
-    /// It is due to get a vote, and has stopped responding before it had copied the data.
+    /// The member is becoming a voter, but stopped responding before it finished copying the data.
     NewMemberDown,
-    /// It is due to get a vote, and is still copying the data.
+    /// The member is becoming a voter, and is still copying the data.
     NewMemberCopying,
-    /// The change needs its vote or a replica on it, and it does not respond.
+    /// The change needs the member to vote or to hold a replica, but the member is not responding.
     Down,
-    /// It must store a replica, and its disk or memory is full, or its disk is stalled.
+    /// The member needs to store a replica, but its disk or memory is full, or its disk has
+    /// stalled.
     CannotStore,
-    /// An earlier request to remove or demote it is not complete.
+    /// An earlier request to remove or demote the member has not completed.
     StillLeaving,
 }
 
-/// Names the member, and says how to unblock the change.
+/// Names the blocking member and suggests how to unblock the change.
 impl core::fmt::Display for BlockedChange {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         let Member { id, name, peer_urls, .. } = &self.member;
@@ -163,36 +169,40 @@ impl core::fmt::Display for BlockedChange {
             write!(f, "it is blocked by {name}, ")?;
         }
         let (problem, fix) = match self.obstacle {
-            ChangeObstacle::NewMemberDown => {
-                ("a new member that stopped responding before it had copied the data", "start it")
-            }
+            ChangeObstacle::NewMemberDown => (
+                "a new member that stopped responding before it finished copying the data",
+                "start it",
+            ),
             ChangeObstacle::NewMemberCopying => {
-                ("a new member that is still copying the data", "wait for the copy")
+                ("a new member that is still copying the data", "wait for the copy to finish")
             }
-            ChangeObstacle::Down => ("which is needed and does not respond", "start it"),
+            ChangeObstacle::Down => ("which is required but is not responding", "start it"),
             ChangeObstacle::CannotStore => (
-                "which cannot store a replica because it is full or its disk is stalled",
-                "free space on it or repair its disk",
+                "which cannot store a replica because it is out of disk space or memory, or its \
+                 disk has stalled",
+                "free up space or fix its disk",
             ),
             ChangeObstacle::StillLeaving => {
-                return f.write_str("which is still leaving; try: trimaran status --wait");
+                return f.write_str(
+                    "whose removal or demotion is still in progress; try: trimaran status --wait",
+                );
             }
         };
         write!(f, "{problem}; try: {fix}, or remove it: trimaran member remove {id:016x}")
     }
 }
 
-/// A shard as operators know it.
+/// The name of a shard as it is shown to operators.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ShardName {
-    /// The name of its keyspace.
+    /// The name of the shard's keyspace.
     pub keyspace: String,
-    /// Its number there.
+    /// The shard's number within the keyspace.
     pub number: usize,
 }
 
 impl Response {
-    /// The approximate size of a service's response; 0 for others.
+    /// Returns the approximate size in bytes of a service response, or 0 for other responses.
     pub(crate) fn service_bytes(&self) -> usize {
         match self {
             Self::Service(response) => response.bytes() as usize,
@@ -218,71 +228,84 @@ impl From<ChangeOutcome> for Response {
     }
 }
 
-/// A node's own view of its status and of the keyspace `default`.
+/// The status of a node and one of its replicas (usually that of the `default` keyspace), as seen
+/// by the node itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {
-    /// The identity of the cluster, once this node has applied it.
+    /// The cluster's identity, or `None` until this node has applied the entry that records it.
     pub identity: Option<ClusterIdentity>,
     /// The consensus protocol.
     pub protocol: ProtocolKind,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The term that clients see.
+    /// The term reported to clients.
     pub term: u64,
-    /// The last index known to be committed.
+    /// The highest index known to be committed.
     pub commit: Index,
-    /// The last index that the state has applied.
+    /// The highest index applied to the state machine.
     pub applied: Index,
     /// A summary of the applied state.
     pub state: Summary,
-    /// Bytes that the state may hold; `None` is no limit.
+    /// The maximum size of the state in bytes, or `None` if there is no limit.
     pub quota: Option<u64>,
-    /// Whether it gets the log and has no vote.
+    /// Whether this member is a learner, which replicates the log but does not vote.
     pub learner: bool,
-    /// This node's disk is full.
+    /// Whether this node's disk is full.
     pub disk_full: bool,
-    /// The free bytes that its disk should have, by the rule of [`placement::sizing`].
+    /// The free disk space in bytes that this node should have, as calculated by
+    /// [`placement::sizing`].
     pub disk_needed: u64,
-    /// The least number of bytes that its disk lacks for its replicas to catch up; 0 if they all can.
+    /// The minimum additional disk space in bytes that this node's replicas need to catch up, or 0
+    /// if they have enough.
     pub disk_missing: u64,
-    /// What copies and rebuilds may use; `None` if its disk is not measured.
+    /// The capacity available for replica copies and rebuilds, or `None` if disk usage is not
+    /// measured.
     pub spare: Option<placement::sizing::CopySize>,
-    /// The present size of its reserve.
+    /// The current size of this node's disk reserve, in bytes.
     pub disk_reserve: u64,
-    /// Members whose disks are full, if they are so many that writes which need space are refused.
+    /// The members with full disks, if there are so many that writes which need space are rejected.
+    /// Otherwise empty.
     pub full_disks: Vec<NodeId>,
-    /// How long the operation of the log that is under way has lasted.
+    /// How long the current write-ahead log operation has been running.
     pub disk_wait: Duration,
-    /// How many reachable followers need more than five seconds for the entries of a group that this node leads.
+    /// The number of reachable followers that lag by more than five seconds in a group that this
+    /// node leads.
     pub lagging: usize,
-    /// This node's disk latency, if the current or the last operation took several election timeouts.
+    /// This node's disk latency, if the current or previous operation took several election
+    /// timeouts.
     pub disk_stalled: Option<Duration>,
-    /// Members whose disks have stalled, if they are so many that writes wait for them.
+    /// The members with stalled disks, if there are so many that writes are blocked. Otherwise
+    /// empty.
     pub stalled_disks: Vec<NodeId>,
-    /// Describes log damage that is not repaired yet. Until it is, the node counts for no quorum.
+    /// A description of any log damage that has not been repaired yet. The node does not count
+    /// toward any quorum until the repair completes.
     pub healing: Option<Box<str>>,
-    /// Why the node has stopped serving, if a quorum has committed other entries than it has.
+    /// The reason that the node stopped serving, if its committed entries conflict with those of a
+    /// quorum.
     pub diverged: Option<Box<str>>,
-    /// The node counts for no quorum: its data directory is new, and it may have voted with an earlier one.
+    /// Whether the node is excluded from quorums because its data directory is new and it may have
+    /// voted with a previous one.
     pub non_voting: bool,
     /// See [`KeyspaceStatus::lacks_vote`].
     pub lacks_vote: bool,
-    /// The cluster version, and how far an upgrade is.
+    /// The cluster version and the progress of any upgrade.
     pub version: VersionStatus,
     /// The lane's queue lengths.
     pub queues: Queues,
-    /// What was late on this node, in any group.
+    /// Counters for delayed heartbeats and reads, across all groups on this node.
     pub delays: Delays,
 }
 
-/// How often heartbeats and reads were held up since the lane started.
+/// Counts the heartbeats and reads that have been delayed since the lane started.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Delays {
-    /// Rounds of heartbeats that left more than one interval late while the node led other nodes.
+    /// The number of heartbeat rounds that were sent more than one interval late while this node
+    /// was a leader with followers.
     pub late_heartbeats: u64,
-    /// Read index requests for which reads have waited more than half a second.
+    /// The number of read index requests that kept reads waiting for more than half a second.
     pub slow_read_indexes: u64,
-    /// Read index requests that the protocol refused while reads waited for them.
+    /// The number of read index requests that the protocol rejected while reads were waiting for
+    /// them.
     pub failed_read_indexes: u64,
 }
 
@@ -293,7 +316,7 @@ pub struct VersionStatus {
     pub cluster: Version,
     /// The versions that this node supports.
     pub supported: Supported,
-    /// How many members do not support the newest of those.
+    /// The number of members that do not support the newest version in `supported`.
     pub members_behind: usize,
 }
 
@@ -303,172 +326,192 @@ impl Default for VersionStatus {
     }
 }
 
-/// What a replica without a leader can contribute to the recovery of its shard.
+/// Describes the data that a leaderless replica can contribute to the recovery of its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SurvivorStatus {
-    /// The number of log entries that a recovery would apply to its state.
+    /// The number of log entries that a recovery would apply on top of the replica's state.
     pub entries: u64,
-    /// How many of those, at the end, are not known to be committed.
+    /// The number of entries at the end of that range that are not known to be committed.
     pub unconfirmed_entries: u64,
     /// Whether the entries come from a quarantined log.
     pub is_quarantined: bool,
-    /// It cannot vote until a quorum of other voters has repaired it, so it may be listed in
-    /// [`metadata::rebuild::RebuildPlan::non_voting`]. Never set before cluster version 3.
+    /// Whether the replica cannot vote until a quorum of other voters has repaired it. Such a
+    /// replica may be listed in [`metadata::rebuild::RebuildPlan::non_voting`]. Always false before
+    /// cluster version 3.
     pub awaits_repair: bool,
 }
 
 /// The status of a shard, as seen by its local replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShardStatus {
-    /// Its group.
+    /// The shard's consensus group.
     pub group: GroupId,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The term that clients see.
+    /// The term reported to clients.
     pub term: u64,
-    /// The rank of its log in an election if it could stand in for a lost quorum, and otherwise zero. The best survivor
-    /// has the highest one.
+    /// The log position that this replica would campaign with, or zero if it cannot be used to
+    /// recover from quorum loss. The replica with the highest position is the best one to recover
+    /// from.
     pub last: Place,
-    /// What a recovery from this replica would use.
+    /// The data that a recovery from this replica would use.
     pub survivor: SurvivorStatus,
-    /// For how many more milliseconds it grants no locks, as its log has recorded last; 0 once it does.
+    /// The remaining lock delay in milliseconds, as last recorded in the log. The shard grants no
+    /// locks until this reaches 0.
     pub lock_delay_ms: u64,
-    /// [`model::contract::Transfer::lock_lifetime_ms`]; 0 unless the caller may restore keyspaces.
+    /// See [`model::contract::Transfer::lock_lifetime_ms`]. Always 0 unless the caller is allowed
+    /// to restore keyspaces.
     pub lock_lifetime_ms: u64,
-    /// Whether it takes no writes, because its keyspace is copied.
+    /// Whether writes are paused because the keyspace is being copied.
     pub is_paused: bool,
-    /// The revision of its state.
+    /// The shard's current revision.
     pub revision: Revision,
-    /// How many keys it has.
+    /// The number of keys in the shard.
     pub keys: u64,
-    /// Bytes that its state holds.
+    /// The size of the shard's state in bytes.
     pub bytes: u64,
-    /// The voters: during a change, the old and the new ones.
+    /// The shard's voters. During a membership change, this includes both the old and the new
+    /// voters.
     pub voters: Vec<NodeId>,
-    /// The voters that this node reaches, including itself. For the metadata, also the other peers that it reaches.
+    /// The voters that this node can reach, including itself. For the metadata group, this also
+    /// includes reachable non-voting peers.
     pub reached: Vec<NodeId>,
-    /// Whether those can elect and commit in the newest configuration, and in both halves of a joint one.
+    /// Whether the reachable voters form a quorum in the latest configuration, or in both halves of
+    /// a joint configuration.
     pub reaches_quorum: bool,
-    /// This replica has forgotten what it promised: no quorum counts it.
+    /// Whether this replica has lost its promises, and therefore does not count toward any quorum.
     pub non_voting: bool,
-    /// Writes that need space are refused.
+    /// Whether the shard rejects writes that need space.
     pub read_only: bool,
-    /// The shard's part of its keyspace's quota.
+    /// The shard's share of the keyspace quota, in bytes.
     pub quota: u64,
-    /// The part of `bytes` that counts towards that.
+    /// The portion of `bytes` that counts toward the quota.
     pub stored: u64,
-    /// Its data without the history.
+    /// The size of the shard's data, excluding history.
     pub live: placement::sizing::DataSize,
-    /// What another replica of its shard would take.
+    /// The disk space and memory that an additional replica of this shard would need.
     pub copy: placement::sizing::CopySize,
-    /// The node whose memory limit has raised an alarm.
+    /// The node that raised an alarm by reaching its memory limit, if any.
     pub out_of_memory: Option<NodeId>,
-    /// What the ACLs of its data model protect; `None` if the replica cannot tell yet.
+    /// The coverage of the data model's ACLs, or `None` if the replica cannot determine it yet.
     pub protection: Option<model::AclCoverage>,
-    /// The voters whose disks have stalled. They are reachable but acknowledge no writes.
+    /// The voters whose disks have stalled. They are reachable but do not acknowledge writes.
     pub stalled: Vec<NodeId>,
-    /// The voters that lack entries written five seconds ago, according to the leader.
+    /// The voters that are more than five seconds behind, according to the leader.
     pub behind: Vec<NodeId>,
     /// The voters whose disks are full.
     pub full: Vec<NodeId>,
-    /// The weights and thresholds of `voters`. During a change there are two sets, and a quorum of each is needed.
+    /// The weights and thresholds of `voters`. During a membership change there are two sets, and
+    /// each must provide a quorum.
     pub voter_sets: Vec<Voters>,
-    /// The fewest voters that the group may have until the requested changes are complete; `None` if this node cannot tell.
+    /// The smallest number of voters that the group may have until the requested changes complete,
+    /// or `None` if this node cannot tell.
     pub intended_voters: Option<usize>,
-    /// What this replica has lately served, per second.
+    /// The recent load on this replica, per second.
     pub load: Load,
-    /// Set if the shard's move has taken no step for long.
+    /// Set if the shard is being moved and the move has stalled.
     pub stalled_move: Option<StalledMove>,
 }
 
-/// A move of a shard that has taken no step for long.
+/// A shard move that has made no progress for a long time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StalledMove {
-    /// The time since its last step.
+    /// The time since the move last made progress.
     pub waited: Duration,
-    /// What the next one waits for.
+    /// The reason that the move cannot continue.
     pub obstacle: MoveObstacle,
 }
 
-/// What the next step of a move waits for.
+/// The reason that a shard move cannot take its next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MoveObstacle {
-    /// A new holder does not answer.
+    /// A target node is not responding.
     Unreachable(NodeId),
-    /// A new holder has no disk space.
+    /// A target node is out of disk space.
     DiskFull(NodeId),
-    /// A new holder does not have the data yet.
+    /// A target node is still copying the data.
     CatchingUp(NodeId),
-    /// Too few of the voters that would remain answer.
+    /// Too few of the remaining voters are responding.
     NoQuorum,
-    /// The leader has not begun the move, because it does not get the metadata.
+    /// The shard's leader has not started the move, because it is not receiving metadata updates.
     LeaderUninformed(NodeId),
-    /// The last step is not committed yet.
+    /// The previous step has not been committed yet.
     Uncommitted,
 }
 
 impl core::fmt::Display for MoveObstacle {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
-            Self::Unreachable(node) => write!(f, "its new holder {node} does not answer"),
-            Self::DiskFull(node) => write!(f, "its new holder {node} has no room for it"),
-            Self::CatchingUp(node) => write!(f, "its new holder {node} does not have the data yet"),
-            Self::LeaderUninformed(node) => {
-                write!(f, "its leader {node} does not get the metadata")
+            Self::Unreachable(node) => write!(f, "target member {node} is not responding"),
+            Self::DiskFull(node) => {
+                write!(f, "target member {node} does not have enough free space")
             }
-            Self::NoQuorum => f.write_str("too few of its remaining voters answer"),
-            Self::Uncommitted => f.write_str("its last change of members is not committed yet"),
+            Self::CatchingUp(node) => write!(f, "target member {node} is still copying the data"),
+            Self::LeaderUninformed(node) => {
+                write!(f, "the shard's leader, {node}, is not receiving metadata updates")
+            }
+            Self::NoQuorum => f.write_str("too few of the shard's remaining voters are responding"),
+            Self::Uncommitted => {
+                f.write_str("the shard's previous membership change has not been committed yet")
+            }
         }
     }
 }
 
-/// The health of a keyspace as one node knows it, from its own replicas or from the nodes that have some. Every API builds
-/// its health responses from this value.
+/// The health of a keyspace as seen by one node, based on its own replicas and on reports from
+/// other nodes. All APIs derive their health responses from this type.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyspaceStatus {
-    /// The leader of its first shard; `None` unless every shard has a leader.
+    /// The leader of the keyspace's first shard, or `None` if any shard has no leader.
     pub leader: Option<NodeId>,
-    /// The longest time since this node heard of the leader of a shard; zero for the leader itself.
+    /// The longest time since this node last had contact with a shard's leader. This is zero for
+    /// shards that the node leads.
     pub last_contact: Duration,
-    /// The voters of its only shard; during a change, the old ones. Empty if it has several, or no replica answers.
+    /// The voters of the keyspace's only shard, or the old voters during a membership change. Empty
+    /// if the keyspace has several shards or no replica responds.
     pub voters: Vec<NodeId>,
-    /// The old and the new voters that this node does not reach. Empty if it has no replica.
+    /// The voters, old and new, that this node cannot reach. Empty if this node has no replica.
     pub unreached: Vec<NodeId>,
-    /// What this node knows about the quorums of the metadata group, of `default` and of the keyspace's only shard.
-    /// Empty if the keyspace has several shards. The node cannot see the links between other voters, and assumes that
-    /// they work.
+    /// This node's view of the quorums of the metadata group, the `default` group and the
+    /// keyspace's only shard. Empty if the keyspace has several shards. The node cannot observe the
+    /// links between other voters, so it assumes that they work.
     pub groups: Vec<placement::tolerance::Group>,
-    /// Set if this node leads its first shard.
+    /// Follower counts, if this node leads the keyspace's first shard.
     pub followers: Option<FollowerCounts>,
-    /// This member is not known to vote in every group in which it should, of whichever keyspace. No signal of
-    /// readiness is green meanwhile: whoever waits for one stops another member next.
+    /// True unless this member is known to vote in all the groups it should, across all keyspaces.
+    /// All readiness checks fail while this is set, because a rolling restart treats readiness as
+    /// permission to stop the next member.
     pub lacks_vote: bool,
-    /// This member has no disk space to keep up with one of its groups, of whichever keyspace. It is not ready either.
+    /// Whether this member has too little disk space to keep up with one of its groups, in any
+    /// keyspace. This also makes the member unready.
     pub lacks_space: bool,
-    /// The members that lack a vote or that space as far as this node knows, including itself.
+    /// The members that are known to be missing a vote or short of space, which may include this
+    /// one.
     pub unready: Vec<NodeId>,
-    /// If the keyspace stands for a whole cluster: the members that have left its shard, and still vote in other groups.
+    /// If the keyspace represents an entire cluster to its clients, the members that have left its
+    /// shard but still vote in other groups.
     pub drained_voters: Vec<NodeId>,
-    /// The most severe alarm of some shard.
+    /// The most severe alarm on any shard.
     pub alarm: Option<model::AlarmKind>,
-    /// Whether the ACLs of its data model are in use; `None` if no replica that is heard can tell.
+    /// Whether the data model's ACLs are in use, or `None` if no reachable replica can tell.
     pub has_acls: Option<bool>,
 }
 
-/// The other voters of a shard, as its leader sees them.
+/// The state of a shard's other voters, as seen by its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerCounts {
-    /// Those that it reaches.
+    /// The number of voters that the leader can reach.
     pub reached: usize,
-    /// Those of them whose vote is committed, that keep up, and that have a disk that answers.
+    /// The number of reachable voters that are in sync: their membership is committed, they are not
+    /// lagging, and their disks are responsive.
     pub synced: usize,
 }
 
 impl KeyspaceStatus {
-    /// The `last_contact` if nothing is known of a shard's leader.
+    /// The value of `last_contact` when there is no information about a shard's leader.
     pub const NO_CONTACT: Duration = Duration::from_millis(u32::MAX as u64);
 
-    /// The status of these shards and a further one.
+    /// Merges in the status of another shard.
     pub(crate) fn and(self, other: &Self) -> Self {
         Self {
             leader: other.leader.and(self.leader),
@@ -485,21 +528,22 @@ impl From<KeyspaceStatus> for Response {
     }
 }
 
-/// Requests of clients, in total or per second. Each counts at the one replica that executes it, which need not lead.
+/// Client request counts, either as totals or as rates per second. Each request is counted once, by
+/// the replica that executes it, which is not necessarily the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Load {
-    /// Reads, with the renewals of sessions. A read of several shards counts in each.
+    /// The number of reads, including session renewals. A multi-shard read counts once per shard.
     pub reads: u64,
-    /// Writes that were admitted.
+    /// The number of admitted writes.
     pub writes: u64,
-    /// The size of these writes in the log.
+    /// The size of those writes in the log, in bytes.
     pub written_bytes: u64,
 }
 
 impl Load {
     pub(crate) const ONE_READ: Self = Self { reads: 1, writes: 0, written_bytes: 0 };
 
-    /// Combines each number with the same one of `other`.
+    /// Combines two loads field by field.
     pub(crate) fn combine(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {
             reads: combine(self.reads, other.reads),
@@ -509,112 +553,121 @@ impl Load {
     }
 }
 
-/// A node's part of one keyspace. The parts of all nodes add up to the whole.
+/// One node's share of a keyspace's load and data. Summing over all nodes gives the totals for the
+/// keyspace.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct KeyspaceLoad {
     /// The name of the keyspace.
     pub name: String,
-    /// What this node has served since its start, also in shards that it no longer holds.
+    /// The requests that this node has served since it started, including for shards that it no
+    /// longer holds.
     pub total: Load,
-    /// The keys of the shards that this node leads.
+    /// The number of keys in the shards that this node leads.
     pub keys: u64,
-    /// Bytes that the states of these shards hold.
+    /// The total size in bytes of the shards that this node leads.
     pub bytes: u64,
-    /// The part of the quota that these shards have.
+    /// The combined quota in bytes of the shards that this node leads.
     pub quota: u64,
-    /// How many of these shards have an alarm.
+    /// The number of shards led by this node that have an active alarm.
     pub alarmed: u64,
-    /// The shards that this node has lately served: the number of each, and its requests per second.
+    /// The shard number and requests per second for each shard that this node has recently served.
     pub active: Vec<(usize, u64)>,
 }
 
 /// The lengths of a lane's queues.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Queues {
-    /// Pending requests, at most [`base::limits::REQUESTS_MAX`].
+    /// The number of pending requests, at most [`base::limits::REQUESTS_MAX`].
     pub requests: usize,
-    /// Their bytes, of at most [`base::limits::REQUEST_BYTES_IN_FLIGHT_MAX`].
+    /// The total size of pending requests, at most [`base::limits::REQUEST_BYTES_IN_FLIGHT_MAX`].
     pub request_bytes: usize,
-    /// Writes for which no leader is known.
+    /// The number of writes that are waiting for a leader.
     pub writes_parked: usize,
-    /// Forwarded writes whose log position the leader has not reported yet.
+    /// The number of forwarded writes whose log position the leader has not reported yet.
     pub writes_forwarded: usize,
-    /// Writes that are in the log but not applied yet.
+    /// The number of writes that are in the log but have not been applied yet.
     pub writes_placed: usize,
-    /// Record bytes that are not durable yet.
+    /// The size in bytes of the log records that are not durable yet.
     pub log_bytes: usize,
-    /// Bytes of entries that stay in memory only for absent or lagging members, of about [`base::limits::BACKLOG_BYTES`].
+    /// The size in bytes of the entries that are kept in memory only for offline or lagging
+    /// members. This is limited to roughly [`base::limits::BACKLOG_BYTES`].
     pub backlog_bytes: usize,
-    /// Messages that wait for their writes.
+    /// The number of outgoing messages that are waiting for a log sync.
     pub messages: usize,
-    /// Watches that are open.
+    /// The number of open watches.
     pub watches: usize,
-    /// Watches whose changes come from other nodes, in any keyspace.
+    /// The number of watches whose changes are relayed from other nodes, across all keyspaces.
     pub watches_relayed: usize,
-    /// Bytes of responses that are being sent to or received from other nodes in parts.
+    /// The size in bytes of the multi-part responses that are being sent to or received from other
+    /// nodes.
     pub part_bytes: usize,
-    /// Watches that have run out of credit.
+    /// The number of watches that have run out of flow control credit.
     pub watches_stalled: usize,
-    /// How often a watch has run out of credit since the lane started.
+    /// The number of times that a watch has run out of credit since the lane started.
     pub watch_stalls: u64,
-    /// Bytes of changes that watches have yet to receive, at most [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
+    /// The size in bytes of the changes that are buffered for watches, at most
+    /// [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
     pub watch_backlog_bytes: u64,
-    /// Costly reads that wait for a job or run in one.
+    /// The number of expensive reads that are queued or running in a background job.
     pub costly_reads: usize,
-    /// The reads of large values.
+    /// Statistics for large values.
     pub values: ValueCounts,
 }
 
-/// How a node reads large values.
+/// Statistics about the large values that a node stores on disk and loads on demand.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct ValueCounts {
-    /// Bytes of the large values of its replicas.
+    /// The total size in bytes of the large values in this node's replicas.
     pub stored_bytes: u64,
-    /// Bytes in the cache.
+    /// The size of the value cache in bytes.
     pub cache_bytes: u64,
-    /// The replicas whose next entry has long waited for a value.
+    /// The number of replicas that have been unable to apply their next entry for a long time
+    /// because a value is unavailable.
     pub stuck_shards: usize,
-    /// Bytes that were read from the disk and are in memory, in the cache or on their way to a client.
+    /// The size in bytes of the loaded values that are still in memory, either in the cache or in a
+    /// response to a client.
     pub loaded_bytes: u64,
-    /// Requests, entries and watches that wait for their reads to begin.
+    /// The number of requests, entries and watches whose disk reads have not started yet.
     pub waiting: usize,
-    /// Values that were read from the disk since the lane started.
+    /// The number of values read from disk since the lane started.
     pub reads: u64,
-    /// Values that somebody waits for, and that neither copy and no peer has given so far.
+    /// The number of values that are needed but could not be read from either local copy or from
+    /// any peer so far.
     pub unreadable: usize,
-    /// Chunks that have no whole copy, and still hold values.
+    /// The number of chunks that still hold values but have no intact copy.
     pub damaged_chunks: usize,
-    /// Values that peers have supplied since the lane started.
+    /// The number of values repaired from peers since the lane started.
     pub repaired: u64,
 }
 
-/// A notification to a watch.
+/// An event delivered to a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchEvent {
-    /// It is open; the first of all its events.
+    /// The watch was opened. This is always the first event of a successful watch.
     Opened {
-        /// The keyspace's revision at that moment.
+        /// The keyspace's revision when the watch was opened.
         revision: Revision,
     },
-    /// Whole revisions in order, none twice, none left out. Takes one credit.
+    /// A batch of changes, which consumes one flow control credit. Revisions are delivered whole
+    /// and in order, without duplicates or gaps.
     Changes {
-        /// The keyspace's revision at that moment.
+        /// The keyspace's revision when the batch was sent.
         revision: Revision,
-        /// The revisions that hold something for this watch.
+        /// The changes that match the watch, grouped by revision.
         changes: Events,
     },
-    /// All events up to this revision were delivered to the listed watches.
+    /// All events up to this revision have been delivered to the listed watches.
     Progress {
-        /// The keyspace's revision.
+        /// The keyspace's current revision.
         revision: Revision,
-        /// Those watches of the progress request that are in this shard.
+        /// The watches from the progress request that belong to this shard.
         all: Vec<WatchKey>,
     },
-    /// The watch needs history that is no longer kept, and is closed.
+    /// The watch was closed because the history it needs has been compacted.
     NotRetained {
         /// The oldest revision that can be watched.
         oldest: Revision,
     },
-    /// It was not opened.
+    /// The watch could not be opened, or was terminated by an error.
     Error(RequestError),
 }

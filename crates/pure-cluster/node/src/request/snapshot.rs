@@ -1,4 +1,4 @@
-//! An immutable snapshot of a group's state, for a checkpoint or a streamed backup.
+//! An immutable snapshot of a group's state, used for checkpoints and streamed backups.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -11,48 +11,50 @@ use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use model::value::{ValueHandle, ValueNeeds};
 
-/// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
+/// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate
+/// thread.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// The log position of the state.
     pub place: Place,
     /// The log time of the entry at that position.
     pub log_time: u64,
-    /// The protocol of the group.
+    /// The group's consensus protocol.
     pub protocol: ProtocolKind,
-    /// No majority has confirmed that the state is current. It has all writes up to its revision, but may lack later
-    /// acknowledged ones.
+    /// True if no majority confirmed that the state is current. The snapshot contains all writes up
+    /// to its revision, but later acknowledged writes may be missing.
     pub is_partial: bool,
-    /// The state itself, or the chunks that another node has sent.
+    /// The local state, or the chunks received from another node.
     pub source: Source,
 }
 
 impl Snapshot {
-    /// The data model; `None` for the metadata.
+    /// Returns the data model, or `None` for the metadata group.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKind> {
         self.source.service()
     }
 
-    /// The keyspace's newest revision.
+    /// Returns the keyspace's revision at the time of the snapshot.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.source.size().0
     }
 
-    /// How many keys exist.
+    /// Returns the number of keys.
     #[must_use]
     pub fn keys(&self) -> u64 {
         self.source.size().1
     }
 
-    /// The large values of the next chunk. [`crate::event::Event::LoadValues`] reads those that are missing.
+    /// Returns the large values that the next chunk needs. Use [`crate::event::Event::LoadValues`]
+    /// to load any that are not in memory.
     #[must_use]
     pub fn needs(&self) -> ValueNeeds {
         if let Source::Service(frozen) = &self.source { frozen.needs() } else { ValueNeeds::NONE }
     }
 
-    /// Passes over the next chunk, and returns its size. It needs no large value.
+    /// Skips the next chunk and returns its size. This does not require loading any large values.
     pub fn skip_chunk(&mut self) -> Option<usize> {
         match &mut self.source {
             Source::Service(frozen) => frozen.skip_chunk(),
@@ -60,12 +62,14 @@ impl Snapshot {
         }
     }
 
-    /// The next chunk in canonical order, identical on every replica at this position. Its [`Self::needs`] must be held.
+    /// Returns the next chunk in canonical order. Every replica produces identical chunks at the
+    /// same log position. The caller must keep the values from [`Self::needs`] in memory.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         self.source.next_chunk()
     }
 
-    /// Encodes all but the chunks of a service's snapshot, for another node. Each chunk follows with its length.
+    /// Encodes the header of a service's snapshot for transfer to another node. The length-prefixed
+    /// chunks are sent after it.
     pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
         let Place { ballot, index } = self.place;
         [ballot.round, ballot.node.0, index.0, self.log_time, self.revision().0, self.keys()]
@@ -75,7 +79,7 @@ impl Snapshot {
         out.extend([service, self.protocol as u8, u8::from(self.is_partial)]);
     }
 
-    /// Decodes a head and the chunks after it, to the end of the input.
+    /// Decodes a header and all the chunks that follow it, up to the end of the input.
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
         let ballot = Ballot::take(reader)?;
         let place = Place { ballot, index: Index(reader.varint()?) };
@@ -93,7 +97,7 @@ impl Snapshot {
     }
 }
 
-/// States at the same position of one log are equal.
+/// Compares snapshots by position, since two states at the same position in a log are identical.
 impl PartialEq for Snapshot {
     fn eq(&self, other: &Self) -> bool {
         self.place == other.place
@@ -105,23 +109,23 @@ impl Eq for Snapshot {}
 /// An immutable state that yields chunks.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// The single metadata chunk, until it is taken.
+    /// The metadata group's only chunk, or `None` once it has been taken.
     Metadata(Option<Bytes>),
-    /// A service.
+    /// The local state of a service.
     Service(Box<StateSnapshot>),
-    /// A service, as another node has sent it.
+    /// The state of a service, received from another node.
     Received {
-        /// Its data model.
+        /// The service's data model.
         service: ServiceKind,
-        /// Its newest revision, and how many keys it has.
+        /// The revision and the number of keys.
         size: (Revision, u64),
-        /// The chunks that are not taken yet.
+        /// The chunks that have not been taken yet.
         chunks: VecDeque<Bytes>,
     },
 }
 
 impl Source {
-    /// The data model; `None` for the metadata.
+    /// Returns the data model, or `None` for the metadata group.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKind> {
         match self {
@@ -131,7 +135,7 @@ impl Source {
         }
     }
 
-    /// The newest revision, and how many keys exist.
+    /// Returns the revision and the number of keys.
     fn size(&self) -> (Revision, u64) {
         match self {
             Self::Metadata(_) => (Revision::ZERO, 0),
@@ -140,17 +144,17 @@ impl Source {
         }
     }
 
-    /// The next chunk of what a node keeps in memory.
+    /// Returns the next chunk of the in-memory state, which excludes large values.
     pub fn next_state_chunk(&mut self) -> Option<Bytes> {
         if let Self::Service(frozen) = self { frozen.next_state_chunk() } else { self.next_chunk() }
     }
 
-    /// The large values, after the last of those chunks.
+    /// Takes the large values. Call this after the last chunk from [`Self::next_state_chunk`].
     pub fn take_values(&mut self) -> Vec<ValueHandle> {
         if let Self::Service(frozen) = self { frozen.take_values() } else { Vec::new() }
     }
 
-    /// The next chunk, in canonical order.
+    /// Returns the next chunk in canonical order.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         match self {
             Self::Metadata(chunk) => chunk.take(),

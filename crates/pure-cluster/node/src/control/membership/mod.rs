@@ -1,15 +1,34 @@
-//! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
+//! Reconfigures each group to match the metadata, maintains the node's peer list, and stops a node
+//! that has been removed.
 //!
-//! The metadata only says who should vote; each group must get there through its own log without losing its quorum. So
-//! the leader of a group proposes one change at a time. It adds a node as a learner, and promotes it when it has caught
-//! up. It removes a live voter only after it has heard a quorum of the others. A group first logs the index of the
-//! metadata that it follows, so that a later leader with an older copy does not undo the change.
+//! # Reconfiguring a group
 //!
-//! A removed node may never get the entry that removes it, and a group may still need its vote. So it runs until its
-//! groups have notified it. It believes a notice only if its own metadata agrees, or a member that it knows confirms
-//! it.
+//! The metadata only specifies who *should* vote. Each group has to get there through its own log
+//! without ever losing its quorum, so its leader proposes one change at a time. For example, when
+//! the metadata entry at index 90 moves a shard from node C to node D:
 //!
-//! The submodules decide what clients see during a change, and in which order a member gets its votes.
+//! ```text
+//!   change                       voters    learners
+//!                                A B C
+//!   Follow(90)                   A B C
+//!   Add(D)                       A B C     D          D copies the data
+//!   Replace { old: C, new: D }   A B D                only after D has caught up
+//! ```
+//!
+//! The `Follow` entry records which version of the metadata the group is acting on. Without it, a
+//! later leader with an older copy of the metadata would undo the move.
+//!
+//! A live voter is removed only after a quorum of the remaining voters has proved to be responsive.
+//!
+//! # Stopping a removed node
+//!
+//! A removed node may never receive the entry that removes it, and some group may still need its
+//! vote to commit the removal. The node therefore keeps running until each of its groups has sent
+//! it a removal notice. To prevent a forged notice from stopping it, the node accepts a notice only
+//! if its own metadata agrees, or if a known member confirms it by echoing a nonce.
+//!
+//! The submodules decide what clients see during a change, and in which order a new member is
+//! promoted in its groups.
 
 mod obstacles;
 pub(super) mod promotion;
@@ -38,45 +57,56 @@ use metadata::member::Role;
 use metadata::state::change::Change;
 use metadata::state::{DesiredMembers, MemberRole, Metadata};
 
-/// How many election timeouts a removed node that does not vote in `default` waits for that group's notice.
+/// How long a removed node waits for a removal notice from the `default` group if it is not a voter
+/// there, in election timeouts.
 const NOTICE_ELECTIONS: u32 = 20;
 
-/// A removed member that is heard in so many ticks is reported. One that cooperates stops after a few.
+/// The number of ticks that a removed member may remain active before it is reported. A
+/// well-behaved member stops within a few ticks.
 const IGNORED_NOTICES_MAX: u32 = 100;
 
-/// After so many election timeouts without a step, a move is reported as stalled.
+/// The number of election timeouts without progress after which a move is reported as stalled.
 const STALLED_MOVE_ELECTIONS: u32 = 20;
-/// After a move has waited so many election timeouts, a retired voter leaves the shard before its successor votes.
+/// The number of election timeouts that a move waits before it removes a retired voter without
+/// first promoting its successor.
 const RETIRED_VOTER_ELECTIONS: u32 = 5;
-/// For so many election timeouts after its last query, a standby that repairs its log follows `default`.
+/// How long a standby that is repairing its log remains a learner in the `default` group after its
+/// last position query, in election timeouts.
 const REPAIR_ELECTIONS: u32 = 5;
 
-/// How far this node has carried out the membership that the metadata describes.
+/// Tracks this node's progress toward the membership that the metadata describes.
 #[derive(Debug, Default)]
 pub(crate) struct MembershipReconciler {
-    /// The applied index of the metadata at which all local groups last matched it.
+    /// The applied index of the metadata when all local groups last matched the metadata.
     reconciled: Index,
-    /// Removed members that were heard since the last tick, with the nonce of their question.
+    /// Removed members that have sent messages since the last tick, each with the nonce from its
+    /// `VerifyRemoval` request.
     former_members: BTreeMap<NodeId, u64>,
-    /// For each of those that no group needs, in how many ticks it was heard. Only members that the metadata remembers as
-    /// removed are kept.
+    /// For each removed member that no group still needs, the number of ticks in which it sent
+    /// messages. An entry is dropped when the metadata no longer lists the member as removed.
     ticks_after_removal: BTreeMap<NodeId, u32>,
-    /// The nodes that repair their replica of `default`, and when each last asked for its position.
+    /// The nodes that are repairing their replica of the `default` group, and the time of each
+    /// node's last position query.
     repairing: BTreeMap<NodeId, Time>,
-    /// An unverified message has claimed since the last tick that this node was removed.
+    /// Whether an unverified removal notice has arrived since the last tick.
     removal_claimed: bool,
-    /// Sent only to known members, so a notice that repeats it comes from one. Never 0, which unasked notices have (I242).
+    /// The nonce for verifying removal notices. It is only sent to known members, so a notice that
+    /// echoes it must come from one of them. It is never 0, which marks an unsolicited notice
+    /// (I242).
     nonce: Option<u64>,
-    /// The groups that have verifiably removed this node.
+    /// The groups that have confirmed this node's removal.
     removed_from: BTreeSet<GroupId>,
-    /// When this node learned that the metadata group has removed it. Set exactly if `removed_from` has that (I242).
+    /// When this node learned of its removal from the metadata group. Set if and only if
+    /// `removed_from` contains that group (I242).
     removed_at: Option<Time>,
-    /// False at the first tick. The changes that it finds are from before this process, and are not logged again.
+    /// Whether to log membership changes. This is false on the first tick, because any changes
+    /// found then happened before this process started.
     reports_changes: bool,
 }
 
 impl MembershipReconciler {
-    /// Updates the peers, and takes one step in each group whose members differ from the metadata.
+    /// Updates the peer list, and takes one step in each group whose configuration differs from the
+    /// metadata.
     pub(super) fn reconcile(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         self.update_peers(host, out);
         self.report_active_removed(host, out);
@@ -88,7 +118,8 @@ impl MembershipReconciler {
             .members()
             .get(host.own.me)
             .map_or(host.own.bootstrap.joined.is_some(), |it| it.role == Role::Standby);
-        // A dormant replica never matches, and must act on that only while it leads.
+        // Skip dormant replicas unless they lead, because their configuration never matches the
+        // metadata.
         let is_behind = |(group, it): &(GroupId, &Replica)| {
             it.reconciled < applied && host.groups.holds(*group)
         };
@@ -125,13 +156,15 @@ impl MembershipReconciler {
         update_dormancy(host, now, is_standby);
     }
 
-    /// A node repairs its replica of `default`. It says so at every tick.
+    /// Records that a node is repairing its replica of the `default` group. Such a node sends a
+    /// position query on every tick.
     pub(crate) fn on_position_query(&mut self, now: Time, from: NodeId) {
         self.repairing.insert(from, now);
     }
 
-    /// Has the leader of `default` reconcile it when a standby's repair begins or ends, which changes no metadata. It
-    /// looks at the learners, because an earlier leader may have added one whose queries this node has never got.
+    /// Triggers reconciliation of the `default` group when a standby starts or finishes a repair,
+    /// since neither event changes the metadata. This compares against the actual learners, because
+    /// a previous leader may have added one whose queries never reached this node.
     fn check_repairing_standbys(&mut self, host: &mut ReplicaHost, now: Time) {
         self.repairing.retain(|_, at| now.since(*at) < host.election_timeout() * REPAIR_ELECTIONS);
         let leader = host.groups.get(GroupId::DEFAULT).filter(|it| it.log.leads());
@@ -143,7 +176,8 @@ impl MembershipReconciler {
         }
     }
 
-    /// What the metadata wants, except that a standby gets the log for its repair: it may have been a voter.
+    /// Returns the desired configuration of a group. This follows the metadata, except that a
+    /// standby under repair also receives the log, because it may have been a voter before.
     fn wanted(&self, metadata: &Metadata, group: GroupId) -> DesiredMembers {
         let mut wanted = metadata.wanted(group);
         for (node, role) in &mut wanted.roles {
@@ -154,7 +188,7 @@ impl MembershipReconciler {
         wanted
     }
 
-    /// Stops the process on a violation.
+    /// Panics if an invariant is violated.
     pub(super) fn validate(&self) {
         base::invariant!(I242, self.nonce != Some(0));
         base::invariant!(
@@ -167,7 +201,8 @@ impl MembershipReconciler {
         self.reconciled = Index::ZERO;
     }
 
-    /// The peers are the members, and former members as long as a group may need them or they are heard.
+    /// Updates the peer list. It contains all members, plus removed members that a group may still
+    /// need or that are still sending messages.
     fn update_peers(&self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
         if host.groups.get(GroupId::METADATA).is_some_and(|it| it.reads.has_recovered()) {
             host.net.peers.remembered.clear();
@@ -176,7 +211,8 @@ impl MembershipReconciler {
         else {
             return;
         };
-        // After a restart the node may need a new member to learn that its addition is committed.
+        // Include pending additions. After a restart, this node may need to talk to the new member
+        // to learn that the addition was committed.
         let pending = pending_changes(&replica.log, metadata.applied());
         let joining: Vec<Member> = pending.flat_map(Change::new_members).collect();
         let mut known: BTreeMap<NodeId, PeerRef<'_>> = BTreeMap::new();
@@ -231,7 +267,8 @@ impl MembershipReconciler {
         }
     }
 
-    /// Reports once that a removed member keeps sending, because its certificate should then be revoked.
+    /// Reports, once per member, that a removed member is still sending messages. The operator
+    /// should then revoke its certificate.
     fn report_active_removed(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         let Some(members) = host.metadata().map(Metadata::members) else { return };
         self.ticks_after_removal.retain(|node, _| members.gone(*node).is_some());
@@ -248,15 +285,17 @@ impl MembershipReconciler {
         }
     }
 
-    /// Remembers the sender of a frame if it was removed, so that the next tick notifies it.
+    /// Records the sender of a frame if it is a removed member, so that the next tick sends it a
+    /// removal notice.
     pub(crate) fn on_frame(&mut self, host: &ReplicaHost, from: NodeId) {
         if host.metadata().is_some_and(|it| it.members().gone(from).is_some()) {
             self.former_members.entry(from).or_default();
         }
     }
 
-    /// A node asks whether a group has removed it. The next tick answers. For a shard that was deleted or has
-    /// moved, the metadata answers at once: the node may know none of its replicas.
+    /// Handles a node's request to confirm its removal from a group. The response is normally sent
+    /// on the next tick. If the shard has been deleted or has moved, this node responds immediately
+    /// based on the metadata, because the sender may not know any of the shard's current replicas.
     pub(crate) fn on_verify_removal(
         &mut self,
         host: &mut ReplicaHost,
@@ -278,12 +317,12 @@ impl MembershipReconciler {
         }
     }
 
-    /// Notifies former members of the groups that have removed them. A follower that cannot tell sends its leader's
-    /// address instead.
+    /// Sends each removed member a notice for every group that has removed it. A follower that
+    /// cannot be sure of the removal sends its leader's address instead.
     pub(super) fn send_removal_notices(&mut self, host: &mut ReplicaHost) {
         for (node, nonce) in core::mem::take(&mut self.former_members) {
-            // The successor precedes the notices, so that a node on an empty disk starts again, and does not stop for
-            // good.
+            // Send the successor before the notices, so that a wiped node rejoins under its new ID
+            // instead of stopping permanently.
             if let Some(metadata) = host.metadata()
                 && let Some(successor) = metadata.members().successor(node)
             {
@@ -292,7 +331,8 @@ impl MembershipReconciler {
             }
             for (group, Replica { log, .. }) in host.groups.iter() {
                 let leader = log.leader().and_then(|leader| host.net.peers.get(leader));
-                // The node believes only members that it knows, and all leaders may have joined after it.
+                // Let followers confirm too. The removed node only trusts members that it knows,
+                // and all current leaders may have joined since it left.
                 let is_current = |it: &Metadata| {
                     group == GroupId::METADATA
                         || group == GroupId::DEFAULT
@@ -302,7 +342,8 @@ impl MembershipReconciler {
                 };
                 let knows =
                     log.protocol().status().serves || host.metadata().is_some_and(is_current);
-                // The last notice stops the node, and a script takes that for the end of its removal.
+                // The final notice stops the node, and scripts treat that as proof that the removal
+                // is complete.
                 let is_departing =
                     host.metadata().is_some_and(|it| it.members().is_departing(node));
                 let is_early = group == GroupId::METADATA && is_departing;
@@ -316,8 +357,9 @@ impl MembershipReconciler {
         }
     }
 
-    /// A group has removed this node. After the metadata group has, the node hands over its leaderships, because
-    /// its metadata is no longer updated. After all groups have, it stops.
+    /// Handles a notice that a group has removed this node. Once the metadata group has removed it,
+    /// the node transfers its leaderships, because it no longer receives metadata updates. Once all
+    /// groups have removed it, the node stops.
     pub(crate) fn on_removal_notice(
         &mut self,
         host: &mut ReplicaHost,
@@ -327,7 +369,8 @@ impl MembershipReconciler {
         out: &mut Vec<Action>,
     ) {
         let known = host.metadata().is_some_and(|it| it.members().gone(host.own.me).is_some());
-        // The node asks again even after a verified notice, because the remaining groups may not hear this node.
+        // Request verification even if an earlier notice was verified, because the remaining groups
+        // may not be receiving this node's messages.
         self.removal_claimed |= self.nonce != Some(nonce);
         if !known && self.nonce != Some(nonce) {
             return;
@@ -335,8 +378,9 @@ impl MembershipReconciler {
         self.removed_from.insert(group);
         let removed_at = (group == GroupId::METADATA).then_some(now);
         self.removed_at = self.removed_at.or(removed_at);
-        // All voters of `default` may have joined after this node, which believes only members that it knows. A leader
-        // that still needed its vote would have brought its log up to date meanwhile.
+        // The node only trusts members that it knows, and all voters of the `default` group may
+        // have joined since it left, so that notice may never come. It is safe to stop waiting,
+        // because a leader that still needed this node's vote would have updated its log by now.
         let has_waited = self
             .removed_at
             .is_some_and(|at| now.since(at) >= host.election_timeout() * NOTICE_ELECTIONS);
@@ -350,8 +394,8 @@ impl MembershipReconciler {
             let heard = host.net.peers.ids().filter(|peer| host.net.links.hears(now, *peer));
             let heard: Vec<NodeId> = heard.collect();
             host.for_all_replicas(now, out, |replica, turn| {
-                // The next voter by id: two removed nodes that chose the most up-to-date follower could pass the
-                // leadership back and forth for ever.
+                // Pick the next voter in ID order. If two removed nodes each picked the most
+                // up-to-date follower, they could pass leadership back and forth forever.
                 let mut voters = replica.log.members().voters();
                 voters.retain(|voter| heard.contains(voter));
                 if let Some(next) =
@@ -363,7 +407,8 @@ impl MembershipReconciler {
         }
     }
 
-    /// After an unverified notice, asks the known members at their known addresses whether it is true.
+    /// After receiving an unverified removal notice, requests confirmation from the known members
+    /// at their known addresses.
     pub(super) fn verify_own_removal(&mut self, host: &mut ReplicaHost) {
         if !core::mem::take(&mut self.removal_claimed) {
             return;
@@ -371,7 +416,8 @@ impl MembershipReconciler {
         let nonce = *self.nonce.get_or_insert_with(|| host.prng.next().max(1));
         let Some(replica) = host.groups.get(GroupId::METADATA) else { return };
         let Some(metadata) = replica.machine().metadata() else { return };
-        // A node that has just started may know only the configuration in its log, or its initial cluster.
+        // A node that has just started may only know the configuration in its log or the initial
+        // members.
         let participants = replica.log.participants();
         let initial = &host.own.bootstrap.members;
         let is_initial =
@@ -395,8 +441,9 @@ impl MembershipReconciler {
     }
 }
 
-/// Compares the voters of the metadata group and of `default` with the metadata, if both have committed theirs and a
-/// comparison can find something new.
+/// Compares the voters of the metadata group and the `default` group with those that the metadata
+/// specifies. Returns `None` if either group has an uncommitted configuration, or if nothing can
+/// have changed since the last comparison.
 fn vote_progress(host: &ReplicaHost, now: Time) -> Option<VoteProgress> {
     let metadata = host.metadata()?;
     if host.votes.compared == metadata.applied() && host.votes.moving.is_empty() {
@@ -404,12 +451,14 @@ fn vote_progress(host: &ReplicaHost, now: Time) -> Option<VoteProgress> {
     }
     let wanted: BTreeSet<NodeId> =
         metadata.members().with_role(Role::Voter).map(|it| it.id).collect();
-    // A leader that is losing its vote must go on planning, although its replica of `default` is dormant.
+    // A leader that is losing its vote must keep planning, even though its replica of the `default`
+    // group is dormant.
     let is_leaving_leader =
         host.groups.get(GroupId::METADATA)?.log.leads() && !wanted.contains(&host.own.me);
     let mut moving = Vec::new();
     for group in [GroupId::METADATA, GroupId::DEFAULT] {
-        // A replica that `default` has dropped may never learn that this is committed.
+        // A replica that was removed from the `default` group may never learn that the removal was
+        // committed.
         if group == GroupId::DEFAULT && is_leaving_leader && is_excluded_from_default(host, now) {
             continue;
         }
@@ -420,13 +469,15 @@ fn vote_progress(host: &ReplicaHost, now: Time) -> Option<VoteProgress> {
     Some(VoteProgress { compared: metadata.applied(), moving })
 }
 
-/// Whether the leader of `default` says that this node is not in that group.
+/// Returns true if the leader of the `default` group reports that this node is not a member of that
+/// group.
 pub(crate) fn is_excluded_from_default(host: &ReplicaHost, now: Time) -> bool {
     host.net.links.default_lead(now).is_some_and(|(_, lead)| !lead.includes)
 }
 
-/// Marks the replica of `default` as dormant while the group does not keep it current. Once the leader confirms that,
-/// its timers stop: it may have missed the loss of its vote, and would campaign for ever.
+/// Marks the replica of the `default` group as dormant while the group is not replicating to it.
+/// Once the leader confirms this, the replica's timers are stopped. Otherwise a replica that missed
+/// its own removal would campaign forever.
 fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
     let is_excluded = is_excluded_from_default(host, now);
     let Some(replica) = host.groups.get_mut(GroupId::DEFAULT) else { return };
@@ -441,18 +492,18 @@ fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
     }
 }
 
-/// Passes a changed configuration to the election coordinator and, if it `reports`, the node's log.
+/// Passes a changed configuration to the election coordinator, and logs it if `reports` is true.
 fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>, reports: bool) {
     let group = replica.log.sender.group;
     let members = replica.log.members();
     let is_new = replica.leadership.coordinator.on_members(members);
-    // Each join changes the metadata group, and the voters are enough to tell of it.
+    // Every join changes the metadata group's configuration, so only its voters log the change.
     if is_new && reports && (group != GroupId::METADATA || members.votes(replica.log.me)) {
         turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
     }
 }
 
-/// Whether a group has committed its newest configuration, and that is not joint.
+/// Returns true if a group's latest configuration is committed and is not a joint configuration.
 pub(super) fn is_settled(log: &ReplicatedLog) -> bool {
     let protocol = log.protocol();
     let members = log.members();
@@ -461,7 +512,7 @@ pub(super) fn is_settled(log: &ReplicatedLog) -> bool {
         && !members.voters().is_empty()
 }
 
-/// Whether a group has committed the configuration that the metadata wants.
+/// Returns true if a group has committed the desired configuration.
 pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool {
     let members = log.members();
     is_settled(log)
@@ -469,14 +520,16 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
         && wanted.roles.iter().all(|(node, role)| next_change(members, *node, *role).is_none())
 }
 
-/// A voter of the group that is no member of the cluster any more, and does not answer.
+/// Returns a voter of the group that has been removed from the cluster and is unreachable, if there
+/// is one.
 fn retired_voter(host: &ReplicaHost, now: Time, group: GroupId) -> Option<NodeId> {
     let members = host.metadata()?.members();
     let voters = host.groups.get(group)?.log.members().voters();
     voters.into_iter().find(|id| !members.has(*id) && !host.net.reaches(now, *id))
 }
 
-/// If the replica leads, proposes one change towards the wanted configuration. It promotes none of `waiting`.
+/// If the replica is the leader, proposes one change toward the desired configuration. Learners in
+/// `waiting` are not promoted.
 fn propose_next_change(
     replica: &mut Replica,
     turn: &mut TurnContext<'_>,
@@ -487,7 +540,8 @@ fn propose_next_change(
     let is_shard = replica.log.sender.group > GroupId::DEFAULT;
     let removal_due_since = replica.removal_due_since.take().unwrap_or(turn.now);
     if !replica.log.protocol().status().serves {
-        // A leader that is cut off from the metadata cannot know that it should report anything.
+        // Followers report this obstacle, because a leader that is cut off from the metadata does
+        // not know that a move is pending.
         match replica.log.leader().filter(|_| is_shard && replica.log.members().by() < wanted.by) {
             Some(leader) => note_obstacle(replica, turn, MoveObstacle::LeaderUninformed(leader)),
             None => replica.move_wait = None,
@@ -496,8 +550,8 @@ fn propose_next_change(
     }
     let members = replica.log.members();
     if members.by() < wanted.by {
-        // The group first logs the metadata index that it acts on, so that a later leader with older metadata
-        // does not undo the move.
+        // First record the metadata index in the group's log, so that a later leader with older
+        // metadata does not undo the move.
         replica.change_members(turn, members::Change::Follow(wanted.by));
         return;
     }
@@ -507,7 +561,8 @@ fn propose_next_change(
     }
     let changes = wanted.roles.iter().filter_map(|(node, role)| next_change(members, *node, *role));
     let mut changes: Vec<_> = changes.collect();
-    // In the groups of all members a removal is urgent: a member that is gone still counts in their quorums.
+    // Only shards add before they remove. In the cluster-wide groups a removal is urgent, because a
+    // member that is gone still counts toward the quorum size.
     if is_shard {
         order_move(&mut changes, turn, members, wanted);
     }
@@ -515,7 +570,8 @@ fn propose_next_change(
     if !is_shard && let Some(old) = leaving_voter(&changes, members) {
         promote_in_place_of(old, &mut changes);
     }
-    // The new replica may be repairing its log, which needs a report from every voter. A retired one never reports.
+    // The new replica may be repairing its log, which requires a response from every voter. A
+    // retired voter will never respond, so eventually remove it first.
     let patience = replica.log.election_timeout * RETIRED_VOTER_ELECTIONS;
     if replica.move_wait.is_some_and(|it| turn.now.since(it.since) >= patience) {
         changes.extend(retired.map(members::Change::Remove));
@@ -546,8 +602,9 @@ fn propose_next_change(
     }
 }
 
-/// Whether a group is known to commit without this node. A voter that has just begun to hang counts as live for a
-/// while, so only those count that were heard after `since`.
+/// Returns true if the group is known to be able to commit without `node`. A voter that has just
+/// hung still appears to be live for a while, so only voters that have sent a heartbeat after
+/// `since` are counted.
 fn can_spare(log: &ReplicatedLog, turn: &TurnContext<'_>, node: NodeId, since: Time) -> bool {
     let links = &turn.connectivity;
     let is_live = |id| id == log.me || links.reaches(turn.now, id);
@@ -559,8 +616,9 @@ fn can_spare(log: &ReplicatedLog, turn: &TurnContext<'_>, node: NodeId, since: T
     next.is_ok_and(|next| next.settled().are_enough(is_confirmed))
 }
 
-/// A shard gets each new replica before it loses an old one, and loses those that do not answer first. Once it has as
-/// many voters as it should, a new one takes the vote of an old one, so that a move never needs more than
+/// Orders the changes of a shard move. New replicas are added before old ones are removed, and
+/// unreachable replicas are removed first. Once the shard has its full number of voters, each new
+/// voter replaces an old one in a single change, so a move never exceeds
 /// [`base::limits::VOTERS_MAX`].
 fn order_move(
     changes: &mut Vec<members::Change>,
@@ -585,7 +643,7 @@ fn order_move(
     }
 }
 
-/// The first voter that these changes remove.
+/// Returns the first voter that these changes remove.
 fn leaving_voter(changes: &[members::Change], members: &Members) -> Option<NodeId> {
     changes.iter().find_map(|change| match *change {
         members::Change::Remove(node) if members.votes(node) => Some(node),
@@ -593,7 +651,8 @@ fn leaving_voter(changes: &[members::Change], members: &Members) -> Option<NodeI
     })
 }
 
-/// Lets each promotion take the vote of `old`. Beside a voter that is gone, a new one would be needed for every quorum.
+/// Turns each promotion into a replacement of `old`. If a new voter were added alongside a dead
+/// one, every quorum would depend on the new voter.
 fn promote_in_place_of(old: NodeId, changes: &mut [members::Change]) {
     for change in changes {
         if let members::Change::Promote(new) = *change {
@@ -602,7 +661,7 @@ fn promote_in_place_of(old: NodeId, changes: &mut [members::Change]) {
     }
 }
 
-/// Why a shard's leader cannot take the next step of a move.
+/// Returns the reason that a shard's leader cannot take the next step of a move.
 fn obstacle_to(
     next: Option<members::Change>,
     replica: &Replica,
@@ -624,7 +683,7 @@ fn obstacle_to(
     }
 }
 
-/// Records what a move waits for, and logs that once it has lasted.
+/// Records what is blocking a move, and logs it once the move counts as stalled.
 fn note_obstacle(replica: &mut Replica, turn: &mut TurnContext<'_>, obstacle: MoveObstacle) {
     let since = replica.move_wait.map_or(turn.now, |it| it.since);
     let is_stalled = turn.now.since(since) >= replica.log.election_timeout * STALLED_MOVE_ELECTIONS;
@@ -635,8 +694,9 @@ fn note_obstacle(replica: &mut Replica, turn: &mut TurnContext<'_>, obstacle: Mo
     }
 }
 
-/// A voter that is now a standby keeps its vote until its successor has caught up. Then one change moves the vote, so
-/// the number of voters never falls, and no quorum needs the successor before it votes.
+/// Keeps a voter that is being demoted to standby until its successor has caught up, and then swaps
+/// the two in a single change. This way the number of voters never drops, and no quorum depends on
+/// the successor before it is ready.
 fn replace_instead_of_removing(
     changes: &mut Vec<members::Change>,
     members: &Members,
@@ -663,7 +723,7 @@ fn replace_instead_of_removing(
     }
 }
 
-/// The change that brings a node closer to its role.
+/// Returns the next change needed to bring a node to its desired role, if any.
 fn next_change(members: &Members, node: NodeId, role: MemberRole) -> Option<members::Change> {
     let is_member = members.votes(node) || members.learns(node);
     match role {

@@ -1,7 +1,8 @@
-//! Finds the member that holds up a membership change, so that the response can name it.
+//! Finds the member that is blocking a membership change, so that the response can name it.
 //!
-//! Votes move one at a time, and a member leaves only after its shards have. So a change can wait indefinitely for a
-//! member that the request never mentions, and repeating the request does not help.
+//! Voters are changed one at a time, and a member can leave only after its shards have moved. A
+//! change can therefore wait indefinitely on a member that the request never mentioned, in which
+//! case retrying the request does not help.
 
 use crate::event::{BlockedChange, ChangeObstacle, MemberChange, MemberError, Response};
 use crate::host::ReplicaHost;
@@ -13,10 +14,10 @@ use metadata::member::{Member, Presence, Role};
 use metadata::state::Metadata;
 use placement::tolerance::VoterSet;
 
-/// A member, and what is wrong with it.
+/// A blocking member and its problem.
 type Blocker<'a> = (&'a Member, ChangeObstacle);
 
-/// The cluster as this node sees it.
+/// This node's view of the cluster, used to diagnose a blocked change.
 pub(super) struct Obstacles<'a> {
     pub(super) host: &'a ReplicaHost,
     pub(super) metadata: &'a Metadata,
@@ -24,7 +25,8 @@ pub(super) struct Obstacles<'a> {
 }
 
 impl<'a> Obstacles<'a> {
-    /// The response to a change that has failed or is incomplete for this reason.
+    /// Returns the response to a change that failed or is incomplete, naming the blocking member if
+    /// there is one.
     pub(super) fn explain(&self, change: &MemberChange, why: MemberError) -> Response {
         let members = self.metadata.members();
         let vacating = || members.all().filter(|it| it.is_vacating()).chain(members.departing());
@@ -46,10 +48,12 @@ impl<'a> Obstacles<'a> {
         Response::Blocked(Box::new(BlockedChange { why, member: member.clone(), obstacle }))
     }
 
-    /// The member other than `except` that is getting a vote. No other vote moves until it has it.
+    /// Returns the member that is currently becoming a voter, ignoring `except`. No other voter
+    /// change can start until it finishes.
     pub(super) fn of_moving_vote(&self, except: Option<NodeId>) -> Option<Blocker<'a>> {
         let members = self.metadata.members();
-        // The metadata group is the last to promote a member, and every node has a replica of it.
+        // Check the metadata group, because it is the last to promote a member and every node has a
+        // replica of it.
         let configuration = self.host.groups.get(GroupId::METADATA)?.log.members();
         let member = members
             .with_role(Role::Voter)
@@ -66,10 +70,10 @@ impl<'a> Obstacles<'a> {
         self.of_moving_vote(Some(node)).or_else(own_fault)
     }
 
-    /// What keeps a member from giving up its shards and its vote.
+    /// Returns the member that prevents `node` from giving up its shards and its vote.
     fn of_departure(&self, node: NodeId) -> Option<Blocker<'a>> {
         let members = self.metadata.members();
-        // A request that is queued behind another vote has not begun to move any shards.
+        // If the request is queued behind another voter change, no shards have started moving yet.
         let is_moving_shards = members.is_drained(node) || members.is_departing(node);
         if is_moving_shards && let Some(blocker) = self.of_shards(node) {
             return Some(blocker);
@@ -80,7 +84,7 @@ impl<'a> Obstacles<'a> {
         if let Some(blocker) = self.of_moving_vote(Some(node)) {
             return Some(blocker);
         }
-        // A group keeps a live voter as long as the remaining ones that respond are no quorum.
+        // A group keeps a live voter until a quorum of the remaining voters is responding.
         let remaining = || members.with_role(Role::Voter).filter(|it| it.id != node);
         if VoterSet::majority(remaining().map(|it| it.id)).has_quorum(|id| self.responds(id)) {
             return None;
@@ -88,7 +92,8 @@ impl<'a> Obstacles<'a> {
         Some((remaining().find(|it| !self.responds(it.id))?, ChangeObstacle::Down))
     }
 
-    /// What keeps the shards of a member from moving to others. `None` while any of them makes progress.
+    /// Returns the member that prevents the shards on `node` from moving. Returns `None` as long as
+    /// any of those shards is making progress.
     fn of_shards(&self, node: NodeId) -> Option<Blocker<'a>> {
         let held = self.metadata.keyspaces().shards().filter(|it| it.since(node).is_some());
         let mut blocker = None;
@@ -114,7 +119,8 @@ impl<'a> Obstacles<'a> {
             }
             return others().filter(stays).find_map(|it| self.fault_of(it));
         }
-        // The move has not begun, so the planner may be waiting for the member that is to take the replica.
+        // The move has not started, so the planner may be waiting for a member that could take the
+        // replica.
         let members = self.metadata.members();
         let mut candidates: Vec<&Member> = others().filter(|it| it.may_hold()).collect();
         candidates.retain(|it| it.presence != Presence::Dead && !members.is_drained(it.id));
@@ -131,7 +137,8 @@ impl<'a> Obstacles<'a> {
         (!can_store).then_some((member, ChangeObstacle::CannotStore))
     }
 
-    /// This node monitors only some members, and the metadata records a failure only after a few seconds.
+    /// Returns true if a member appears to be up. This combines two sources, because this node
+    /// monitors only some members and the metadata takes a few seconds to record a failure.
     fn responds(&self, node: NodeId) -> bool {
         let is_listed_as_up = self.metadata.members().get(node).is_some_and(Member::is_up);
         self.host.net.reaches(self.now, node)

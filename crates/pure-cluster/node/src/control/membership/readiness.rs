@@ -1,5 +1,7 @@
-//! Decides whether this member votes where it should. Every signal of readiness includes that fact, because whoever
-//! waits for one stops another member next.
+//! Decides whether this member votes in all the groups it should.
+//!
+//! Every readiness check includes this condition, because a rolling restart treats readiness as
+//! permission to stop the next member.
 
 use super::is_settled;
 use crate::host::ReplicaHost;
@@ -9,22 +11,24 @@ use metadata::member::{ListingState, Member, Role};
 use metadata::state::{Membership, Metadata};
 use model::servers::address_of;
 
-/// What this member remembers between two judgements.
+/// The state that is kept between readiness checks.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
-    /// Since when it would be ready, if it has joined by its own file and no voter's file has confirmed that.
+    /// For a member that joined based on its own configuration file and is not yet listed in any
+    /// voter's file, the time at which it would otherwise have become ready.
     unconfirmed_since: Option<Time>,
 }
 
 impl Readiness {
-    /// Sets [`ReplicaHost::ready_as`]. Runs at the end of each turn.
+    /// Updates [`ReplicaHost::ready_as`]. Runs at the end of each turn.
     pub(crate) fn update(&mut self, host: &mut ReplicaHost, now: Time, is_intact: bool) {
         host.ready_as = ready_role(host, is_intact);
         let is_unconfirmed = |it: &Metadata| {
             it.members().get(host.own.me).is_some_and(|it| it.is_in(ListingState::Unconfirmed))
         };
         if host.ready_as == Some(Role::Learner) && host.metadata().is_some_and(is_unconfirmed) {
-            // A voter whose file lists this server confirms it at once, and it must then be ready as a voter.
+            // Wait briefly. If a voter's file lists this server, it will be confirmed right away,
+            // and it should then report ready only once it votes.
             let since = *self.unconfirmed_since.get_or_insert(now);
             if now.since(since) < host.election_timeout() {
                 host.ready_as = None;
@@ -33,10 +37,11 @@ impl Readiness {
     }
 }
 
-/// The role for which this member has all its votes, if it has them. `is_intact` says that it has lost no promise.
+/// Returns this member's role if it has every vote that the role requires. `is_intact` is false if
+/// the node may have lost any promises.
 ///
-/// Once it has them, only a change of this member itself takes that back. Otherwise each join or move would take all
-/// members out of their load balancers at once.
+/// Readiness is sticky: only a change to this member can revoke it. Otherwise every join or shard
+/// move would take all members out of their load balancers at once.
 fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     let metadata = host.metadata()?;
     let role = metadata.members().get(host.own.me)?.role;
@@ -46,7 +51,7 @@ fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     if host.ready_as == Some(role) {
         return Some(role);
     }
-    // The vote may have moved while this node was down.
+    // The member may have lost its vote while this node was down, so require current metadata.
     let replica = host.groups.get(GroupId::METADATA)?;
     let is_ready = replica.reads.has_recovered()
         && host.own.protection.is_some()
@@ -58,7 +63,8 @@ fn ready_role(host: &ReplicaHost, is_intact: bool) -> Option<Role> {
     is_ready.then_some(role)
 }
 
-/// Whether the local replicas know of their votes, and no group counts on a predecessor of this member.
+/// Returns true if this member is a voter in all its local replicas, and no group still depends on
+/// a member that it replaced.
 fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
     let me = host.own.me;
     let is_predecessor = |node| metadata.members().successor(node).is_some_and(|it| it.id == me);
@@ -82,8 +88,9 @@ fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
         && metadata.keyspaces().shards().all(is_done)
 }
 
-/// Whether a running server of this node's configuration file is still getting its votes. It was ready as an observer
-/// before this node's start confirmed it, so a rolling restart does not look at it again.
+/// Returns true if a running server from this node's configuration file is still being promoted.
+/// That server already reported ready as an observer, before this node restarted and confirmed it,
+/// so a rolling restart will not check it again.
 fn awaits_listed_server(host: &ReplicaHost, members: &Membership) -> bool {
     let is_in_file = |member: &Member| {
         let mut addresses = member.peer_urls.iter().map(|url| address_of(url));

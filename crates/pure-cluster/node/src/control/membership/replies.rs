@@ -1,14 +1,14 @@
-//! Holds back the reply to a change of the members until every affected group has committed it.
+//! Delays the response to a membership change until every affected group has committed it.
 //!
-//! A script takes the reply as permission to stop a machine. When the metadata has only recorded the change, a group
-//! may still need that machine for its quorum.
+//! Scripts treat a successful response as permission to stop a machine. If the change has only been
+//! recorded in the metadata, some group may still need that machine for its quorum.
 //!
 //! ```text
-//!   request --> the metadata records it --> the groups follow --> its transition ends --> reply
-//!                                       +--> the deadline is near --> "under way"
+//!   request --> recorded in the metadata --> groups reconfigure --> transition ends --> success
+//!                                        +--> the deadline is near --> MemberError::UnderWay
 //! ```
 //!
-//! All progress is in the metadata, so the request can be repeated at any member.
+//! All progress is stored in the metadata, so the client can retry the request on any member.
 
 use super::obstacles::Obstacles;
 use crate::event::{Halt, Member, MemberChange, MemberError, Response, Served};
@@ -18,7 +18,7 @@ use base::{GroupId, NodeId, RequestId, Time};
 use metadata::member::{Presence, Role};
 use metadata::state::Metadata;
 
-/// The changes of members that have no reply yet. Each is an admitted request.
+/// The membership changes that are still awaiting a response. Each is an admitted request.
 #[derive(Debug, Default)]
 pub(crate) struct Replies {
     pending: BTreeMap<RequestId, PendingChange>,
@@ -27,19 +27,20 @@ pub(crate) struct Replies {
 #[derive(Debug)]
 struct PendingChange {
     change: MemberChange,
-    /// When the caller is told that the change is under way.
+    /// The time at which to respond that the change is still in progress.
     until: Time,
-    /// The metadata has accepted the change, and this node has applied that entry.
+    /// Whether the metadata group has accepted the change and this node has applied the entry.
     is_recorded: bool,
 }
 
 impl Replies {
-    /// Registers the change that an admitted request asks for.
+    /// Registers the membership change for an admitted request.
     pub(crate) fn insert(&mut self, id: RequestId, change: MemberChange, until: Time) {
         self.pending.insert(id, PendingChange { change, until, is_recorded: false });
     }
 
-    /// The metadata group has answered a change. A refusal, or the id of a new member, is passed on at once.
+    /// Handles the metadata group's response to a change. Rejections and the IDs of new members are
+    /// returned to the client immediately.
     pub(crate) fn on_recorded(
         &mut self,
         host: &mut ReplicaHost,
@@ -61,12 +62,13 @@ impl Replies {
         self.send_due(host, now);
     }
 
-    /// When the next caller must be told that its change is under way.
+    /// Returns the next time at which a caller must be notified that its change is still in
+    /// progress.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.pending.values().filter(|it| it.is_recorded).map(|it| it.until).min()
     }
 
-    /// Replies to the changes that are complete, and to those whose callers cannot wait any longer.
+    /// Responds to all changes that have completed or reached their deadline.
     pub(crate) fn send_due(&mut self, host: &mut ReplicaHost, now: Time) {
         self.pending.retain(|id, pending| {
             if let Some(response) = pending.response(host, now) {
@@ -87,14 +89,16 @@ impl PendingChange {
             return self.is_recorded.then_some(Response::Unchanged(MemberError::UnderWay));
         };
         let me = host.own.me;
-        // A removed node may miss the last entries. It is told to stop only when no group needs it.
+        // A removed node may never receive the final entries. However, it is only stopped once no
+        // group needs it, which means that the removal is complete.
         if matches!(host.halt, Some(Halt::Removed)) && self.change == MemberChange::Remove(me) {
             let others = metadata.members().shown().into_iter().filter(|it| it.id != me);
             return Some(Response::Members(others.collect()));
         }
         let obstacles = Obstacles { host, metadata, now };
         if !self.is_recorded {
-            // Votes move one at a time, so the leader holds this change back during another member's copy.
+            // Voters are changed one at a time, so the leader queues this change while another
+            // member is catching up.
             let moves_vote =
                 matches!(self.change, MemberChange::Remove(_) | MemberChange::Promote(_));
             let is_queued = moves_vote
@@ -102,7 +106,8 @@ impl PendingChange {
                 && (!host.votes.moving.is_empty() || obstacles.of_moving_vote(None).is_some());
             return is_queued.then(|| obstacles.explain(&self.change, MemberError::UnderWay));
         }
-        // A node that retires does not wait for the response, but must be able to tell its caller what it waits for.
+        // A retiring node does not depend on the response, but it needs to be able to report what
+        // is blocking it.
         if let MemberChange::Retire { .. } = self.change
             && let blocked @ Response::Blocked(_) =
                 obstacles.explain(&self.change, MemberError::UnderWay)
@@ -118,7 +123,7 @@ impl PendingChange {
     }
 }
 
-/// What has become of a change that the metadata has accepted.
+/// Returns the current outcome of a change that the metadata group has accepted.
 fn outcome(
     host: &ReplicaHost,
     metadata: &Metadata,
@@ -136,11 +141,11 @@ fn outcome(
         }
         MemberChange::Drain(node) => has_finished_drain(host, metadata, node),
         MemberChange::Reconfigure(ref change) => metadata.server_list().has_completed(change),
-        // The new server waits until the member is no longer listed.
+        // The new server waits on its own until the member is no longer listed.
         MemberChange::Evict(_) => true,
-        // The node that has asked waits until it halts.
+        // The retiring node waits on its own until it halts.
         MemberChange::Retire { .. } => true,
-        // These change no quorum.
+        // These changes do not affect any quorum.
         MemberChange::Add { .. }
         | MemberChange::AddIfHealthy { .. }
         | MemberChange::Join { .. }
@@ -152,7 +157,8 @@ fn outcome(
     if is_complete { Ok(()) } else { Err(MemberError::UnderWay) }
 }
 
-/// Whether a drained member has given up its shards, and its vote if the planner can move that.
+/// Returns true if a drained member has given up all its shards, and also its vote if a standby is
+/// available to take it.
 fn has_finished_drain(host: &ReplicaHost, metadata: &Metadata, node: NodeId) -> bool {
     let members = metadata.members();
     let is_present = |it: &Member| it.is_up() && it.presence == Presence::Up;

@@ -1,10 +1,11 @@
-//! Derives the [`Trust`] in each peer from the metadata.
+//! Derives each peer's [`Trust`] level from the metadata.
 
 use crate::event::Trust;
 use crate::host::ReplicaHost;
 use base::{GroupId, NodeId};
 
-/// How far this node believes a peer now. It does not wait for the next tick to notice a removal.
+/// Returns a peer's current trust level. A removal takes effect immediately, without waiting for
+/// the next tick.
 pub(crate) fn trust_in(host: &ReplicaHost, node: NodeId) -> Trust {
     let listed = host.net.peers.get(node).map(|it| it.trust);
     let members = host.metadata().map(|it| it.members());
@@ -20,12 +21,13 @@ pub(crate) fn trust_in(host: &ReplicaHost, node: NodeId) -> Trust {
     base::mutant!(EveryPeerTrusted, trust, listed.map_or(trust, |_| Trust::Member))
 }
 
-/// A removed member is needed for quorums until every group has committed its removal.
+/// Returns the trust level of a removed member. It stays fully trusted until every group has
+/// committed its removal, because it may still be needed for a quorum.
 pub(super) fn of_former_member(host: &ReplicaHost, node: NodeId) -> Trust {
     let is_needed = host
         .metadata()
         .is_some_and(|it| it.members().is_departing(node) || it.keyspaces().has_holder(node));
-    // A dormant replica never learns of later configurations.
+    // Ignore dormant replicas, which never learn of later configurations.
     let votes_in = |group| {
         let replica = host.groups.get(group).filter(|_| host.groups.holds(group));
         replica.is_some_and(|it| it.log.members().votes(node))
@@ -37,9 +39,10 @@ pub(super) fn of_former_member(host: &ReplicaHost, node: NodeId) -> Trust {
     }
 }
 
-/// The trust in any peer that is known only from an announcement.
+/// Returns the trust level for peers that are known only from an address announcement.
 ///
-/// A leader that this node knows will tell it about new members. Only a node without one has to take a stranger's word.
+/// A node that follows a known leader will learn about new members from that leader. Only a node
+/// without such a leader has to rely on announcements from unknown peers.
 pub(crate) fn of_announced(host: &ReplicaHost) -> Trust {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return Trust::Announced };
     let is_member = |node| host.net.peers.get(node).is_some_and(|it| it.trust == Trust::Member);

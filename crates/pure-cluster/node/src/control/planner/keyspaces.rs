@@ -1,9 +1,10 @@
-//! Places the shards of new keyspaces as soon as enough members can hold them, and moves shards on request.
+//! Places the shards of new keyspaces, and handles explicit requests to move a shard.
 //!
-//! A shard that is placed on absent members has no quorum, and a move to one cannot end. So a new keyspace gets the
-//! most available members, and less available ones only while those are too few. In a cluster that is still starting,
-//! the request waits for members, for half the request timeout at most. A move is proposed only when this node reaches
-//! all its targets.
+//! A shard placed on unavailable members would have no quorum, and a move to an unavailable member
+//! would never finish. A new keyspace therefore uses the most available members, and falls back to
+//! less available ones only if there are not enough. If the cluster is still starting up, the
+//! request waits for more members for up to half the request timeout. A move is proposed only when
+//! this node can reach all of its targets.
 
 use super::placement::holders;
 use super::{Planner, PlannerStep, PlannerView};
@@ -23,20 +24,22 @@ use metadata::state::change::Change;
 use model::Version;
 use placement::place::{Node, Placed};
 
-/// A requested keyspace whose shards are not placed yet.
+/// A requested keyspace whose shards have not been placed yet.
 #[derive(Debug)]
 pub(super) struct Unplaced {
     pub(super) id: RequestId,
     new: Unplanned,
-    /// Until when it waits for members that have not started, or have to remove an old keyspace.
+    /// The deadline for waiting on members that have not started yet, or that still have to delete
+    /// an old keyspace with the same name.
     until: Time,
 }
 
-/// A request to move a shard to these nodes, in ascending order.
+/// A request to move a shard to the given nodes, which are in ascending order.
 pub(super) type RequestedMove = (RequestId, GroupId, Vec<NodeId>);
 
 impl Planner {
-    /// Proposes a move once all its nodes are heard, or rejects it once one is known to be away.
+    /// Proposes a move once all of its target nodes are reachable, or rejects it as soon as one is
+    /// known to be down.
     pub(crate) fn move_shard(
         &mut self,
         view: &PlannerView<'_>,
@@ -79,7 +82,7 @@ impl Planner {
         self.place_keyspace(view, Unplaced { id, new, until: view.wait_until() }, steps);
     }
 
-    /// Retries the keyspaces that wait for placement.
+    /// Retries the keyspaces that are waiting to be placed.
     pub(super) fn place_keyspaces(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         for unplaced in core::mem::take(&mut self.unplaced) {
             self.place_keyspace(view, unplaced, steps);
@@ -106,8 +109,8 @@ impl Planner {
         }
     }
 
-    /// The input of the placement job. `None` while required members have yet to start, or while members may still
-    /// serve a deleted keyspace of the same name.
+    /// Returns the input for the placement job. Returns `None` if required members have not started
+    /// yet, or if members may still be serving a deleted keyspace with the same name.
     fn planning(view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new: Unplanned { keyspace, rebuild, check }, until } = it;
         let mut new = keyspace.clone();
@@ -121,10 +124,10 @@ impl Planner {
         if has_upload && has_new_rule && !new.partition.skips_leading_delimiter {
             return Err(KeyspaceError::OutdatedClient);
         }
-        // The cluster chooses the hashing rule, because clients of release 0.2 do not know that there are two.
+        // The server chooses the hashing rule, because 0.2 clients do not know that there are two.
         let skips_leading_delimiter = match old {
             Some(old) if old.partition.depth > 0 => old.partition.skips_leading_delimiter,
-            // A restored keyspace keeps the rule of its backup.
+            // A restored keyspace keeps the rule from its backup.
             None if rebuild.is_some() => new.partition.skips_leading_delimiter,
             Some(_) | None => true,
         };
@@ -137,7 +140,8 @@ impl Planner {
         }
         match view.keyspaces.free_id(&new.name) {
             Err(KeyspaceError::Deleted(_)) if now < *until => return Ok(None),
-            // This node may not have applied a deletion yet: the metadata log decides whether the keyspace exists.
+            // This node may not have applied a deletion yet, so leave it to the metadata group to
+            // decide whether the keyspace exists.
             Ok(_) | Err(KeyspaceError::Exists) => {}
             Err(why) => return Err(why),
         }
@@ -149,7 +153,7 @@ impl Planner {
         if new.replicas > Some(VOTERS_MAX) {
             return Err(KeyspaceError::Replicas);
         }
-        // The voters are known before the metadata lists any member.
+        // Also count the voters, which are known before the metadata lists any members.
         let voters =
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
         let started =
@@ -158,7 +162,8 @@ impl Planner {
         able.extend(voters.unwrap_or_default());
         able.retain(|id| !view.members.is_drained(*id) && !removed.contains(id));
         let able = able.len();
-        // A recovery must not fail for want of the members that it or an earlier one removes.
+        // A recovery must not fail just because it, or an earlier recovery, removed too many
+        // members for the replication factor.
         let is_recovery = rebuild.as_ref().is_some_and(|it| it.kind == RebuildKind::Recover);
         new.replicas = new.replicas.map(|it| if is_recovery { it.min(able) } else { it });
         let replicas = new.replicas.unwrap_or(view.metadata.usual_replicas(new.service).min(able));
@@ -180,7 +185,8 @@ impl Planner {
     }
 }
 
-/// The members whose headroom a rebuild still waits for. A node hears only the members that it monitors.
+/// Returns the members that have not yet reported their spare capacity for a rebuild. A node only
+/// receives these reports from members that it exchanges heartbeats with.
 fn unheard_members(view: &PlannerView<'_>, unplaced: &Unplaced) -> Vec<NodeId> {
     if unplaced.new.check.size == DataSize::default() || unplaced.until <= view.now {
         return Vec::new();
@@ -205,7 +211,7 @@ fn member_room(view: &PlannerView<'_>, nodes: &[Node], replicas: usize) -> Membe
     }
 }
 
-/// How likely a member is to take part in a new shard soon; the best comes first.
+/// How likely a member is to be able to serve a new shard soon, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Availability {
     Up,
@@ -217,13 +223,15 @@ enum Availability {
     Dead,
 }
 
-/// The members that may hold new shards: the most available ones, and less available ones only while those are too few.
+/// Returns the candidates for new shards. Less available members are included only if they are
+/// needed to reach the replication factor.
 fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: usize) -> Vec<Node> {
     let availability = |node: &Node| match view.members.get(node.id) {
         Some(Member { presence: Presence::Dead, .. }) | None => Availability::Dead,
         Some(_) if view.host.net.links.emptied.contains(&node.id) => Availability::Emptied,
         Some(Member { presence: Presence::Offline, .. }) => Availability::Offline,
-        // A rebuild pauses writes until all its shards have a quorum. Other keyspaces rather keep their zones.
+        // A rebuild pauses writes until all its shards have a quorum, so it avoids unresponsive
+        // members. For other keyspaces, zone diversity matters more.
         Some(it) if it.is_silent && rebuild.is_some() => Availability::Silent,
         Some(_) if view.host.disk.is_full(node.id) => Availability::Full,
         Some(_) if view.undecided.contains(&node.id) => Availability::Undecided,
@@ -241,7 +249,7 @@ fn candidates(view: &PlannerView<'_>, rebuild: Option<&RebuildPlan>, replicas: u
     nodes
 }
 
-/// Turns a finished placement into the change that creates the keyspace.
+/// Converts a finished placement into the metadata change that creates the keyspace.
 pub(crate) fn planned(
     id: RequestId,
     new: Unplanned,
@@ -275,7 +283,7 @@ pub(crate) fn planned(
     }
 }
 
-/// A shard whose group has no number yet.
+/// Converts a placement into a shard. Its group ID is assigned later.
 fn shard(placed: Placed) -> Shard {
     let Placed { replicas: mut nodes, leader } = placed;
     nodes.sort_unstable();

@@ -1,23 +1,26 @@
-//! Declares silent members dead, and removes those that stay dead.
+//! Declares unresponsive members dead, and removes those that stay dead.
 //!
 //! ```text
-//!   up --silent for `replace_after`--> dead --`remove_after`, and its vote and shards are elsewhere--> removed
-//!    ^                                   |
-//!    +-------------- answers ------------+
+//!   up --unresponsive for `replace_after`--> dead --`remove_after` has passed, and--> removed
+//!    ^                                        |     its vote and shards have moved
+//!    +------------- responds -----------------+
 //! ```
 //!
-//! A drained member is never removed automatically, because draining is how an operator announces a long absence. Its
-//! time towards `remove_after` starts when it is undrained.
+//! A member counts as unresponsive only if neither the metadata leader nor any voter that it
+//! queries can reach the member ([`crate::control::failure_detector`]).
 //!
-//! A node that joins by itself while a voter is missing has most likely come in its place. That voter is then dead after
-//! [`NEWCOMER_ELECTIONS`] already, and the newcomer gets its vote instead of a further one. The same holds if the
-//! newcomer came first: see [`RepairPolicy::expected_voters`].
+//! Only the metadata leader makes these decisions, and only while it can reach more than half of
+//! the members. If it reaches fewer, the likely cause is a network problem, and copying all data to
+//! the remaining nodes would overload them for no benefit.
 //!
-//! A member is silent only if the voters that the metadata leader asks do not hear it either
-//! ([`crate::control::failure_detector`]).
+//! A drained member is never removed automatically, because draining is how an operator announces a
+//! long absence. Its `remove_after` timer starts when it is undrained.
 //!
-//! Only the metadata leader judges, and only while it hears more than half of the members. If it hears fewer, the
-//! network is the likely cause, and copying everything to the remaining nodes would overload them for nothing.
+//! A *newcomer* is a node that joined at its own request. If a voter is missing at that point, the
+//! newcomer is most likely its replacement. The missing voter is then declared dead after only
+//! [`NEWCOMER_ELECTIONS`] election timeouts, and the newcomer takes over its vote instead of
+//! becoming an additional voter. The same applies if the newcomer joined before the voter was
+//! stopped (see [`RepairPolicy::expected_voters`]).
 
 use super::{Planner, PlannerStep, PlannerView, RepairPolicy};
 use crate::event::{Member, Note, RepairStep};
@@ -29,43 +32,49 @@ use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
 use placement::tolerance::majority;
 
-/// After so many election timeouts of silence, clients are told that a member has failed.
+/// The number of election timeouts after which an unresponsive member is reported to clients as
+/// failed.
 const SILENT_ELECTIONS: u32 = 3;
 
-/// After so many election timeouts of silence, a voter loses its place to a newcomer.
+/// The number of election timeouts after which an unresponsive voter is replaced by a newcomer.
 const NEWCOMER_ELECTIONS: u32 = 10;
 
-/// Whether the metadata leader may judge other members.
+/// Whether this node is in a position to declare other members dead.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) enum Liveness {
-    /// This node does not lead.
+    /// This node is not the metadata leader.
     #[default]
     Following,
-    /// It has heard at most half of the members since this time.
+    /// This node is the leader, but has reached at most half of the members since the given time.
     Outage { since: Time, is_reported: bool },
-    /// It hears more than half, and has seen each member's presence since this time. Earlier silence does not count.
+    /// This node is the leader and reaches more than half of the members. The map holds each
+    /// member's presence and when this leader first observed it. Downtime before that point does
+    /// not count.
     Judging(BTreeMap<NodeId, (Presence, Time)>),
 }
 
 impl Liveness {
-    /// Whether an outage has lasted longer than a new leader needs to hear the members.
+    /// Returns true if an outage has lasted longer than a new leader would need to contact all
+    /// members.
     pub(super) const fn is_paused(&self) -> bool {
         matches!(self, Self::Outage { is_reported: true, .. })
     }
 
-    /// Whether the cluster may change anything by itself.
+    /// Returns true if automatic repair and rebalancing are allowed.
     pub(super) const fn may_act(&self) -> bool {
         matches!(self, Self::Judging(_))
     }
 }
 
 impl Planner {
-    /// Raises [`RepairPolicy::expected_voters`]. Only a restart lowers it, because a file may be half written.
+    /// Raises [`RepairPolicy::expected_voters`]. Lowering it requires a restart, because the
+    /// configuration file may have been read while it was half written.
     pub(crate) fn expect_voters(&mut self, count: usize) {
         self.policy.expected_voters = self.policy.expected_voters.map(|it| it.max(count));
     }
 
-    /// Records in the metadata which members are silent. That repairs nothing, so it goes on during an outage.
+    /// Records in the metadata which members are unresponsive. This triggers no repair, so it
+    /// continues during an outage.
     pub(super) fn mark_silent(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return };
         let patience = view.host.election_timeout() * SILENT_ELECTIONS;
@@ -85,9 +94,11 @@ impl Planner {
         }
     }
 
-    /// Whether a newcomer must wait for a voter to return or to be declared dead.
+    /// Returns true if a voter is missing. A newcomer must then wait until that voter either
+    /// returns or is declared dead.
     pub(super) fn has_missing_voter(&self, view: &PlannerView<'_>) -> bool {
-        // A machine that loses its power closes no connection, and its last heartbeat outlasts a quick join.
+        // A machine that loses power does not close its connections, and a newcomer can join while
+        // its last heartbeat is still valid. So also check for missed heartbeats.
         let links = &view.host.net.links;
         let is_late = |node| {
             links.has_missed_heartbeats(view.now, node) && !links.is_heard_by_others(view.now, node)
@@ -103,8 +114,8 @@ impl Planner {
             return self.liveness = Liveness::Following;
         }
         let started = || view.members.all().filter(|member| member.has_started());
-        // After a few replacements, the former members alone would look like an outage. So would a second member that
-        // stops during its copy.
+        // Ignore members that have been replaced, because a few of those would look like an outage.
+        // The same goes for a cluster's second member if it stops while copying the data.
         let has_given_up =
             |it: &Member| view.members.is_arriving(it.id) && !view.is_reachable(it.id);
         let expected =
@@ -114,7 +125,7 @@ impl Planner {
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));
         let is_outage = members - silent < majority(members);
         self.liveness = match (core::mem::take(&mut self.liveness), is_outage) {
-            // A new leader needs a moment to hear the members that it did not monitor before.
+            // A new leader needs a moment to contact the members that it did not monitor before.
             (Liveness::Outage { since, is_reported: false }, true)
                 if since + view.host.election_timeout() <= view.now =>
             {
@@ -156,14 +167,14 @@ impl Planner {
             ]);
             if is_removal {
                 base::sometimes!(DeadMemberRemoved);
-                // The leader accepts one at a time.
+                // The leader accepts only one removal at a time.
                 return;
             }
         }
     }
 }
 
-/// Whether more newcomers run than dead voters wait for a successor.
+/// Returns true if there are more running newcomers than dead voters to replace.
 fn has_spare_newcomer(view: &PlannerView<'_>) -> bool {
     let runs = |it: &Member| it.has_started() && view.is_reachable(it.id);
     let newcomers = view.members.all().filter(|it| view.members.is_newcomer(it.id) && runs(it));
@@ -171,12 +182,13 @@ fn has_spare_newcomer(view: &PlannerView<'_>) -> bool {
     newcomers.count() > dead.count()
 }
 
-/// A drain that is proposed but not yet applied counts, or a removal could follow it in the log.
+/// Returns true if a member is drained or has a drain pending. Without the second check, a removal
+/// could be appended to the log right after the drain.
 fn is_or_will_be_drained(view: &PlannerView<'_>, node: NodeId) -> bool {
     view.members.is_drained(node) || view.is_pending(|it| it == Change::Drain { node, on: true })
 }
 
-/// The next step for a member, if one is due.
+/// Returns the next liveness change for a member, if one is due.
 fn judge(
     view: &PlannerView<'_>,
     policy: RepairPolicy,

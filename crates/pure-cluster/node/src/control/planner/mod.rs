@@ -1,7 +1,40 @@
-//! Decides where shards and votes belong, creates keyspaces, and finds and removes dead members.
+//! The planner, which decides where votes and shards should be, and what to do about dead members.
 //!
-//! The planner changes nothing itself: it reads a [`PlannerView`] of the node and returns [`PlannerStep`]s. Its progress is in
-//! the log of the metadata group, so the next leader of that group continues from there.
+//! The planner has no side effects. On every tick, each of its [`DUTIES`] reads a [`PlannerView`]
+//! of the node and returns [`PlannerStep`]s, most of which are proposals to the metadata group.
+//! Cluster-wide decisions are made only on the metadata leader. Since all progress is recorded in
+//! the metadata log, a new leader picks up where the previous one stopped.
+//!
+//! # Votes and shards
+//!
+//! There are two things to place. Up to seven members are *voters* in the two cluster-wide groups,
+//! the metadata group and `default`. Members beyond that limit are *standbys*, which can take over
+//! a vote ([`voters`]). Separately, each shard is assigned to its own set of nodes ([`placement`]).
+//!
+//! # Example: a member dies
+//!
+//! Nodes A, B and C are voters, D is a standby, and a shard is assigned to A, B and C. When C
+//! fails, the metadata log records these steps:
+//!
+//! ```text
+//!   entry                      written when
+//!   Silent(C)                  no voter has heard from C for three election timeouts
+//!   Dead(C)                    C has been unresponsive for `replace_after`
+//!   Vote { from: C, to: D }    C is dead, and D is a healthy standby
+//!   Assign(shard, [A, B, D])   C is dead, and the move fits in the move budget
+//!   Settled(shard)             the shard's leader reports that D has replaced C
+//!   Remove(C)                  C has no vote or shards, and `remove_after` has passed
+//! ```
+//!
+//! The planner only updates the desired state. Each group's leader then performs the actual
+//! reconfiguration ([`crate::control::membership`]). If C comes back before it is removed, it is
+//! marked as up again.
+//!
+//! # Limits
+//!
+//! Repair must not make an outage worse. The planner declares no members dead and does not
+//! rebalance while it can reach only half of the members or fewer ([`liveness`]). It changes one
+//! voter at a time, and limits the number of concurrent shard moves ([`move_budget`]).
 
 pub(crate) mod keyspaces;
 mod liveness;
@@ -31,85 +64,95 @@ use metadata::state::change::Change;
 use metadata::state::{Keyspaces, Membership, Metadata};
 use model::Version;
 
-/// How the cluster repairs itself. The settings of the node that leads the metadata group apply.
+/// The settings for automatic cluster repair. Only the settings of the current metadata leader are
+/// in effect.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct RepairPolicy {
-    /// How many members vote at most, 1 to [`base::limits::VOTERS_MAX`]. `None` keeps the cluster's number.
+    /// The maximum number of voters, from 1 to [`base::limits::VOTERS_MAX`]. `None` keeps the
+    /// cluster's current limit.
     pub voters: Option<u8>,
-    /// How long a member may be silent before others take its vote and its shards; `None`: for ever.
-    /// A newcomer shortens any such time for one voter.
+    /// How long a member may be unresponsive before its vote and shards are moved to other members.
+    /// `None` disables replacement. If a newly joined node is waiting to take over, one voter is
+    /// replaced sooner.
     pub replace_after: Option<Duration>,
-    /// How many voters the node's files name. If there are more, a newcomer has joined before the voter whose place it
-    /// takes was stopped. A silent voter then loses its vote as soon as it would to a newcomer, down to three voters.
+    /// The number of voters listed in this node's configuration files. If the cluster has more, a
+    /// new node must have joined before the voter that it replaces was stopped. An unresponsive
+    /// voter then loses its vote as quickly as if a new node were waiting for it, as long as at
+    /// least three voters remain.
     pub expected_voters: Option<usize>,
-    /// After how much more silence it is removed; `None`: never.
+    /// How much longer a dead member may stay unresponsive before it is removed from the cluster.
+    /// `None` disables automatic removal.
     pub remove_after: Option<Duration>,
 }
 
 impl RepairPolicy {
-    /// Whether so many voters are more than [`Self::expected_voters`].
+    /// Returns true if `voters` exceeds [`Self::expected_voters`].
     fn has_surplus(self, voters: usize, metadata: &Metadata) -> bool {
         let is_exceeded = |expected: usize| voters > expected.max(REPLICAS_USUAL);
         metadata.version() >= Version::V2 && self.expected_voters.is_some_and(is_exceeded)
     }
 }
 
-/// What the planner sees of the node.
+/// The planner's read-only view of the node.
 pub(crate) struct PlannerView<'a> {
     pub(crate) now: Time,
     pub(crate) host: &'a ReplicaHost,
-    /// The metadata of the cluster, as far as this node has applied it.
+    /// The cluster metadata as applied on this node.
     pub(crate) metadata: &'a Metadata,
-    /// The two parts of it that most duties use.
+    /// Shortcuts to the two parts of the metadata that most duties use.
     pub(crate) members: &'a Membership,
     pub(crate) keyspaces: &'a Keyspaces,
     pub(crate) shards: &'a ShardReconciler,
-    /// The new members that get no replicas yet: see [`Metadata::awaits_role`].
+    /// New members that must not be assigned replicas yet. See [`Metadata::awaits_role`].
     pub(crate) undecided: Vec<NodeId>,
-    /// The node is about to stop.
+    /// Whether the node is shutting down.
     pub(crate) leaving: bool,
 }
 
 /// An action that the planner requests.
 #[derive(Debug)]
 pub(crate) enum PlannerStep {
-    /// Write this to the log of the metadata group: the request is answered when it is applied.
+    /// Proposes a change to the metadata group, and responds to the request when the change is
+    /// applied.
     Change(RequestId, Change),
-    /// Propose this for a request that goes on waiting. The planner repeats lost proposals.
+    /// Proposes a preparatory change for a request, which remains pending. The planner retries if
+    /// the proposal is lost.
     Prepare(RequestId, Change),
-    /// Propose these to the metadata group without waiting. The planner repeats lost proposals.
+    /// Proposes changes to the metadata group without waiting for the outcome. The planner retries
+    /// if they are lost.
     Announce(Vec<Change>),
-    /// Compute a shard placement.
+    /// Computes a shard placement in a background job.
     Plan(Planning),
-    /// Hand the leadership of a group over.
+    /// Transfers a group's leadership to the given node.
     HandOver(GroupId, NodeId),
-    /// Answer a request.
+    /// Responds to a request.
     Respond(RequestId, Response),
-    /// Ask these nodes for their heartbeats.
+    /// Starts monitoring these nodes.
     Monitor(Vec<NodeId>),
-    /// Log an event for operators.
+    /// Logs an event for operators.
     Note(Note),
 }
 
-/// The planner's work in progress. A request waits in at most one place, so its change is proposed once (I241).
+/// The planner's in-memory state. A request is in at most one of these queues, so its change is
+/// proposed only once (I241).
 #[derive(Debug, Default)]
 pub(crate) struct Planner {
     policy: RepairPolicy,
     liveness: liveness::Liveness,
     placement: placement::Placement,
-    /// Pending requests to move a shard that wait to hear its new nodes.
+    /// Shard move requests that are waiting for heartbeats from their target nodes.
     moves: Vec<keyspaces::RequestedMove>,
-    /// Pending requests for keyspaces that wait for members.
+    /// Keyspace creation requests that are waiting for enough members.
     unplaced: Vec<keyspaces::Unplaced>,
-    /// Pending requests to give up voters that wait to hear the others.
+    /// Requests to remove voters that are waiting for heartbeats from the remaining voters.
     quorum_checks: Vec<quorum_check::QuorumCheck>,
-    /// Pending requests to remove members.
+    /// Member removals in progress.
     removals: Vec<removal::Removal>,
-    /// A voter with a full disk, and since when this leader has seen that.
+    /// A voter with a full disk, and the time at which this leader first noticed it.
     full_since: Option<(NodeId, Time)>,
 }
 
-/// The duties of the planner, in their order.
+/// The planner's duties, in the order in which they run on each tick.
 pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 13] = [
     Planner::mark_silent,
     Planner::track_liveness,
@@ -131,7 +174,7 @@ impl Planner {
         Self { policy, ..Self::default() }
     }
 
-    /// Stops the process on a violation.
+    /// Panics if an invariant is violated.
     pub(super) fn validate(&self) {
         let mut waiting = BTreeSet::new();
         base::invariant!(I241, self.moves.iter().all(|it| waiting.insert(it.0)));
@@ -142,40 +185,47 @@ impl Planner {
 }
 
 impl PlannerView<'_> {
-    /// The log of the metadata group, if this node leads it and has applied what earlier leaders committed.
+    /// Returns the metadata group's log if this node is its leader and has applied all entries
+    /// committed by earlier leaders.
     fn led_log(&self) -> Option<&ReplicatedLog> {
         let log = &self.host.groups.get(GroupId::METADATA)?.log;
         log.protocol().status().serves.then_some(log)
     }
 
-    /// Whether this node leads the metadata group, and has such a change in its log that it has not applied yet.
+    /// Returns true if this node is the metadata leader and its log contains a matching change that
+    /// has not been applied yet.
     fn is_pending(&self, is_meant: impl FnMut(Change) -> bool) -> bool {
         self.led_log()
             .is_some_and(|log| pending_changes(log, self.metadata.applied()).any(is_meant))
     }
 
-    /// How long a new request may wait in the planner. Its client must learn the reason before it times out.
+    /// Returns the time until which a new request may wait in the planner. This is well before the
+    /// request timeout, so that the client receives an explanation rather than a timeout.
     fn wait_until(&self) -> Time {
         self.now + self.host.requests.timeout() / 2
     }
 
-    /// Whether this node reaches another, or a voter has said lately that it does.
+    /// Returns true if `node` is reachable from this node, or was recently reported reachable by a
+    /// voter.
     fn is_heard_anywhere(&self, node: NodeId) -> bool {
         self.host.net.reaches(self.now, node)
             || self.host.net.links.is_heard_by_others(self.now, node)
     }
 
-    /// Whether a member answers, and has its role, a working disk and the room for another replica.
+    /// Returns true if a member is reachable, has been given its role, and has a working disk with
+    /// space for another replica.
     fn can_take_replica(&self, node: NodeId) -> bool {
         self.is_reachable(node) && self.host.has_room(node) && !self.undecided.contains(&node)
     }
 
-    /// Whether a member can take a replica of this shard, which may have been too large for it before.
+    /// Returns true if a member can take a replica of this shard. The member must not have recently
+    /// rejected the shard as too large.
     fn can_take(&self, shard: &Shard, node: NodeId) -> bool {
         self.can_take_replica(node) && !self.host.disk.has_refused_copy(node, shard.group)
     }
 
-    /// Whether a shard is moving to a member that cannot store it. A stall may pass, so only a repair gives up its copy for one.
+    /// Returns true if a shard is moving to a member that cannot store it. A disk stall may be
+    /// temporary, so it only counts if the shard is under-replicated.
     fn is_move_blocked_by(&self, shard: &Shard, node: NodeId) -> bool {
         let disk = &self.host.disk;
         shard.moving
@@ -185,7 +235,8 @@ impl PlannerView<'_> {
                 || disk.stall.has(self.host.own.me, node) && self.lacks_replica(shard))
     }
 
-    /// Whether fewer living members have all data of a shard than it is assigned to.
+    /// Returns true if a shard is under-replicated, meaning that fewer live members have a complete
+    /// copy than it is assigned to.
     fn lacks_replica(&self, shard: &Shard) -> bool {
         let living = self.members.all().filter(|it| it.presence != Presence::Dead);
         living.filter(|it| shard.is_complete_on(it.id)).count() < shard.nodes.len()

@@ -1,14 +1,16 @@
-//! Limits the shards that move at one time, by the data that they may have to copy.
+//! Limits the number of concurrent shard moves, based on how much data they may have to copy.
 //!
-//! When a node joins or dies, many shards should move, and copying all at once would take the disks and links from the
-//! clients. A plain count would make hundreds of tiny shards move needlessly slowly, so a small shard costs a fraction
-//! of a move.
+//! When a node joins or dies, many shards need to move. Copying them all at once would starve
+//! clients of disk and network bandwidth. A simple count would be too conservative for hundreds of
+//! tiny shards, so a small shard costs only a fraction of a move.
 //!
-//! The metadata leader knows the sizes of its own replicas only. Keys without a partition are spread evenly, so the
-//! largest of those stands for the other shards of such a keyspace. With a partition it does so only if the leader holds
-//! many. Any other shard counts as large.
+//! The metadata leader only knows the sizes of its own replicas. In a keyspace without a partition
+//! rule, keys are spread evenly, so the largest local shard serves as an estimate for the others.
+//! With a partition rule, that estimate is used only if the leader holds enough of the shards. Any
+//! shard without an estimate is assumed to be large.
 //!
-//! Moves that may wait for a silent or full member have a budget of their own, so that they hold up no others.
+//! Moves that may be waiting on an unresponsive or full member have a separate budget, so that they
+//! do not block other moves.
 
 use super::PlannerView;
 use alloc::collections::BTreeSet;
@@ -17,28 +19,29 @@ use base::{GroupId, NodeId};
 use metadata::keyspace::Shard;
 use metadata::member::Presence;
 
-/// A shard with at most this many bytes of data and history is small.
+/// The maximum size of a small shard in bytes, including its history.
 const SMALL_BYTES_MAX: u64 = 256 << 10;
 
-/// This many small shards count as one of the [`MOVES_MAX`] moves.
+/// The number of small shard moves that count as one of the [`MOVES_MAX`] moves.
 const SMALL_PER_MOVE: usize = 64;
 
-/// If this many shards of a keyspace are all small, few of its others are large.
+/// The number of local shards needed to estimate the size of a keyspace's other shards. If this
+/// many are all small, few of the others are likely to be large.
 const SAMPLE_MIN: usize = 16;
 
-/// How many more shards may begin to move.
+/// The remaining budget for starting shard moves.
 pub(super) struct MoveBudget {
     small: BTreeSet<GroupId>,
-    /// The moves that are counted already. Another plan for one of them costs nothing.
+    /// The moves that have already been charged. Changing the target of one of them is free.
     counted: BTreeSet<GroupId>,
-    /// The remaining budget, counted in small shards.
+    /// The remaining budget, in units of small shards.
     left: usize,
-    /// The remaining budget for the shards that are [obstructed](is_obstructed).
+    /// The remaining budget for [obstructed](is_obstructed) shards.
     left_obstructed: usize,
 }
 
 impl MoveBudget {
-    /// What the shards that are moving leave of the budget.
+    /// Returns the budget that remains after charging the moves already in progress.
     pub(super) fn new(view: &PlannerView<'_>) -> Self {
         let left = MOVES_MAX * SMALL_PER_MOVE;
         let small = small_shards(view);
@@ -56,7 +59,7 @@ impl MoveBudget {
         self.left == 0
     }
 
-    /// Counts the move of a shard if it fits, and returns whether it does.
+    /// Charges a shard's move to the budget. Returns false if it does not fit.
     pub(super) fn take(&mut self, view: &PlannerView<'_>, shard: &Shard) -> bool {
         let cost = if self.counted.contains(&shard.group) { 0 } else { self.cost(shard.group) };
         let left = self.left_for(view, shard);
@@ -72,18 +75,20 @@ impl MoveBudget {
     }
 }
 
-/// The nodes that a shard is assigned to, and that may have no complete replica yet.
+/// Returns the nodes that a shard is assigned to but that may not have a complete replica yet.
 fn arriving(shard: &Shard) -> impl Iterator<Item = NodeId> {
     shard.nodes.iter().copied().filter(|node| !shard.is_complete_on(*node))
 }
 
-/// Whether a shard is moving, and has both a majority to copy from and living nodes to copy to.
+/// Returns true if a shard is moving and can make progress: it has a majority to copy from, and its
+/// targets are alive.
 fn may_copy(view: &PlannerView<'_>, shard: &Shard) -> bool {
     let is_alive = |node| view.has_presence(node, Presence::Up) || view.is_reachable(node);
     shard.moving && arriving(shard).all(is_alive) && shard.has_majority(is_alive)
 }
 
-/// Whether a move of the shard may have to wait for a member that is not declared dead.
+/// Returns true if moving the shard may have to wait on a member that is unavailable but has not
+/// been declared dead.
 fn is_obstructed(view: &PlannerView<'_>, shard: &Shard) -> bool {
     shard
         .holders
@@ -94,7 +99,7 @@ fn is_obstructed(view: &PlannerView<'_>, shard: &Shard) -> bool {
 
 fn small_shards(view: &PlannerView<'_>) -> BTreeSet<GroupId> {
     let bytes = |shard: &Shard| {
-        // A replica that is still being filled says nothing about its shard.
+        // A replica that is still catching up does not reflect the size of its shard.
         let replica = view.host.groups.get(shard.group).filter(|it| it.is_caught_up())?;
         Some(replica.machine().summary().bytes)
     };

@@ -1,17 +1,25 @@
-//! Rebalances shards when nodes join, leave, are drained or dead. The metadata leader assigns the shards;
-//! each shard's group changes its own membership and reports completion.
+//! Rebalances shards when members join, leave, are drained or die.
 //!
-//! Without it, the shards of a dead node would stay one replica short, and a new node would stay empty. Only a few
-//! shards move at a time, so those that lack a replica go first. No move begins towards a node that is silent or full,
-//! because it would hold up the others.
+//! Without rebalancing, the shards of a dead node would stay under-replicated, and a new node would
+//! stay empty. A move involves two leaders. The metadata leader assigns the shard to a new set of
+//! nodes, and the shard's own leader then reconfigures its group and reports back:
 //!
 //! ```text
-//!   members, drained, away --plan--> Assign (a few at a time) --> the metadata
-//!                                                                     |
-//!   Settled  <-- the shard's leader: join, catch up, vote, leave <----+
+//!   metadata leader                             shard leader
+//!
+//!   compute a placement
+//!   commit Assign { group, nodes } -----------> add the new node as a learner
+//!                                               wait for it to catch up
+//!                                               make it a voter in place of the old node
+//!   commit Settled { group } <----------------- report that the move is complete
+//!
+//!   the old node applies Settled and deletes its replica
 //! ```
 //!
-//! Every step is a log entry, so a new leader resumes after a crash.
+//! Every step is a log entry, so if either leader crashes, its successor resumes the move.
+//!
+//! Only a few shards move at a time, so under-replicated shards go first. A move to an unresponsive
+//! or full node is never started, because it would hold up the other moves.
 
 use super::move_budget::MoveBudget;
 use super::substitute::Substitutes;
@@ -29,25 +37,26 @@ use metadata::state::change::Change;
 use metadata::state::{Keyspaces, Membership};
 use placement::place::{Node, Placed, domains};
 
-/// How many leaderships a node hands over to their preferred leaders in one heartbeat interval.
+/// The maximum number of leadership transfers to preferred leaders that a node starts per heartbeat
+/// interval.
 const HANDOVERS_MAX: usize = 32;
 
 /// The state of shard rebalancing.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
-    /// A plan is being made.
+    /// Whether a placement job is running.
     planning: bool,
-    /// The input of the last plan. No new plan is made until it changes.
+    /// The input to the last placement job. No new job is started until the input changes.
     planned_for: Option<(Index, Vec<Node>)>,
-    /// When to plan again with the same input, because the resulting proposals may have been lost.
+    /// When to rerun the job with the same input, in case the resulting proposals were lost.
     plan_again: Option<Time>,
-    /// The moves that this node has reported as complete, each with the index of its assignment.
+    /// The moves that this node has reported as complete, each with its assignment index.
     reported: BTreeSet<(GroupId, Index)>,
-    /// When those reports are repeated.
+    /// When to resend those reports.
     next_report: Time,
-    /// When leader placement is checked next.
+    /// When to next check whether leaderships should be transferred.
     next_leader_check: Time,
-    /// The newest keyspace deletion that this node confirmed, and when to repeat the confirmation.
+    /// The latest keyspace deletion that this node confirmed, and when to resend the confirmation.
     cleared: (Index, Time),
 }
 
@@ -64,7 +73,7 @@ impl Planner {
         let state = (view.metadata.applied(), nodes);
         let is_blocked =
             |it: &Shard| it.nodes.iter().any(|node| view.is_move_blocked_by(it, *node));
-        // A lack of room changes nothing in the metadata.
+        // Running out of space does not change the metadata, so check for blocked moves explicitly.
         let again = match self.placement.plan_again {
             Some(at) => at <= view.now,
             None => view.keyspaces.shards().any(is_blocked),
@@ -102,7 +111,7 @@ impl Planner {
             Some((reason(view, shard, &to), shard, to, leader))
         };
         let mut changes: Vec<_> = changes.into_iter().filter_map(explain).collect();
-        // A shard that lacks a replica must not wait for those that are only better off elsewhere.
+        // Repairs take priority over moves that merely improve the balance.
         changes.sort_by_key(|(why, ..)| match why {
             Reason::Dead { .. } | Reason::Missing => 0,
             Reason::Drained { .. } | Reason::Full { .. } => 1,
@@ -115,14 +124,16 @@ impl Planner {
             if moves && move_can_finish(shard, nodes) && !matches!(why, Reason::Full { .. }) {
                 continue;
             }
-            // The plan leaves out the members that are offline, so following it would take their shards away.
+            // The plan excludes members that are offline for maintenance, so following it would
+            // move their shards away.
             if is_maintenance
                 && matches!(why, Reason::Balance | Reason::Zones)
                 && shard.nodes.len() == to.len()
             {
                 continue;
             }
-            // A move to a silent or full node, or of a shard without a majority, would hold up the others.
+            // A move to an unresponsive or full node, or of a shard without a majority, would hold
+            // up the other moves.
             let is_heard = |node: NodeId| view.is_reachable(node);
             let arrives =
                 to.iter().all(|node| shard.nodes.contains(node) || view.can_take(shard, *node));
@@ -146,8 +157,9 @@ impl Planner {
         steps.push(PlannerStep::Announce(assigned));
     }
 
-    /// Transfers shard leadership to the preferred leaders, to spread the load. The transfer is delayed, because the
-    /// target may have just restarted or be about to stop.
+    /// Transfers shard leaderships to their preferred leaders in order to spread the load. A new
+    /// leader waits before doing this, because the preferred leader may have just restarted or may
+    /// be about to stop.
     pub(super) fn balance_leaders(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let now = view.now;
         let me = view.host.own.me;
@@ -161,9 +173,11 @@ impl Planner {
             let fit = leader != me && view.host.net.links.hears(now, leader);
             let fit =
                 fit && !view.host.disk.is_full(leader) && !view.host.disk.stall.has(me, leader);
-            // A non-voter cannot lead, and must not block the transfer of other shards.
+            // A non-voter cannot become the leader, and trying would delay the transfers of other
+            // shards.
             let fit = fit && replica.log.members().votes(leader);
-            // The copies of a new member fill its links, and requests to it would wait behind them.
+            // A new member's links are saturated while it copies data, so requests to it would be
+            // slow.
             let fit = fit && !view.members.is_arriving(leader);
             (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
         };
@@ -174,7 +188,7 @@ impl Planner {
         }
     }
 
-    /// Reports the shards led by this node whose moves are complete.
+    /// Reports completed moves to the metadata group, for the shards that this node leads.
     pub(super) fn announce_settled(
         &mut self,
         view: &PlannerView<'_>,
@@ -182,15 +196,17 @@ impl Planner {
     ) {
         let Placement { reported, next_report, .. } = &mut self.placement;
         if *next_report <= view.now {
-            // Repeat the reports: a change of the metadata leader may lose a proposal unnoticed.
+            // Resend the reports, because a proposal can be silently lost when the metadata leader
+            // changes.
             reported.clear();
         }
         if reported.is_empty() {
             *next_report = view.now + view.host.election_timeout() * 2;
         }
         let there = |shard: &&Shard| {
-            // A departing leader must not report: its replica is removed once the report is applied, and the
-            // remaining members may not know yet that they form a quorum without it.
+            // A departing leader must not send the report. Its replica is deleted once the report
+            // is applied, and the remaining members may not know yet that they form a quorum
+            // without it.
             let stays = |it: &&Replica| it.log.leads() && it.log.members().votes(view.host.own.me);
             let replica = view.host.groups.get(shard.group);
             let replica = base::mutant!(
@@ -210,8 +226,8 @@ impl Planner {
         }
     }
 
-    /// Confirms that this node has removed its replicas of deleted keyspaces. The names can be reused once enough
-    /// nodes have confirmed.
+    /// Confirms that this node has removed its replicas of deleted keyspaces. A keyspace name can
+    /// be reused once enough nodes have confirmed.
     pub(super) fn confirm_deletion(
         &mut self,
         view: &PlannerView<'_>,
@@ -231,8 +247,9 @@ impl Planner {
     }
 }
 
-/// The planned changes, with another placement for each shard that needs a repair which the plan does not give. Sets
-/// `is_waiting` if a member that cannot take a replica now may complete a repair later.
+/// Returns the planned changes, plus a fallback placement for each shard that needs a repair the
+/// plan does not provide. Sets `is_waiting` if a member that cannot take a replica now may be able
+/// to later.
 fn with_substitutes(
     view: &PlannerView<'_>,
     planned: Vec<(GroupId, Placed)>,
@@ -244,7 +261,7 @@ fn with_substitutes(
     let has_late_member = view.members.all().any(is_late);
     for keyspace in view.keyspaces.all() {
         for shard in &keyspace.shards {
-            // The number of replicas may have changed while the plan was computed.
+            // The replication factor may have changed while the plan was being computed.
             if changes.get(&shard.group).is_some_and(|it| it.replicas.len() != keyspace.replicas) {
                 changes.remove(&shard.group);
             }
@@ -267,7 +284,8 @@ fn with_substitutes(
     changes
 }
 
-/// The nodes that may hold shards. Those that are drained or whose presence `counts` rejects are to hold none.
+/// Returns the nodes that can hold shards. Nodes that are drained, or whose presence `counts`
+/// rejects, are marked to be emptied of shards.
 pub(super) fn holders(members: &Membership, counts: impl Fn(Presence) -> bool) -> Vec<Node> {
     let able = || members.all().filter(|member| member.may_hold());
     let node = |(member, domain): (&Member, u32)| {
@@ -277,7 +295,7 @@ pub(super) fn holders(members: &Membership, counts: impl Fn(Presence) -> bool) -
     able().zip(domains(able().map(|member| member.site.zone.as_str()))).map(node).collect()
 }
 
-/// Why a shard is to be held by these nodes.
+/// Returns the reason for moving a shard to the given nodes.
 fn reason(view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
     let leaving = || shard.nodes.iter().copied().filter(|node| !nodes.contains(node));
     let is_dead = |node: &NodeId| view.has_presence(*node, Presence::Dead);
@@ -301,13 +319,14 @@ fn reason(view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
     }
 }
 
-/// Whether a shard is moving and all its target nodes are available. Otherwise a move needs a new plan.
+/// Returns true if a shard is moving and all of its target nodes are available. A move that cannot
+/// finish needs a new plan.
 fn move_can_finish(shard: &Shard, nodes: &[Node]) -> bool {
     let stays = |id: &NodeId| nodes.iter().any(|node| node.id == *id && node.stays);
     shard.moving && shard.nodes.iter().all(stays)
 }
 
-/// All shards, grouped by replication factor.
+/// Returns all shards, grouped by replication factor.
 fn by_replicas(keyspaces: &Keyspaces) -> Vec<(usize, Vec<(GroupId, Placed)>)> {
     let mut all: BTreeMap<usize, Vec<(GroupId, Placed)>> = BTreeMap::new();
     for keyspace in keyspaces.all() {

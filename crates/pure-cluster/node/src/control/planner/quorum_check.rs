@@ -1,7 +1,10 @@
-//! Refuses to give up a live voter unless a quorum of the others answers after the request has come.
+//! Rejects the removal of a live voter unless a quorum of the remaining voters responds after the
+//! request arrives.
 //!
-//! A voter that has just begun to hang counts as live for a while. The groups would not drop the other one
-//! meanwhile ([`crate::control::membership`]), but its departure could not be called off once it is recorded.
+//! A voter that has just hung still appears to be live for a while, so earlier heartbeats are not
+//! enough. The groups perform the same check before they drop a voter
+//! ([`crate::control::membership`]). By then, however, the departure has been recorded in the
+//! metadata and can no longer be cancelled.
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{Member, MemberError, Response, Unavailable};
@@ -12,19 +15,19 @@ use metadata::state::change::Change;
 use placement::risk::Risk;
 use placement::tolerance::VoterSet;
 
-/// An admitted request for a change that may take votes away.
+/// An admitted request for a change that may remove voters.
 #[derive(Debug)]
 pub(crate) struct QuorumCheck {
     pub(crate) id: RequestId,
     pub(crate) change: Change,
-    /// When the request came.
+    /// When the request arrived.
     pub(crate) began: Time,
-    /// The deadline for responding to it.
+    /// The deadline for responding to the request.
     pub(crate) until: Time,
 }
 
 impl Planner {
-    /// Passes a change on, refuses it, or waits for heartbeats.
+    /// Lets a change proceed, rejects it, or queues it to wait for more heartbeats.
     pub(crate) fn check_quorum(
         &mut self,
         view: &PlannerView<'_>,
@@ -59,7 +62,8 @@ impl Planner {
 }
 
 impl QuorumCheck {
-    /// The response if no further member is heard.
+    /// Returns the rejection to send if no more heartbeats arrive, or `None` if the check has
+    /// passed.
     fn refusal(&self, view: &PlannerView<'_>) -> Option<Response> {
         let PlannerView { host, metadata, members, now, .. } = *view;
         let is_heard = |id| id == host.own.me || host.net.links.heard(id) > Some(self.began);
@@ -70,7 +74,8 @@ impl QuorumCheck {
         if let Change::Remove { node, .. } = self.change {
             let others = members.with_role(Role::Voter).map(|it| it.id).filter(|id| *id != node);
             let others = VoterSet::majority(others);
-            // The metadata has a better reason to keep the last voter.
+            // If this is the last voter, let the metadata group reject the removal with a more
+            // specific error.
             let is_needed = !others.voters.is_empty() && !others.has_quorum(is_heard);
             return (is_live_voter(node) && is_needed)
                 .then(|| Response::Error(Unavailable::AtRisk.into()));

@@ -1,17 +1,19 @@
-//! Removes members. A live member is drained first. A dead member is removed at once, and its shards are
-//! re-replicated from the remaining replicas.
+//! Removes members from the cluster.
 //!
-//! A member that left with its replicas would cost its shards their fault tolerance, or their majority. So the removal
-//! of a dead member is refused if a shard has no majority without it, and that of a live one if too few members remain
-//! to hold its shards.
+//! Removing a member along with its replicas would reduce the fault tolerance of its shards, or
+//! even cost them their majority. A live member is therefore drained first. A dead member cannot be
+//! drained, so it is removed immediately, and its shards are re-replicated from the remaining
+//! replicas.
 //!
 //! ```text
-//!   holds shards --drain--> others hold them --> leaves
-//!        |
-//!        +--dead, and each shard has a majority without it--> leaves at once
+//!   live member --> drain --> its shards have moved --> remove
+//!   dead member --> every shard has a majority without it --> remove
 //! ```
 //!
-//! Progress is stored in the metadata, so a retry at any node resumes the removal.
+//! Removing a live member fails if too few members would remain to hold its shards. Removing a dead
+//! member fails if any shard has no majority without it.
+//!
+//! Progress is stored in the metadata, so retrying the request on any node resumes the removal.
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{MemberError, Note, Response};
@@ -21,24 +23,26 @@ use metadata::member::{ListingState, Member, Role};
 use metadata::state::change::Change;
 use placement::risk::Risk;
 
-/// Election timeouts of silence after which a member counts as dead. A restart takes less.
+/// The number of election timeouts after which an unresponsive member is treated as dead for
+/// removal. This is longer than a restart takes.
 const DEAD_AFTER: u32 = 2;
 
-/// A member that is to leave, and the request that waits for that.
+/// A member removal in progress, and the request that is waiting for it.
 #[derive(Debug)]
 pub(super) struct Removal {
     pub(super) id: RequestId,
     node: NodeId,
     /// The deadline for responding to the request.
     until: Time,
-    /// The metadata has marked the member as drained.
+    /// Whether the metadata has marked the member as drained.
     drained: bool,
-    /// When to propose the drain again, in case a leader change lost it.
+    /// When to propose the drain again, in case it was lost in a leader change.
     retry_after: Time,
 }
 
 enum RemovalStep {
-    /// Wait until the shards have moved if the member is drained, else until its liveness and that of the other holders is known.
+    /// If the member is drained, waits for its shards to move. Otherwise waits until it is clear
+    /// whether the member and the other replicas of its shards are alive.
     Wait {
         drained: bool,
     },
@@ -74,8 +78,9 @@ impl Planner {
         }
     }
 
-    /// On the metadata leader, takes the next step for each member that a change of the list of servers has asked to vacate.
-    /// [`Planner::assign_votes`] and [`Planner::balance`] take its vote and its shards.
+    /// On the metadata leader, advances the departure of members that a server list change has
+    /// removed or demoted. Their votes and shards are moved by [`Planner::assign_votes`] and
+    /// [`Planner::balance`].
     pub(super) fn vacate_members(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return };
         let mut vacating = view.members.all().filter(|it| it.is_vacating()).peekable();
@@ -113,7 +118,7 @@ impl Planner {
         if !view.host.requests.has(id) {
             return;
         }
-        // The answer depends on who is alive: the member, and the other holders of its shards.
+        // The outcome depends on whether the member and the other replicas of its shards are alive.
         steps.push(PlannerStep::Monitor(view.host.net.peers.ids().collect()));
         match next(view, &removal) {
             RemovalStep::End(why) => {
@@ -140,11 +145,12 @@ impl Planner {
 
 fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     let Removal { node, until, drained, .. } = *removal;
-    // The local metadata may be stale, so the metadata leader decides.
+    // The local metadata may be stale, so let the metadata leader decide.
     if !view.members.has(node) || !view.keyspaces.has_holder(node) {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
-    // The last heartbeat of a process that has just died is still valid, but its connections are closed.
+    // Use `reaches`, because a process that has just died still has a valid heartbeat but its
+    // connections are closed.
     let heard = view.host.net.reaches(view.now, node);
     let has_stopped_copying = is_dead(view, node) && is_only_copying(view, node);
     if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node) && !has_stopped_copying, true) {
@@ -153,7 +159,8 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         } else if !view.metadata.risks_of_losing(node, |it| !is_dead(view, it)).is_empty() {
             RemovalStep::End(MemberError::NoMajority)
         } else if view.now < until {
-            // Another holder is late, which is too little evidence for either answer.
+            // Another replica's heartbeats are late, but it is too early to tell whether it is
+            // dead.
             RemovalStep::Wait { drained }
         } else {
             RemovalStep::End(MemberError::HoldsShards)
@@ -168,8 +175,9 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     }
 }
 
-/// Whether the member is needed only if it votes in shards that it was still copying, and those have leaders without
-/// it. The metadata cannot know that it does not vote, but a drain lets their groups drop it.
+/// Returns true if the only shards that may depend on the member are ones that it was still
+/// copying, and those shards have a leader without it. The metadata cannot tell whether the member
+/// votes in them yet, but a drain lets each group drop it safely.
 fn is_only_copying(view: &PlannerView<'_>, node: NodeId) -> bool {
     let risks = view.metadata.risks_of_losing(node, |it| !is_dead(view, it));
     let is_refuted = |risk: &Risk| match *risk {
@@ -183,7 +191,7 @@ fn is_only_copying(view: &PlannerView<'_>, node: NodeId) -> bool {
     !risks.is_empty() && risks.iter().all(is_refuted)
 }
 
-/// Whether the metadata would accept the drain that precedes a removal.
+/// Returns true if the metadata group would accept the drain that precedes a removal.
 fn would_drain(view: &PlannerView<'_>, node: NodeId) -> bool {
     view.metadata.after(Change::Leave(node)).members().is_drained(node)
 }

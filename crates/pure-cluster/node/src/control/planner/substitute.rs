@@ -1,7 +1,9 @@
-//! Repairs the placement of one shard where the plan for all shards cannot be followed: there is none because too few
-//! members are left, or it would move the shard off a member that is offline, or onto one that cannot take it.
+//! Repairs the placement of individual shards when the cluster-wide plan cannot be used.
 //!
-//! It changes only what needs repair, so the load may be uneven until a plan can be followed again.
+//! That happens if too few members are left to compute a plan, if the plan would move a shard off a
+//! member that is offline for maintenance, or if it would move a shard to a member that cannot take
+//! it. Only the replicas that need repair are moved, so the load may be uneven until a cluster-wide
+//! plan can be used again.
 
 use super::PlannerView;
 use alloc::collections::BTreeMap;
@@ -11,10 +13,10 @@ use metadata::keyspace::Shard;
 use metadata::member::{Member, Presence};
 use placement::place::Placed;
 
-/// Chooses substitutes for the holders that shards have lost.
+/// Chooses replacement nodes for the replicas that shards have lost.
 pub(super) struct Substitutes<'a> {
     view: &'a PlannerView<'a>,
-    /// How many shards each node has, with those that it was chosen for.
+    /// The number of shards on each node, including the ones assigned by this pass.
     load: BTreeMap<NodeId, u64>,
 }
 
@@ -27,12 +29,14 @@ impl<'a> Substitutes<'a> {
         Self { view, load }
     }
 
-    /// Whether the shard has a holder that is dead, drained or without room for it, or not as many as it should.
+    /// Returns true if the shard has the wrong number of replicas, or has a replica on a node that
+    /// is dead, drained or out of space.
     pub(super) fn is_needed(&self, shard: &Shard, replicas: usize) -> bool {
         shard.nodes.len() != replicas || !shard.nodes.iter().all(|node| self.may_stay(shard, *node))
     }
 
-    /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that can take one.
+    /// Returns true if a planned placement keeps the replicas on offline members, and only adds
+    /// nodes that can take a replica.
     pub(super) fn can_follow(&self, shard: &Shard, planned: &Placed) -> bool {
         let is_offline =
             |node: NodeId| self.view.has_presence(node, Presence::Offline) && self.may_keep(node);
@@ -43,7 +47,7 @@ impl<'a> Substitutes<'a> {
             && arriving.all(|node| self.view.can_take(shard, *node))
     }
 
-    /// The shard's placement with as many substitutes as there are.
+    /// Returns a placement for the shard that replaces as many lost replicas as possible.
     pub(super) fn place(&mut self, shard: &Shard, replicas: usize) -> Placed {
         let (mut nodes, mut lost): (Vec<NodeId>, Vec<NodeId>) =
             shard.nodes.iter().partition(|node| self.may_stay(shard, **node));
@@ -58,12 +62,13 @@ impl<'a> Substitutes<'a> {
             *self.load.entry(substitute).or_default() += 1;
             nodes.push(substitute);
         }
-        // A move to a dead node would never end. It is given up if it only adds replicas: otherwise it would cost one.
+        // A move to a dead node would never finish. Cancel it if it only adds replicas; otherwise
+        // cancelling would lose a replica.
         let is_complete = |node: &NodeId| shard.is_complete_on(*node);
         if shard.holders.iter().all(|holder| shard.nodes.contains(&holder.node)) {
             lost.retain(|node| is_complete(node) || !self.view.has_presence(*node, Presence::Dead));
         }
-        // A holder without a substitute stays. A drained one is of more use than a dead one.
+        // Keep the nodes that could not be replaced, preferring drained nodes over dead ones.
         lost.sort_by_key(|node| self.view.has_presence(*node, Presence::Dead));
         lost.truncate(replicas.saturating_sub(nodes.len()));
         let leader = nodes.iter().find(|node| **node == shard.leader).or(nodes.first()).copied();
@@ -81,7 +86,8 @@ impl<'a> Substitutes<'a> {
             && !self.view.members.is_drained(node)
     }
 
-    /// The member in the zone with the fewest of these nodes, and there the one with the least load for its weight.
+    /// Returns the best replacement node. Prefers the zone with the fewest of `nodes`, and then the
+    /// lowest load relative to weight.
     fn best_substitute(&self, shard: &Shard, nodes: &[NodeId]) -> Option<NodeId> {
         let is_able = |it: &&Member| {
             it.may_hold()
@@ -99,7 +105,8 @@ impl<'a> Substitutes<'a> {
         members.max_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
     }
 
-    /// How many of the nodes are in the member's zone, and its load for its weight.
+    /// Returns the number of `nodes` in the member's zone, and the member's load relative to its
+    /// weight.
     fn crowding(&self, member: &Member, nodes: &[NodeId]) -> (usize, u64) {
         let zone = &member.site.zone;
         let others = nodes.iter().filter_map(|node| self.view.members.get(*node));

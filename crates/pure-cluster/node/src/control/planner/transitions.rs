@@ -1,11 +1,11 @@
-//! Ends the transition of a member when every affected group has committed its change.
+//! Ends a member's *transition* once every affected group has committed the membership change.
 //!
-//! Clients see a member as it was until its transition ends, and a script then goes on to stop the next machine. So a
-//! transition also lasts while a running new member is owed a vote or a replica, and while a removed one still holds a
-//! shard.
+//! Clients see a member's old state until its transition ends, and scripts wait for that before
+//! they stop the next machine. A transition therefore also continues while a running new member has
+//! yet to receive a vote or a replica, and while a removed member still holds a shard.
 //!
-//! The metadata leader votes in `default` too, so it sees both groups for itself. Shards report their moves to the
-//! metadata ([`super::placement`]).
+//! The metadata leader also votes in the `default` group, so it can observe both groups directly.
+//! Shards report their completed moves to the metadata group ([`super::placement`]).
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::is_settled;
@@ -31,7 +31,8 @@ impl Planner {
         }
     }
 
-    /// Whether the planner has yet to give the node a vote or a replica, or to take a replica from a removed one.
+    /// Returns true if the planner still has to give the node a vote or a replica, or move a
+    /// replica off a removed node.
     fn has_more_steps(&self, view: &PlannerView<'_>, node: NodeId) -> bool {
         let is_repairing = || !self.liveness.is_paused() && is_restoring_replicas(view);
         let Some(member) = view.members.get(node) else {
@@ -43,22 +44,25 @@ impl Planner {
         if !member.has_started() || view.members.incarnation(node).is_none() {
             return true;
         }
-        // `is_silent` may have been set before the member started.
+        // `is_silent` alone is not enough, because it may have been set before the member started.
         if member.is_silent && !view.is_heard_anywhere(node) {
-            // A member that is down gets nothing more for now. If it votes already, clients must learn that.
+            // A member that is down will not be given anything more for now. If it already votes,
+            // clients need to see that.
             return view.members.is_newcomer(node);
         }
         view.members.awaits_vote(node)
             || view.members.is_newcomer(node) && self.has_missing_voter(view)
             || view.metadata.is_getting_replicas(node)
-            // During an outage nothing is assigned, and only further members may end it.
+            // Nothing is assigned during an outage, and adding more members may be the only way to
+            // end it.
             || !self.liveness.is_paused() && awaits_replicas(view.host, node)
             || member.role == Role::Voter && is_repairing()
     }
 }
 
-/// Whether established members are making up for the replicas of a dead one. Until they have, a shard survives fewer
-/// failures than the list of members suggests. A shard without a majority would hold up the transition for ever.
+/// Returns true if existing members are re-replicating the shards of a dead member. Until they
+/// finish, those shards tolerate fewer failures than the member list suggests. Returns false if any
+/// shard has lost its majority, because the transition would otherwise never end.
 fn is_restoring_replicas(view: &PlannerView<'_>) -> bool {
     let is_up = |node| view.members.get(node).is_some_and(Member::is_up);
     let mut established =
@@ -67,13 +71,15 @@ fn is_restoring_replicas(view: &PlannerView<'_>) -> bool {
         && established.any(|it| view.host.has_room(it.id) && awaits_replicas(view.host, it.id))
 }
 
-/// Whether the metadata group and `default` have committed that the node votes, or that it does not, as the metadata
-/// intends. No removed member may be left among their voters: the node may be its successor.
+/// Returns true if both the metadata group and the `default` group have committed the node's
+/// intended voting status. They must also have dropped all removed voters, because the node may be
+/// replacing one of them.
 fn has_intended_vote(view: &PlannerView<'_>, node: NodeId) -> bool {
     let has_followed = |group| {
         let Some(replica) = view.host.groups.get(group) else { return false };
         let members = replica.log.members();
-        // Until `default` has logged the newest intention, its leader may still act on an older one.
+        // Until the `default` group has logged the latest role change, its leader may still act on
+        // an older one.
         let is_current =
             group == GroupId::METADATA || members.by() >= view.members.roles_changed().0;
         is_current

@@ -1,13 +1,22 @@
-//! Chooses the voters of the metadata group and of `default`, and moves one vote at a time.
+//! Chooses the voters of the metadata group and the `default` group.
 //!
-//! At most seven members vote in these groups. If votes stayed with dead members or gathered in one zone, the groups
-//! could lose their quorum while healthy standbys are running. A standby gets a vote only if it answers and has a
-//! working disk with space.
+//! At most seven members vote in these groups. If votes stayed with dead members or became
+//! concentrated in one zone, the groups could lose their quorum even though healthy standbys are
+//! available. A standby is given a vote only if it is reachable and has a working disk with free
+//! space.
 //!
-//! The planner takes the first step that applies: it takes the vote of a dead voter, gives away a free vote, takes the
-//! vote of a member that vacates, or that of one whose disk stays full. Only while all voters answer does it take a
-//! surplus vote, move that of a drained voter, or even out the zones. The next vote moves when both groups have
-//! followed ([`crate::control::membership`]), unless its own voter is what holds them up.
+//! The planner applies the first rule that matches:
+//!
+//! 1. Replace a dead voter.
+//! 2. Promote a standby if there are fewer voters than the limit.
+//! 3. Take the vote from a member that a server list change has removed or demoted.
+//! 4. Replace a voter whose disk has been full for a while.
+//! 5. Only if all voters are reachable: demote a surplus voter, replace a drained voter, or spread
+//!    the voters more evenly across zones.
+//!
+//! Only one vote moves at a time. The next change waits until both groups have committed the
+//! previous one ([`crate::control::membership`]), unless the voter to be replaced is the one
+//! holding them up.
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{Member, Note, Reason, RepairStep};
@@ -20,10 +29,11 @@ use consensus::members;
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
 
-/// The voter that loses a vote, the standby that gets it, and the reason.
+/// The member that loses a vote, the standby that gains it, and the reason.
 type VoteMove = (Option<NodeId>, Option<NodeId>, Reason);
 
-/// After so many election timeouts with a full disk, a voter hands its vote to a standby that has the room.
+/// The number of election timeouts after which a voter with a full disk is replaced by a standby
+/// that has enough space.
 const FULL_ELECTIONS: u32 = 10;
 
 impl Planner {
@@ -60,16 +70,17 @@ impl Planner {
     }
 }
 
-/// The facts from which the next move of a vote follows.
+/// The inputs for choosing the next voter change.
 struct VoterSelection<'a> {
     view: &'a PlannerView<'a>,
     log: &'a ReplicatedLog,
     voters: Vec<&'a Member>,
-    /// A voter whose disk stays full, or too small for the copy that it needs.
+    /// A voter whose disk has been full for a while, or is too small for a copy that it needs.
     full: Option<&'a Member>,
-    /// Newcomers are kept for the place of a voter that does not answer.
+    /// Whether a voter is unresponsive. If so, newcomers are reserved as its replacement.
     has_missing_voter: bool,
-    /// A dead voter needs no successor.
+    /// Whether there are more voters than needed, in which case a dead voter is removed without a
+    /// replacement.
     has_surplus: bool,
 }
 
@@ -92,9 +103,10 @@ impl VoterSelection<'_> {
             return Some((Some(dead.id), Some(to.id), Reason::Dead { node: dead.id }));
         }
         if !moving.is_empty() {
-            // A member that has stopped during its copy never gets its vote, so its removal cannot wait for that.
+            // A member that stopped while copying the data will never become a voter, so its
+            // removal must not wait for that.
             let is_moving = |it: &VoteMove| it.0.is_some_and(|from| moving.contains(&from));
-            // A member whose copy does not fit never gets its vote either.
+            // The same applies to a member that does not have enough space for the copy.
             let of_full = || self.of_full().filter(|it| may_act && is_moving(it));
             return self.of_vacating().filter(is_moving).or_else(of_full);
         }
@@ -108,7 +120,8 @@ impl VoterSelection<'_> {
         if let Some(next) = self.of_full().filter(|_| may_act) {
             return Some(next);
         }
-        // The remaining moves are not urgent, and wait until they cost no fault tolerance.
+        // The remaining changes are not urgent, so they wait until they would not reduce fault
+        // tolerance.
         if !may_act
             || voters.iter().any(|it| it.presence != Presence::Up || !view.is_reachable(it.id))
         {
@@ -133,7 +146,8 @@ impl VoterSelection<'_> {
         Some((Some(from.id), Some(to.id), why))
     }
 
-    /// Takes the vote of a member that vacates, first of one that does not answer. A standby gets it if there is one.
+    /// Takes the vote from a member that is leaving or being demoted, preferring unreachable
+    /// members. The vote goes to a standby if one is available.
     fn of_vacating(&self) -> Option<VoteMove> {
         let vacating = self.voters.iter().filter(|it| it.is_vacating());
         let from =
@@ -143,8 +157,9 @@ impl VoterSelection<'_> {
         is_safe.then_some((Some(from.id), to, Reason::Drained { node: from.id }))
     }
 
-    /// Takes the vote of a member with a full disk, which acknowledges no writes. The standby must have reported the room for
-    /// `default`, or it would only be full next.
+    /// Takes the vote from a member with a full disk, which cannot acknowledge writes. The standby
+    /// must have reported enough space for the `default` group, or its disk would simply fill up
+    /// too.
     fn of_full(&self) -> Option<VoteMove> {
         let from = self.full?;
         let host = self.view.host;
@@ -162,14 +177,16 @@ impl VoterSelection<'_> {
         self.successor_among(from, |_| true)
     }
 
-    /// The best standby for a vote: one that can use it at once, in the zone with the fewest voters.
+    /// Returns the best standby to receive a vote. It must be able to vote right away. Standbys in
+    /// zones with fewer voters are preferred.
     fn successor_among(
         &self,
         from: Option<&Member>,
         is_eligible: impl Fn(&Member) -> bool,
     ) -> Option<&Member> {
         let PlannerView { host, members, .. } = self.view;
-        // `from` may have died before the group gave it the vote, which its predecessor then still has.
+        // `from` may have died before the group promoted it, in which case its predecessor still
+        // has the vote.
         let is_leaving = |node: &NodeId| {
             from.is_some_and(|it| it.id == *node) || !members.has_role(*node, Role::Voter)
         };
@@ -195,14 +212,14 @@ impl VoterSelection<'_> {
         standbys.into_iter().find(is_fit)
     }
 
-    /// The voters in the zone of a member, except one.
+    /// Returns the number of voters in a member's zone, not counting `except`.
     fn in_zone_of(&self, member: &Member, except: Option<&Member>) -> usize {
         let zone = &member.site.zone;
         let others = self.voters.iter().filter(|it| except.is_none_or(|except| except.id != it.id));
         others.filter(|it| !zone.is_empty() && it.site.zone == *zone).count()
     }
 
-    /// Whether the metadata group would take this change now.
+    /// Returns true if the metadata group would currently accept this configuration change.
     fn is_possible(&self, change: members::Change) -> bool {
         let replica = self.view.host.groups.get(base::GroupId::METADATA);
         replica.is_some_and(|it| {

@@ -1,11 +1,24 @@
-//! Takes a rebuild through its steps. Each step is a set of calls, and the next one begins when all have succeeded.
+//! Drives a rebuild through its steps. Each step is a set of calls, and the next step starts when
+//! all of them have succeeded.
 //!
-//! A write to an old shard after its keys were copied would be lost, and an incomplete copy must not replace good data.
-//! So the coordinator seals the old shards, copies them, compares the fingerprints of both sides, and retires the old
-//! shards before the metadata switches. Writes pause meanwhile, so it cancels a rebuild that stalls before the switch.
+//! | step | purpose |
+//! |---|---|
+//! | `Prepare` | Check that every new shard can commit, before any writes are paused. |
+//! | `Seal` | Stop writes to the old shards. A write after its key was copied would be lost. |
+//! | `Survey` | Collect a report with a fingerprint from each old shard. |
+//! | `Copy` | Copy the data one page at a time. |
+//! | `Conclude` | Set the revision, auth fence and lock delay of the new shards. |
+//! | `Verify` | Compare fingerprints, so that an incomplete copy never replaces good data. |
+//! | `Retire` | Stop reads from the old shards, which are about to become stale. |
+//! | `Switch` | Point the keyspace at the new shards in the metadata. |
+//! | `Open` | Allow writes to the new shards. |
+//! | `Finish` | Mark the rebuild as complete. |
 //!
-//! Every call may be repeated. So the next leader of the metadata starts with the first step again, and copies from the
-//! progress that the metadata has.
+//! Because writes are paused, the coordinator cancels a rebuild that stalls before the switch.
+//!
+//! Every call is idempotent. If the metadata leader changes before the switch, the new coordinator
+//! simply starts again from the first step, and resumes the copy from the progress recorded in the
+//! metadata.
 
 use super::copy::{CopyCursor, OldShard};
 
@@ -26,26 +39,29 @@ use model::machine::rebuild::{Conclusion, RebuildAction, RebuildStep, ShardPhase
 use model::transfer::{Fingerprint, TransferCursor, TransferPage};
 use model::{BadRequest, RequestError, Unavailable};
 
-/// The most bytes of a page. A page is read and written in one turn each, which other keyspaces wait for.
+/// The maximum page size in bytes. Reading or writing a page takes a single turn, during which
+/// other keyspaces have to wait.
 const PAGE_BYTES_MAX: u64 = 256 << 10;
-/// The rebuild is cancelled after so many election timeouts without a successful call, so that writes go on.
+/// The number of election timeouts without a successful call after which the rebuild is cancelled,
+/// so that writes can resume.
 const STALLED_TIMEOUTS: u32 = 60;
-/// The shorter limit while calls fail for lack of space, which a checkpoint may free, or for an unreadable value.
+/// A shorter limit that applies while calls fail because of an unreadable value or a lack of space.
+/// It leaves time for a checkpoint to free some space.
 const FULL_TIMEOUTS: u32 = 10;
 
-/// What the calls of a coordinator do.
+/// The steps of a rebuild, in order. See the module documentation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum CoordinatorStep {
-    /// No call has been made yet.
+    /// No calls have been made yet.
     Start,
-    /// The calls check that every new shard commits, before any write is paused.
+    /// Checks that every new shard can commit, before any writes are paused.
     Prepare,
     Seal,
-    /// The calls get the reports of the old shards.
+    /// Collects the reports of the old shards.
     Survey,
     Copy,
     Conclude,
-    /// The calls get the reports of the new shards.
+    /// Collects the reports of the new shards, for comparison with the old ones.
     Verify,
     Retire,
     Switch,
@@ -56,30 +72,32 @@ enum CoordinatorStep {
 
 #[derive(Debug)]
 struct CoordinatorCall {
-    /// `None` for a request about the cluster.
+    /// The target shard, or `None` for a request about the cluster.
     shard: Option<GroupId>,
     request: Request,
 }
 
-/// Runs one rebuild at the leader of the metadata.
+/// Runs one rebuild on the metadata leader.
 #[derive(Debug)]
 pub(super) struct Coordinator {
     rebuild: Rebuild,
     old: Vec<OldShard>,
     new: Vec<GroupId>,
-    /// The switch is proposed only when all calls of `Retire` have succeeded (I246).
+    /// The current step. The switch is proposed only after all `Retire` calls have succeeded
+    /// (I246).
     step: CoordinatorStep,
     unsent: Vec<CoordinatorCall>,
-    /// By their numbers, which are never reused: a late response must not count for another call (I246).
+    /// The calls in flight, by call number. Numbers are never reused, so a late response cannot be
+    /// mistaken for the response to another call (I246).
     sent: BTreeMap<u64, CoordinatorCall>,
-    /// These are sent again at the next tick.
+    /// Failed calls, which are retried on the next tick.
     failed: Vec<CoordinatorCall>,
     reports: BTreeMap<GroupId, ShardReport>,
     copy: CopyCursor,
-    /// When a call last succeeded, and when the progress was last recorded.
+    /// When a call last succeeded, and when progress was last recorded in the metadata.
     advanced_at: Time,
     recorded_at: Time,
-    /// Why calls have failed since then.
+    /// The reason that calls have been failing since the last success.
     obstacle: CancelReason,
 }
 
@@ -107,14 +125,15 @@ impl Coordinator {
         }
     }
 
-    /// Whether it can go on with this rebuild. A former leader's switch may have overtaken it.
+    /// Returns true if this coordinator can continue with `rebuild`. It cannot if a switch proposed
+    /// by an earlier leader has committed in the meantime.
     pub(super) fn can_continue(&self, rebuild: &Rebuild) -> bool {
         let is_overtaken =
             self.step < CoordinatorStep::Switch || self.step == CoordinatorStep::Cancel;
         rebuild.id == self.rebuild.id && !(rebuild.stage == RebuildStage::Switched && is_overtaken)
     }
 
-    /// Repeats the failed calls, or gives up.
+    /// Retries failed calls, or cancels the rebuild if it has stalled.
     pub(super) fn tick(&mut self, host: &ReplicaHost, now: Time) {
         let timeouts =
             if self.obstacle == CancelReason::Stalled { STALLED_TIMEOUTS } else { FULL_TIMEOUTS };
@@ -174,7 +193,8 @@ impl Coordinator {
         self.advance(host, now);
     }
 
-    /// Cancels the rebuild, unless the switch may be in the log already. The switch is then repeated until it succeeds.
+    /// Cancels the rebuild, unless the switch may already be in the log. In that case the switch is
+    /// retried until it succeeds.
     fn cancel(&mut self, reason: CancelReason) {
         if self.step < CoordinatorStep::Switch {
             self.step = CoordinatorStep::Cancel;
@@ -185,7 +205,7 @@ impl Coordinator {
         }
     }
 
-    /// Begins the next step that has calls, if this one has none left.
+    /// If the current step is complete, advances to the next step that has calls to make.
     fn advance(&mut self, host: &ReplicaHost, now: Time) {
         use CoordinatorStep::{
             Cancel, Conclude, Copy, Finish, Open, Prepare, Retire, Seal, Start, Survey, Switch,
@@ -204,7 +224,8 @@ impl Coordinator {
                 Seal => {
                     let answering = self.old.iter().filter(|it| it.answers());
                     self.unsent.extend(answering.map(|it| export(it.group, it.survivor, None, 0)));
-                    // The sessions of a backup may still have their clients.
+                    // Also survey uploaded data, because sessions in a backup may still have live
+                    // clients.
                     let uploaded = self.new.iter().filter(|_| self.rebuild.plan.upload.is_some());
                     self.unsent.extend(uploaded.map(|it| export(*it, None, None, 0)));
                     Survey
@@ -229,7 +250,8 @@ impl Coordinator {
                 }
                 Verify => {
                     self.step_old(&RebuildAction::Enter(ShardPhase::Retired));
-                    // A survivor does not answer if its shard has a leader again.
+                    // Query the survivors again. The query fails if a lost shard has regained a
+                    // leader.
                     let survivors = self.old.iter().filter(|it| it.survivor.is_some());
                     self.unsent.extend(survivors.map(|it| export(it.group, it.survivor, None, 0)));
                     Retire
@@ -253,7 +275,8 @@ impl Coordinator {
         }
     }
 
-    /// Writes the page that was read, and reads the next one. Returns whether there was either.
+    /// Writes the page that was just read, and starts reading the next one. Returns false if there
+    /// is nothing left to do.
     fn copy_next(&mut self, host: &ReplicaHost, now: Time) -> bool {
         self.copy.set_total(self.copied().items);
         if let Some((page, progress)) = self.copy.take_page() {
@@ -267,7 +290,7 @@ impl Coordinator {
                 self.update(RebuildUpdate::Progress(progress));
             }
         }
-        // Where checkpoints are small, as in the simulator, pages are too.
+        // Scale the page size down along with the checkpoint size, which is small in the simulator.
         let bytes_max = PAGE_BYTES_MAX.min(host.factory.limits.checkpoint_bytes / 8);
         let next = self.copy.next_read(&self.old);
         self.unsent.extend(
@@ -276,7 +299,7 @@ impl Coordinator {
         !self.unsent.is_empty()
     }
 
-    /// The fingerprint of the old shards that are copied.
+    /// Returns the combined fingerprint of the old shards that are being copied.
     fn copied(&self) -> Fingerprint {
         self.fingerprint(self.old.iter().filter(|it| it.is_copied).map(|it| it.group))
     }
@@ -293,7 +316,8 @@ impl Coordinator {
         let highest =
             |field: fn(&ShardReport) -> u64| self.reports.values().map(field).max().unwrap_or(0);
         let ends_sessions = plan.may_lose_writes();
-        // A watch may go on at the next revision if nothing was lost. Otherwise it must find that revision compacted.
+        // If nothing was lost, a watch can resume at the next revision. Otherwise skip a revision,
+        // so that the watch gets a compaction error.
         let rise = 1 + u64::from(ends_sessions);
         let earlier = if plan.margin > 0 { self.rebuild.highest_revision } else { 0 };
         let revision = highest(|it| it.revision.0)

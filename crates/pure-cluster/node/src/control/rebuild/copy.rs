@@ -1,7 +1,9 @@
-//! Keeps the position of a copy: one page is read while the one before it is written.
+//! Tracks the position of a rebuild's copy. The copy is pipelined: one page is read while the
+//! previous one is written.
 //!
-//! The coordinator may lose its leadership during a long copy. The progress that it records is the start of the page
-//! that is being written, so its successor may repeat pages but skips none.
+//! The coordinator's node may lose leadership during a long copy. The recorded progress always
+//! points to the start of the page being written, so the next coordinator may repeat some pages but
+//! never skips one.
 
 use alloc::collections::BTreeMap;
 use base::limits::SEQUENCES_MAX;
@@ -10,15 +12,15 @@ use metadata::rebuild::{CopyProgress, Rebuild, RebuildKind};
 use model::transfer::{ItemHome, TransferCursor, TransferPage};
 use model::{ClientId, WriteNumber};
 
-/// An old shard.
+/// A shard of the keyspace that is being replaced.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OldShard {
     pub(super) group: GroupId,
-    /// It has no quorum, and cannot be sealed.
+    /// Whether the shard has lost its quorum, and therefore cannot be sealed.
     pub(super) is_lost: bool,
-    /// The node whose replica stands for it then.
+    /// For a lost shard, the node whose surviving replica is used instead.
     pub(super) survivor: Option<NodeId>,
-    /// Whether its data goes to the new shards.
+    /// Whether the shard's data is copied to the new shards.
     pub(super) is_copied: bool,
 }
 
@@ -36,7 +38,7 @@ impl OldShard {
         }
     }
 
-    /// Whether some replica can report on it.
+    /// Returns true if some replica can provide a report for this shard.
     pub(super) const fn answers(&self) -> bool {
         !self.is_lost || self.survivor.is_some()
     }
@@ -45,11 +47,12 @@ impl OldShard {
 /// The position of a copy.
 #[derive(Debug)]
 pub(super) struct CopyCursor {
-    /// Where the next page is read.
+    /// The position of the next page to read.
     next: CopyProgress,
-    /// The page that was read last, and where it began.
+    /// The most recently read page and its start position, until it is written.
     unwritten: Option<(TransferPage, CopyProgress)>,
-    /// The last numbers of the clients that the new shards have. It is unknown if an earlier leader has begun the copy.
+    /// The latest sequence number that has been sent to the new shards for each client. `None` if
+    /// the copy was started by an earlier leader, so that this is unknown.
     clients: Option<BTreeMap<ClientId, u64>>,
 }
 
@@ -63,7 +66,7 @@ impl CopyCursor {
         self.next.total = items;
     }
 
-    /// The shard and position of the next page; `None` after the last.
+    /// Returns the shard and position of the next page, or `None` when the copy is complete.
     pub(super) fn next_read(&mut self, old: &[OldShard]) -> Option<(OldShard, TransferCursor)> {
         let (shard, number) =
             old.iter().zip(0..).skip(self.next.shard as usize).find(|(it, _)| it.is_copied)?;
@@ -71,8 +74,10 @@ impl CopyCursor {
         Some((*shard, self.next.cursor.clone()))
     }
 
-    /// `knows_newest` is whether the newest number of every client is in some old shard. Otherwise an inherited one may be
-    /// older, and would let a retry take effect again.
+    /// Records a page that has been read. `knows_newest` is true if the old shards are known to
+    /// contain every client's latest sequence number. If not, sequence numbers inherited from an
+    /// earlier rebuild are dropped, because a stale one would let a retried write take effect
+    /// twice.
     pub(super) fn on_page(&mut self, mut page: TransferPage, knows_newest: bool) {
         let start = self.next.clone();
         page.items.retain(|it| match it.home {
@@ -89,8 +94,9 @@ impl CopyCursor {
         self.unwritten = Some((page, start));
     }
 
-    /// Whether the new shards would import this last write. Each goes to all of them, so sending the others too would make
-    /// the pause grow with the product of the old and the new shards.
+    /// Returns true if the new shards would import this record of a client's last write. Each
+    /// record is sent to every new shard, so without this filter the write pause would grow with
+    /// the number of old shards times the number of new ones.
     fn is_wanted(&mut self, number: WriteNumber) -> bool {
         let Some(clients) = &mut self.clients else { return true };
         let is_wanted = match clients.get(&number.client) {
@@ -103,7 +109,7 @@ impl CopyCursor {
         is_wanted
     }
 
-    /// The page to write, and the progress before it.
+    /// Returns the next page to write, and the progress up to the start of that page.
     pub(super) const fn take_page(&mut self) -> Option<(TransferPage, CopyProgress)> {
         self.unwritten.take()
     }
@@ -128,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn inherited_numbers_are_not_sent_if_a_newer_one_may_be_gone() {
+    fn inherited_sequence_numbers_are_dropped_if_they_may_be_stale() {
         for is_inherited in [false, true] {
             let mut cursor = CopyCursor::new(CopyProgress::default());
             cursor.on_page(page(0..1, 5, is_inherited), false);

@@ -1,11 +1,30 @@
-//! Rebuilds a keyspace into new groups (docs/decisions/0086-rebuilds.md).
+//! Rebuilds a keyspace by copying it into a new set of shards (docs/decisions/0086-rebuilds.md).
 //!
-//! Changing the number of shards, restoring a backup and recovering a shard without a quorum cannot be done by an entry
-//! in one existing log. All three fill new groups beside the old ones. The new shards open only after the metadata has
-//! switched to them, and sealed old ones only after it has cancelled the rebuild, so the two never both take writes.
+//! Three operations cannot be expressed as an entry in an existing log: changing the number of
+//! shards, restoring a backup, and recovering a shard that has lost its quorum. All three work the
+//! same way. New groups are filled alongside the old ones, and a single metadata entry then
+//! switches the keyspace over.
 //!
-//! The leader of the metadata runs the [`Coordinator`]. The leader of each shard opens it by itself, so no shard stays closed
-//! because a coordinator has died.
+//! ```text
+//!   old shards   open --> sealed ----------------> retired ---------> deleted
+//!                            | copy                   |
+//!                            v                        v
+//!   new shards   created --> filled --> verified    SWITCH --> open
+//! ```
+//!
+//! Writes are paused from the time the old shards are sealed until the new ones open. Before the
+//! switch, the rebuild can be cancelled, which reopens the old shards.
+//!
+//! The old and new shards never accept writes at the same time. New shards open only after the
+//! metadata has recorded the switch, and sealed shards reopen only after it has recorded a
+//! cancellation.
+//!
+//! The metadata leader runs the [`Coordinator`], which drives these steps. In addition, each
+//! shard's leader opens the shard on its own once the outcome is recorded, so a shard never stays
+//! closed because a coordinator died.
+//!
+//! A rebuild that may lose writes also ends all sessions. Their clients may still believe that they
+//! hold locks, so the new shards grant no locks until a *lock delay* has passed.
 
 mod coordinator;
 mod copy;
@@ -24,25 +43,28 @@ use metadata::rebuild::{Rebuild, RebuildStage};
 use metadata::state::Metadata;
 use model::machine::rebuild::{RebuildAction, RebuildState, ShardPhase};
 
-/// The log records what is left of a delay of locks after so many election timeouts. A restart repeats no more than that.
+/// The interval at which the remaining lock delay is written to the log, in election timeouts. This
+/// bounds how much of the delay is repeated after a restart.
 const LOCK_DELAY_LOG_TIMEOUTS: u32 = 10;
 
-/// What one node does for rebuilds.
+/// A node's state for keyspace rebuilds.
 #[derive(Default, Debug)]
 pub(crate) struct RebuildControl {
     coordinator: Option<Coordinator>,
     pub(crate) salvages: salvage::Salvages,
-    /// The number of the last call of any coordinator.
+    /// The most recent call number. It is shared by all coordinators on this node, so numbers are
+    /// never reused.
     last_call: u64,
-    /// When the delay of locks ends in each open replica that has one.
+    /// The time at which the lock delay ends, for each open replica that has one.
     lock_delay_ends: BTreeMap<GroupId, Time>,
-    /// No step for a local replica is repeated before this time.
+    /// The earliest time at which to retry a step for a local replica.
     next_steps_at: Time,
-    /// The rebuild and stage that operators were told of last.
+    /// The rebuild and stage that were last reported to operators.
     reported: Option<(Index, RebuildStage)>,
 }
 
 impl RebuildControl {
+    /// Starts, advances or stops the coordinator, and opens local shards whose rebuild has ended.
     /// Runs once per heartbeat interval.
     pub(crate) fn tick(
         &mut self,
@@ -77,7 +99,7 @@ impl RebuildControl {
         }
     }
 
-    /// A call of a coordinator has ended.
+    /// Handles the response to one of the coordinator's calls.
     pub(crate) fn on_response(
         &mut self,
         host: &ReplicaHost,
@@ -92,7 +114,8 @@ impl RebuildControl {
         }
     }
 
-    /// Opens the shards that this node leads once their rebuild has switched or was cancelled, and later allows their locks.
+    /// Opens the shards that this node leads once their rebuild has switched or been cancelled, and
+    /// later ends their lock delay.
     fn open_shards(
         &mut self,
         host: &ReplicaHost,
@@ -112,7 +135,8 @@ impl RebuildControl {
                 has_ended(metadata, group, rebuild)
                     .then_some(RebuildAction::Enter(ShardPhase::Open))
             } else if lock_delay_ms > 0 {
-                // The logged delay was true before this replica saw it, so no end that follows from it is too early.
+                // The delay was logged before this replica saw it, so an end time computed from it
+                // is never too early.
                 let logged = Duration::from_millis(lock_delay_ms);
                 let end = known_ends.get(&group).map_or(now + logged, |it| (now + logged).min(*it));
                 self.lock_delay_ends.insert(group, end);
@@ -132,7 +156,8 @@ impl RebuildControl {
     }
 }
 
-/// The step that is due in a shard whose log has a delay of `logged`, of which `left` remains.
+/// Returns the step that is due, if any, given the `logged` lock delay and the time that is
+/// actually `left`.
 fn lock_delay_step(host: &ReplicaHost, logged: Duration, left: Duration) -> Option<RebuildAction> {
     if left.is_zero() {
         return Some(RebuildAction::AllowLocks);
@@ -142,8 +167,8 @@ fn lock_delay_step(host: &ReplicaHost, logged: Duration, left: Duration) -> Opti
     is_due.then_some(RebuildAction::ShortenLockDelay(left_ms))
 }
 
-/// Whether a rebuild has ended, and has left this group in a keyspace: it is new and was switched to, or it is old and the
-/// rebuild was cancelled.
+/// Returns true if a rebuild has been decided and this group is part of the keyspace. That is the
+/// case for a new group after a switch, and for an old group after a cancellation.
 fn has_ended(metadata: &Metadata, group: GroupId, rebuild: Index) -> bool {
     let is_undecided = |it: &Rebuild| it.id == rebuild && it.can_be_cancelled();
     metadata.applied() >= rebuild

@@ -1,9 +1,9 @@
-//! Reads what this node has of a shard that has lost its quorum: the state after all entries of its log, which that quorum may
-//! have committed.
+//! Reads the data of a shard that has lost its quorum from this node's surviving replica.
 //!
-//! A follower learns of a commit later than the client may, so its applied state alone could lack acknowledged writes.
-//! The remaining entries may also be uncommitted, so they are applied to a copy of the state, never to the replica
-//! itself.
+//! A follower can learn of a commit later than the client does, so its applied state may be missing
+//! acknowledged writes. The salvaged state therefore includes every entry in the replica's log.
+//! Some of those entries may never have been committed, so they are applied to a copy of the state
+//! and never to the replica itself.
 
 use crate::disk::values::{Suspended, ValueLoad};
 use crate::host::ReplicaHost;
@@ -20,21 +20,22 @@ use base::GroupId;
 use consensus::entry::Place;
 use model::{Metered, Unavailable};
 
-/// The states that a running recovery has asked for.
+/// The salvaged states that a running recovery has requested.
 #[derive(Default, Debug)]
 pub(crate) struct Salvages(BTreeMap<GroupId, Salvage>);
 
 #[derive(Debug)]
 struct Salvage {
-    /// The end of the log that it follows.
+    /// The end of the log that this state was built from.
     last: Place,
     machine: GroupMachine,
-    /// The large values of its next entry.
+    /// The pending load of large values for the next entry.
     load: Option<ValueLoad>,
 }
 
 impl Salvages {
-    /// Fails while an entry waits for large values, or the shard has a leader. The coordinator then asks again.
+    /// Serves an export query from the salvaged state. Fails if the shard has a leader or an entry
+    /// is waiting for large values, in which case the coordinator retries.
     pub(crate) fn read(
         &mut self,
         host: &mut ReplicaHost,

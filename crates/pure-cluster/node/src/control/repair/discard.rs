@@ -1,21 +1,26 @@
-//! Discards a replica that cannot catch up because its own files are in the way.
+//! Discards a replica that cannot catch up because its own files take up the space that it needs.
 //!
-//! A replica that is behind needs a copy of its group's state, and normally keeps its old state until the copy is complete. If the
-//! disk has room for the copy only in place of the old state, the replica would stay behind forever. As a last resort, the node then
-//! deletes the replica and repairs it from its peers, as it would after a damaged log ([`super`]).
+//! A replica that has fallen far behind needs a full copy of its group's state, and normally keeps
+//! its old state until the copy is complete. If the disk can hold either the old state or the copy
+//! but not both, the replica would stay behind forever. As a last resort, the node deletes the
+//! replica and repairs it from its peers, as it would after log damage ([`super`]).
 //!
-//! That forgets entries which the replica has acknowledged, so the steps are ordered:
+//! This deletes entries that the replica has acknowledged, so the steps must happen in this order:
 //!
-//! 1. The copy must cover more than the replica's whole log. A checkpoint holds only committed entries, so other voters have
-//!    stored those durably.
-//! 2. Every other voter must answer a poll. None may be under repair or polling itself, so a group discards one replica at a
-//!    time. A quorum of them must still have the entries of the copy. The same goes for every node that shares any group with
-//!    this one: after a restart the repair marker takes away all votes of a node, so two marked nodes could cost a group its quorum.
-//! 3. The replica stops voting, and the repair marker becomes durable, so that a restart does not give it its vote back.
-//! 4. A tombstone voids its log and keeps its promise. Once that is durable, its checkpoints are deleted.
+//! 1. The copy must extend past the end of the replica's log. A checkpoint contains only committed
+//!    entries, so other voters have stored all of them durably.
+//! 2. Every other voter must respond to a poll, and none may be under repair or running its own
+//!    poll. This ensures that a group discards only one replica at a time. A quorum of those voters
+//!    must still have the entries in the copy. Every node that shares any other group with this
+//!    node must not be under repair or polling either. After a restart, the repair marker suspends
+//!    all of a node's votes, so two marked nodes could cost a group its quorum.
+//! 3. The replica stops voting, and the repair marker is synced so that a restart does not restore
+//!    its vote.
+//! 4. A tombstone invalidates the replica's log while preserving its promise. Once the tombstone is
+//!    durable, the checkpoints are deleted.
 //!
-//! The replica votes again when the repair has brought it up to date. The node's other replicas keep their votes, unless it
-//! restarts meanwhile.
+//! The replica votes again when the repair has brought it up to date. The node's other replicas
+//! keep their votes unless the node restarts in the meantime.
 
 use crate::control::ControlPlane;
 use crate::control::shards::{append_first_record, void_log};
@@ -40,24 +45,27 @@ use consensus::quorum::Voters;
 use metadata::state::MemberRole;
 use model::{UnknownOutcome, Version};
 
-/// The election timeouts for which the cheaper remedies go first: local checkpoints, and copies that fit beside their old state.
+/// The number of election timeouts to wait for less drastic fixes, such as a local checkpoint or a
+/// copy that fits alongside the old state.
 const WAIT_TIMEOUTS: u32 = 30;
 
-/// A failed poll is repeated after a random delay of up to so many election timeouts, because two nodes may have polled at once.
+/// The maximum delay before retrying a failed poll, in election timeouts. The delay is randomized
+/// because two nodes may have polled at the same time.
 const RETRY_TIMEOUTS: u32 = 10;
 
-/// How far this node is with discarding a replica. It handles one at a time.
+/// The progress of discarding a replica. A node discards only one replica at a time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) enum Discard {
     #[default]
     Idle,
-    /// A replica is discarded at this time, if that is still necessary.
+    /// A replica will be discarded at this time, if that is still necessary.
     Waiting(Time),
-    /// The replica has a [`VoterPoll`], which fails at `until`.
+    /// The replica is running a [`VoterPoll`], which times out at `until`.
     Polling { target: Target, until: Time },
     /// The replica has stopped voting, and the repair marker is being written.
     Marking(Target),
-    /// `default` has an empty replica. Its old checkpoints are deleted when the log is durable up to here. For a shard,
+    /// The `default` group's replica has been replaced with an empty one. Its old checkpoints will
+    /// be deleted once the log is durable up to this LSN. For other shards,
     /// [`crate::control::shards`] performs this step.
     Voiding(Lsn),
 }
@@ -71,7 +79,8 @@ pub(crate) struct Target {
 }
 
 impl ControlPlane {
-    /// Takes the next step towards discarding a replica, if one is due. Runs once per heartbeat interval.
+    /// Takes the next step toward discarding a replica, if one is due. Runs once per heartbeat
+    /// interval.
     pub(crate) fn advance_discard(
         &mut self,
         host: &mut ReplicaHost,
@@ -102,7 +111,7 @@ impl ControlPlane {
         };
     }
 
-    /// Begins the repair if the other voters permit it.
+    /// Starts the repair if the poll shows that it is safe.
     fn conclude_poll(
         &mut self,
         host: &mut ReplicaHost,
@@ -112,7 +121,7 @@ impl ControlPlane {
         out: &mut Vec<Action>,
     ) -> Discard {
         let group = target.group;
-        // A node that already has a marker risks nothing more by a restart.
+        // If this node already has a repair marker, a restart poses no additional risk.
         let is_alone = self.repair.damage().is_some() || is_only_node_in_repair(host);
         let is_safe = base::mutant!(DiscardWithoutQuorum, is_alone && is_safe(host, target), true);
         if !is_safe && now < until {
@@ -137,7 +146,8 @@ impl ControlPlane {
         Discard::Waiting(now + host.prng.span(timeout, timeout * RETRY_TIMEOUTS))
     }
 
-    /// Replaces the replica with an empty one, once the marker is durable and no job uses its files.
+    /// Replaces the replica with an empty one, once the marker is durable and no job is using its
+    /// files.
     fn maybe_discard(
         &mut self,
         host: &mut ReplicaHost,
@@ -170,8 +180,8 @@ impl ControlPlane {
     }
 }
 
-/// Replaces the replica of `default` with an empty one under repair. Unlike a shard's, it must exist at all times, so the new
-/// replica starts before the files of the old one are deleted.
+/// Replaces the `default` group's replica with an empty one under repair. Unlike other replicas,
+/// this one must exist at all times, so the new replica starts before the old files are deleted.
 fn discard_default(
     host: &mut ReplicaHost,
     watches: &mut WatchTable,
@@ -210,16 +220,19 @@ fn discard_default(
             replica.checkpoints.await_discard();
             host.groups.insert(group, replica);
         }
-        Err(why) => base::invariant!(I148, false, "{group} is empty and cannot begin: {why}"),
+        Err(why) => {
+            base::invariant!(I148, false, "failed to start the empty replica of {group}: {why}")
+        }
     }
 }
 
-/// The replica to discard next, if the copies that this node needs would all fit without the replicas that they replace.
+/// Returns the next replica to discard, provided that all the copies this node needs would fit once
+/// the replicas they replace are deleted.
 ///
-/// A node that restarts during a repair votes in no group until all its replicas have caught up. So nothing is discarded unless
-/// they all can.
+/// A node that restarts during a repair cannot vote in any group until all of its replicas have
+/// caught up. So nothing is discarded unless all of them can catch up.
 fn find_target(host: &ReplicaHost, now: Time) -> Option<Target> {
-    // Release 0.2 cannot start from a log of `default` that ends in a tombstone.
+    // Release 0.2 cannot start if the `default` group's log ends in a tombstone.
     if base::mutant!(FullReplicaNeverDiscarded, host.version < Version::V3, true) {
         return None;
     }
@@ -231,7 +244,8 @@ fn find_target(host: &ReplicaHost, now: Time) -> Option<Target> {
         let Some(replica) = host.groups.get(group) else { continue };
         needed_bytes += copy.whole_bytes;
         let file_bytes = replica.checkpoints.stored.file_bytes();
-        // Without this replica, the copy would still wait for a rebuild that has reserved the space.
+        // Discarding this replica would not help if a rebuild has reserved the space that its copy
+        // needs.
         let waits = !copy.precedes_rebuild && account.rebuild().size.disk > 0;
         if group != GroupId::METADATA && !waits && replica.machine().applied() > Index::ZERO {
             freed_bytes += file_bytes + unsaved_file_bytes(replica);
@@ -239,13 +253,15 @@ fn find_target(host: &ReplicaHost, now: Time) -> Option<Target> {
             candidates.push((file_bytes <= copy.whole_bytes, target));
         }
     }
-    // The replicas that have shrunk go first. All nodes then use the same order, so no two wait for each other.
+    // Discard replicas whose state has shrunk first. All nodes use the same order, so two nodes
+    // never wait for each other.
     let (_, target) = candidates.into_iter().min_by_key(|(is_last, it)| (*is_last, it.group))?;
     let fits = needed_bytes <= account.recovery_bytes_after(freed_bytes);
     (fits && host.groups.iter().all(|(_, it)| it.can_be_repaired())).then_some(target)
 }
 
-/// The voters of a group according to the metadata. The replica's own configuration is as old as its log.
+/// Returns a group's voters according to the metadata. The replica's own configuration is as
+/// outdated as its log.
 fn voters(host: &ReplicaHost, group: GroupId) -> Vec<NodeId> {
     let Some(metadata) = host.metadata() else { return Vec::new() };
     let roles = metadata.wanted(group).roles.into_iter();
@@ -254,7 +270,8 @@ fn voters(host: &ReplicaHost, group: GroupId) -> Vec<NodeId> {
 
 fn begin_poll(host: &mut ReplicaHost, now: Time, group: GroupId, out: &mut Vec<Action>) {
     let ctx = host.prng.next();
-    // Every member has a replica of the metadata, so its poll stands for the whole node.
+    // Every member has a replica of the metadata group, so its poll is used to check the node as a
+    // whole.
     for (group, voters) in [(group, voters(host, group)), (GroupId::METADATA, fellow_voters(host))]
     {
         host.with_replica(now, out, group, |replica, turn| {
@@ -266,15 +283,16 @@ fn begin_poll(host: &mut ReplicaHost, now: Time, group: GroupId, out: &mut Vec<A
     }
 }
 
-/// Ends the poll of the metadata replica. If a replica was discarded, that poll lasts until the end of the repair, so that other
-/// nodes keep seeing this one as non-voting and discard nothing meanwhile.
+/// Ends the poll on the metadata replica. After a replica is discarded, this poll stays open until
+/// the repair completes, so that other nodes see this node as non-voting and do not discard their
+/// own replicas.
 pub(super) fn end_node_poll(host: &mut ReplicaHost) {
     if let Some(replica) = host.groups.get_mut(GroupId::METADATA) {
         replica.voter_poll = None;
     }
 }
 
-/// The other voters of all groups in which this node votes.
+/// Returns the other voters of all groups in which this node votes.
 fn fellow_voters(host: &ReplicaHost) -> Vec<NodeId> {
     let mut all = BTreeSet::new();
     for (group, _) in host.groups.iter() {
@@ -287,14 +305,15 @@ fn fellow_voters(host: &ReplicaHost) -> Vec<NodeId> {
     all.into_iter().collect()
 }
 
-/// Whether every node that shares a group with this one has answered that it neither repairs nor discards anything.
+/// Returns true if every node that shares a group with this one has confirmed that it is not
+/// repairing or discarding a replica.
 fn is_only_node_in_repair(host: &ReplicaHost) -> bool {
     let poll = host.groups.get(GroupId::METADATA).and_then(|it| it.voter_poll.as_ref());
     let is_voting = |id| poll.and_then(|it| it.reports.get(&id)).is_some_and(|it| !it.non_voting);
     fellow_voters(host).into_iter().all(is_voting)
 }
 
-/// Checks steps 1 and 2 of the module's description.
+/// Checks steps 1 and 2 from the module documentation.
 fn is_safe(host: &ReplicaHost, Target { group, copy_index }: Target) -> bool {
     let Some(replica) = host.groups.get(group) else { return false };
     let Some(poll) = &replica.voter_poll else { return false };
@@ -302,7 +321,7 @@ fn is_safe(host: &ReplicaHost, Target { group, copy_index }: Target) -> bool {
     if protocol.last().index.max(protocol.status().last) >= copy_index || replica.log.leads() {
         return false;
     }
-    // During a move, the metadata names other voters than the group has.
+    // During a move, the voters in the metadata differ from the group's actual voters.
     let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
     let voters = voters(host, group);
     if voters.is_empty() || shard.is_some_and(|it| it.moving) {
@@ -311,7 +330,7 @@ fn is_safe(host: &ReplicaHost, Target { group, copy_index }: Target) -> bool {
     let me = host.own.me;
     let is_voting = |id| poll.reports.get(&id).is_some_and(|it| !it.non_voting);
     let has_entries = |id| poll.reports.get(&id).is_some_and(|it| it.last >= copy_index);
-    // A replica that is already under repair costs the group no further vote.
+    // Discarding a replica that is already under repair does not cost the group another vote.
     let is_only_one =
         replica.healing.is_some() || voters.iter().all(|id| *id == me || is_voting(*id));
     let is_intact =

@@ -1,10 +1,25 @@
-//! Gives a node its vote back after it has started with a new disk ([`crate::control::eligibility`]) or a damaged log
-//! ([`consensus::repair`]), and takes it away when its peers show that data was lost ([`crate::replica::rollback`]).
+//! Keeps a node from voting while it may have lost data, and restores its vote once that is safe.
 //!
-//! A node that has forgotten votes or acknowledged entries could help to elect a leader that lacks committed writes. So
-//! its replicas follow their logs but count for no quorum, and a marker file keeps it so across restarts. The repair of
-//! a log ends in this order: every replica catches up, each makes its vote durable, the marker is removed, and only
-//! then the node votes.
+//! A node that has forgotten its votes or acknowledged entries could help elect a leader that is
+//! missing committed writes. This can happen in three ways:
+//!
+//! - The node starts with a new disk ([`crate::control::eligibility`]).
+//! - The node finds a damaged log at startup ([`consensus::repair`]).
+//! - A peer proves that the node has lost entries, for example because its disk was restored from
+//!   an old copy ([`crate::replica::rollback`]).
+//!
+//! In each case the node's replicas keep replicating their logs but do not count toward any quorum.
+//! A marker file preserves this state across restarts.
+//!
+//! A log repair must finish in this order (I244), so that a crash at any point leaves the node
+//! either non-voting or fully repaired:
+//!
+//! ```text
+//!   CatchingUp --> PersistingVotes --> RemovingMarker --> the node votes again
+//!
+//!   every replica  every replica       the marker file
+//!   catches up     syncs its vote      is deleted
+//! ```
 
 pub(super) mod discard;
 
@@ -29,34 +44,38 @@ use journal::lost;
 use metadata::member::Role;
 use metadata::state::change::Change;
 
-/// What keeps this node from voting.
+/// Tracks the conditions that prevent this node from voting.
 #[derive(Debug)]
 pub(crate) struct Repair {
     eligibility: Eligibility,
-    /// Why the metadata leader has last refused to replace this node. Set only after the loss of a disk (I244).
+    /// The reason that the metadata leader last gave for not replacing this node. Only set after a
+    /// disk loss (I244).
     obstacle: Option<ReplacementObstacle>,
-    /// If the log is damaged: a description for operators, and how far the repair is.
+    /// If the log is damaged, a description for operators and the current repair stage.
     damage: Option<(String, RepairStage)>,
-    /// Why the node has stopped serving, if a quorum contradicts its committed entries.
+    /// The reason that the node stopped serving, if its committed entries conflict with those of a
+    /// quorum.
     divergence: Option<String>,
-    /// The writes of marker files that are not durable yet: at most one for each of the two above.
+    /// Marker file writes that are not durable yet. There is at most one for `damage` and one for
+    /// `divergence`.
     markers: VecDeque<DiskOp>,
-    /// The first of them is under way, so there is one (I244).
+    /// Whether the first write in `markers` is in progress. If so, `markers` is not empty (I244).
     is_marking: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RepairStage {
-    /// Some replica still lacks entries.
+    /// At least one replica is still missing entries.
     CatchingUp,
-    /// Each replica writes the vote that it could otherwise contradict. This is the last of those writes.
+    /// Each replica is persisting a vote that covers any vote it may have forgotten. Holds the LSN
+    /// of the last of these writes.
     PersistingVotes(Lsn),
     /// The file that marks the log as damaged is being removed.
     RemovingMarker,
 }
 
 impl Repair {
-    /// `damage` and `divergence` are what the marker files say.
+    /// Creates the repair state. `damage` and `divergence` are the contents of the marker files.
     pub(crate) fn new(
         eligibility: Eligibility,
         damage: Option<String>,
@@ -73,11 +92,11 @@ impl Repair {
         }
     }
 
-    /// Stops the process on a violation.
+    /// Panics if an invariant is violated.
     pub(super) fn validate(&self) {
         base::invariant!(I244, self.obstacle.is_none() || self.eligibility == Eligibility::Lost);
         base::invariant!(I244, !self.is_marking || !self.markers.is_empty());
-        // A late write of the marker would mark a repaired log as damaged again.
+        // A delayed marker write would mark a repaired log as damaged again.
         let is_catching_up = matches!(self.damage, Some((_, RepairStage::CatchingUp)));
         base::invariant!(
             I244,
@@ -85,12 +104,13 @@ impl Repair {
         );
     }
 
-    /// Why the node has stopped serving, if it has.
+    /// Returns the reason that the node has stopped serving, if it has.
     pub(crate) fn divergence(&self) -> Option<&str> {
         self.divergence.as_deref()
     }
 
-    /// The replica of `group` lacks what it has acknowledged, so all may have forgotten promises: they share a disk.
+    /// Handles the discovery that the replica of `group` has lost entries that it acknowledged. All
+    /// replicas share one disk, so they may all have lost promises, and they all stop voting.
     pub(crate) fn on_rollback(
         &mut self,
         host: &mut ReplicaHost,
@@ -100,7 +120,7 @@ impl Repair {
         out: &mut Vec<Action>,
     ) {
         match &mut self.damage {
-            // The leader reminds the replica again.
+            // The leader will report the rollback again after this repair finishes.
             Some((_, RepairStage::RemovingMarker)) => return,
             Some((_, stage)) => *stage = RepairStage::CatchingUp,
             None => {
@@ -114,8 +134,8 @@ impl Repair {
         host.for_all_replicas(now, out, |replica, turn| replica.lose_vote(turn, ctx, group));
     }
 
-    /// Begins a repair for a replica that is about to be discarded, or extends the running one. Returns `false` if a repair is
-    /// just ending.
+    /// Starts a repair for a replica that is about to be discarded, or extends the current repair
+    /// to cover it. Returns false if the current repair is already finishing.
     pub(super) fn begin_for_discard(&mut self, why: String, out: &mut Vec<Action>) -> bool {
         match &mut self.damage {
             Some((_, RepairStage::RemovingMarker)) => return false,
@@ -129,17 +149,21 @@ impl Repair {
         true
     }
 
-    /// Whether the marker is durable, and stays until every replica has caught up.
+    /// Returns true if the repair marker is durable and will remain until every replica has caught
+    /// up.
     pub(super) fn is_marked(&self) -> bool {
         self.markers.is_empty() && matches!(self.damage, Some((_, RepairStage::CatchingUp)))
     }
 
-    /// A replica that is created during a repair may replace one that an older copy of the directory lacks. It is then
-    /// repaired too, if the shard's other holders can be a majority. During a move the group may have more voters
-    /// than its founders or its assigned nodes, so neither of those decides.
+    /// Includes a newly created replica in an ongoing repair. If the data directory was restored
+    /// from an old copy, the new replica may be replacing one that the node has forgotten. It is
+    /// repaired only if the shard's other holders can form a majority. This counts all holders,
+    /// because during a move the group may have more voters than its initial members or its
+    /// assigned nodes.
     ///
-    /// A shard that was created after this process started has had no replica here. It needs no repair, and must not
-    /// wait for one: the shards that replace a lost one may lie on the same damaged nodes.
+    /// A shard created after this process started cannot have had a replica here, so it needs no
+    /// repair. It must not wait for one either, because the shards that replace a lost shard may be
+    /// placed on the same damaged nodes.
     pub(super) fn on_new_replica(
         &mut self,
         host: &mut ReplicaHost,
@@ -157,7 +181,8 @@ impl Repair {
         }
     }
 
-    /// Records that the node has stopped serving, also for its later starts.
+    /// Records that the node has stopped serving, and writes a marker so that this persists across
+    /// restarts.
     pub(crate) fn on_diverged(&mut self, why: String, out: &mut Vec<Action>) {
         self.markers.push_back(lost::write_marker(lost::DIVERGED_FILE, &why));
         self.divergence = Some(why.clone());
@@ -165,7 +190,8 @@ impl Repair {
         self.write_marker(out);
     }
 
-    /// Starts the write of the next marker file. Every tick retries one that found the disk full.
+    /// Starts writing the next marker file. If the disk is full, the write is retried on every
+    /// tick.
     pub(super) fn write_marker(&mut self, out: &mut Vec<Action>) {
         if let Some(op) = self.markers.front().filter(|_| !self.is_marking) {
             self.is_marking = true;
@@ -173,26 +199,28 @@ impl Repair {
         }
     }
 
-    /// Handles the end of the write of a marker file.
+    /// Handles the result of writing a marker file.
     pub(crate) fn on_marked(&mut self, is_written: bool) {
+        base::invariant!(I244, self.is_marking && !self.markers.is_empty());
         self.is_marking = false;
         if is_written {
             self.markers.pop_front();
         }
     }
 
-    /// Whether the node is known not to have lost a disk.
+    /// Returns true if the node has confirmed that it did not lose a disk.
     pub(crate) fn may_vote(&self) -> bool {
         !self.eligibility.is_non_voting()
     }
 
-    /// What the log has lost and not yet recovered.
+    /// Returns a description of any log damage that has not been repaired yet.
     pub(crate) fn damage(&self) -> Option<&str> {
         self.damage.as_ref().map(|(what, _)| what.as_str())
     }
 
-    /// Asks the peers that have not answered whether they know an earlier disk of this node. It asks at every
-    /// tick, because the messages are tiny and the voters may have changed. If there was one, it asks for a new id.
+    /// Sends an incarnation query to each peer that has not responded yet. The query is repeated on
+    /// every tick, because it is tiny and the voters may have changed. If the node turns out to
+    /// have lost a disk, it requests a new ID instead.
     pub(super) fn check_eligibility(
         &mut self,
         host: &mut ReplicaHost,
@@ -213,11 +241,13 @@ impl Repair {
         }
     }
 
-    /// Whether this node has joined under the ID of an initial member, and cannot find out who the voters are.
+    /// Returns true if this node joined under the ID of an initial member and cannot determine who
+    /// the voters are.
     ///
-    /// Only the configuration of the initial members names them until the first membership change. Without them, the node
-    /// cannot tell whose answers rule out an earlier disk, so it needs a new ID. If this holds only briefly while the node
-    /// replays the log, nothing happens, because the leader waits for repeated requests.
+    /// Until the first membership change, the voters are listed only in the configuration of the
+    /// initial members. Without that list, the node cannot tell whose responses would rule out an
+    /// earlier disk, so it needs a new ID. It is harmless if this is briefly true while the node
+    /// replays the log, because the leader only acts on repeated requests.
     fn is_stranded(&self, host: &ReplicaHost) -> bool {
         let me = host.own.me;
         let replica = host.groups.get(GroupId::METADATA);
@@ -230,7 +260,7 @@ impl Repair {
             && members.incarnation(me).is_none()
     }
 
-    /// The metadata leader does not replace this node for now.
+    /// Records that the metadata leader has rejected this node's replacement request for now.
     pub(crate) fn on_refused(&mut self, obstacle: ReplacementObstacle, out: &mut Vec<Action>) {
         let is_lost = self.eligibility == Eligibility::Lost;
         if is_lost && self.obstacle.replace(obstacle) != Some(obstacle) {
@@ -238,8 +268,9 @@ impl Repair {
         }
     }
 
-    /// This node's id is retired, and the member `me` has its peer URL. A directory that has never voted holds no
-    /// promises, so it can start again as that member. Any other waits for the notices of its removal.
+    /// Handles a notice that this node's ID has been retired and that member `me` now has its peer
+    /// URL. A data directory that has never voted holds no promises, so the node can restart as the
+    /// new member. Otherwise it waits for its removal notices.
     pub(crate) fn on_successor(&self, host: &mut ReplicaHost, me: NodeId, members: Vec<Member>) {
         let is_new = matches!(self.eligibility, Eligibility::Asking { .. } | Eligibility::Lost);
         let is_valid = members.iter().any(|member| member.id == me)
@@ -251,8 +282,9 @@ impl Repair {
         }
     }
 
-    /// Tells a peer which of its disks is registered, unless this node may have lost the answer. The metadata forgets
-    /// the disks of retired ids, so only a member gets an answer.
+    /// Responds to an incarnation query with the disk that is registered for the peer, unless this
+    /// node may have lost that information itself. Only current members get a response, because the
+    /// metadata does not keep the disks of retired IDs.
     pub(crate) fn on_who_am_i(&self, host: &mut ReplicaHost, from: NodeId, asked: Incarnation) {
         let replica = host.groups.get(GroupId::METADATA);
         let may_answer = self.damage.is_none() && !host.start_status.is_listening;
@@ -269,7 +301,7 @@ impl Repair {
         host.net.send(from, PeerMessage::IncarnationResponse { asked, known });
     }
 
-    /// Handles a peer's answer.
+    /// Handles a peer's response to an incarnation query.
     pub(crate) fn on_you_are(
         &mut self,
         host: &mut ReplicaHost,
@@ -285,8 +317,11 @@ impl Repair {
         self.conclude_eligibility(host, now, out);
     }
 
-    /// Two processes may start as one added member, and both may hear that it had no earlier disk. So a node that does
-    /// not found the cluster first registers its disk, and only the one that the metadata names may vote.
+    /// Finishes the eligibility check once enough peers have responded.
+    ///
+    /// Two processes could start as the same new member, and both would find no earlier disk. So
+    /// unless the node is bootstrapping the cluster, it first registers its disk in the metadata,
+    /// and only the process whose disk was registered may vote.
     fn conclude_eligibility(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let Some(replica) = host.groups.get(GroupId::METADATA) else { return };
         if !self.eligibility.is_uncontested(replica.log.members()) {
@@ -307,7 +342,7 @@ impl Repair {
         }
     }
 
-    /// The disk now records that this node may vote.
+    /// Restores the node's votes once its eligibility has been persisted.
     pub(crate) fn on_vote_regained(
         &mut self,
         host: &mut ReplicaHost,
@@ -320,19 +355,21 @@ impl Repair {
         }
     }
 
-    /// Moves the repair of a damaged log to its next stage if possible.
+    /// Advances the repair of a damaged log to its next stage, if possible.
     pub(crate) fn advance(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let Some((_, stage)) = &mut self.damage else { return };
         if *stage == RepairStage::CatchingUp && self.markers.is_empty() {
-            // No short circuit: each replica remembers the moment at which it was complete.
+            // Do not short-circuit, because each replica needs to record when it caught up.
             let mut complete = true;
             for Replica { healing, log, .. } in host.groups.all_mut() {
                 let Some(healing) = healing else { continue };
-                // The log may have brought more voters since the last tick, and each must report.
+                // The log may have added voters since the last tick, and all of them must report
+                // their position.
                 healing.on_members(log.members());
                 complete &= healing.is_complete(&log.protocol().status());
             }
-            // An older copy of the directory lacks the shards that the node has got since.
+            // An old copy of the data directory is missing any shards that were assigned to the
+            // node later.
             if complete && ShardReconciler::has_all(host) {
                 host.for_all_replicas(now, out, |it, turn| it.step(turn, Input::PersistVote));
                 *stage = RepairStage::PersistingVotes(host.disk.wal.last_lsn());
@@ -344,7 +381,7 @@ impl Repair {
         }
     }
 
-    /// The disk no longer marks the log as damaged.
+    /// Completes the repair after the marker file has been removed.
     pub(crate) fn on_repaired(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         base::sometimes!(RepairedFromPeers);
         base::invariant!(I244, matches!(self.damage, Some((_, RepairStage::RemovingMarker))));
@@ -358,8 +395,8 @@ impl Repair {
     }
 }
 
-/// Asks all peers how far their logs are, for each replica under repair. The answer keeps changing, so it asks at
-/// every tick.
+/// Queries all peers for their log position, for each replica under repair. The positions keep
+/// changing, so the query is repeated on every tick.
 pub(super) fn request_progress(groups: &mut Groups, net: &mut Network) {
     let under_repair = groups.awake().filter(|it| it.healing.is_some());
     for group in Vec::from_iter(under_repair.map(|it| it.log.sender.group)) {

@@ -1,4 +1,4 @@
-//! Builds the frames that a hostile peer would send, for the simulator and for tests.
+//! Builds frames that a malicious peer might send. Used by the simulator and by tests.
 
 use super::{CallId, GroupMessage, PeerMessage, begin_frame, put_envelope};
 use crate::request::Request;
@@ -8,14 +8,14 @@ use alloc::vec::Vec;
 use base::{Ballot, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
 
-/// A frame that announces a member at this peer URL.
+/// Builds a frame that announces a member at the given peer URL.
 #[must_use]
 pub fn announcement(node: NodeId, url: String) -> Bytes {
     frame(GroupId::METADATA, PeerMessage::MemberAddress { node, urls: Vec::from([url]) })
 }
 
-/// A frame that forwards a request for `default`; `None` if such a request cannot be forwarded. A response contains the eight
-/// bytes of `marker` in little-endian order.
+/// Builds a frame that forwards a request to the `default` group, or returns `None` if the request
+/// cannot be forwarded. Any response will contain `marker` as eight little-endian bytes.
 #[must_use]
 pub fn request(request: &Request, marker: u64, number: u64) -> Option<Bytes> {
     let body = encode_request(request, Time::ZERO, Index::ZERO)?;
@@ -23,7 +23,8 @@ pub fn request(request: &Request, marker: u64, number: u64) -> Option<Bytes> {
     Some(frame(GroupId::DEFAULT, PeerMessage::RemoteRequest { call_id, process: 0, body }))
 }
 
-/// A frame that asks the leader of `default` under `ballot` to propose this encoded command.
+/// Builds a frame that forwards an encoded command to the leader of the `default` group under
+/// `ballot`.
 #[must_use]
 pub fn proposal(ballot: Ballot, body: Bytes, number: u64) -> Bytes {
     let call_id = CallId { process: u64::MAX, number };

@@ -1,6 +1,7 @@
-//! The number and the fields of each kind of message. See docs/internals/formats.md.
+//! Defines the tag and field layout of each message type. See docs/internals/formats.md.
 //!
-//! A message has a length, so its last field needs none, and a later release may add fields that this one skips.
+//! Messages are length-prefixed, so the last field does not need its own length. This also lets
+//! later releases append fields, which older releases skip.
 
 use super::message::{Acknowledged, CallId, NotProposed, Offer, PartId, PeerMessage};
 use crate::event::{Class, ReplacementObstacle};
@@ -19,7 +20,7 @@ use core::time::Duration;
 use metadata::codec::{MemberAddresses, Urls};
 use placement::sizing::{CopySize, Headroom, LogRoom, REFUSED_MAX};
 
-/// In nanoseconds.
+/// One microsecond, in nanoseconds.
 const MICROSECOND: u64 = 1000;
 
 variants!(PeerMessage {
@@ -80,7 +81,7 @@ record!(PartId { response: Fixed, number });
 record!(Offer { id, index: Fixed, bytes: Fixed, memory: UnlessZero });
 record!(Acknowledged { ballot: Fixed, place: InFrame, is_repairable: Flag, incarnation: Fixed });
 
-/// How a frame holds the types of other crates.
+/// The wire format for types that are defined in other crates.
 struct InFrame;
 
 record!(Place as InFrame { ballot: Fixed, index: Fixed });
@@ -123,7 +124,7 @@ impl Format<Headroom> for InFrame {
     }
 }
 
-/// A last number that is left out if it is zero.
+/// A trailing integer that is omitted when it is zero.
 struct UnlessZero;
 
 impl Format<u64> for UnlessZero {
@@ -138,7 +139,7 @@ impl Format<u64> for UnlessZero {
     }
 }
 
-/// The nonce of a removal notice. Older versions send none.
+/// The nonce of a removal notice. Older versions omit it, in which case it decodes as 0.
 struct Nonce;
 
 impl Format<u64> for Nonce {
@@ -171,7 +172,7 @@ impl Codec for Stamp {
     }
 }
 
-/// The class of a later release counts as urgent.
+/// An unknown class from a later release decodes as `Urgent`.
 impl Codec for Class {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u8(*self as u8);

@@ -1,4 +1,4 @@
-//! Encodes what one node tells another of groups and nodes that the other does not see for itself.
+//! Encodes leader reports, which give a node the status of groups that it has no replica of.
 
 use alloc::vec::Vec;
 use base::codec::{Codec, CodecError, Fixed, Format, List, Reader, Variants, Writer, invalid};
@@ -7,24 +7,26 @@ use base::{GroupId, NodeId};
 use core::time::Duration;
 use model::AlarmKind;
 
-/// What a replica knows of its group, for a node without one.
+/// A replica's view of its group, reported to a node that has no replica of that group.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LeaderReport {
     pub(crate) group: GroupId,
     pub(crate) leader: Option<NodeId>,
-    /// 0 if the sender has no replica.
+    /// The current term, or 0 if the sender has no replica.
     pub(crate) term: u64,
-    /// How long ago the sender heard of a leader; zero for the leader itself. It travels in milliseconds.
+    /// The time since the sender's last contact with a leader, or zero if it is the leader. Encoded
+    /// in milliseconds.
     pub(crate) last_contact: Duration,
-    /// The most severe alarm of the shard.
+    /// The shard's most severe alarm.
     pub(crate) alarm: Option<AlarmKind>,
-    /// Whether the ACLs of its data model are in use; `None` if the sender cannot tell.
+    /// Whether the shard's data model has ACLs in use, or `None` if the sender cannot tell.
     pub(crate) has_acls: Option<bool>,
-    /// During a change, the old voters. Empty if the keyspace has several shards.
+    /// The group's voters, or the old voters during a membership change. Empty if the keyspace has
+    /// several shards.
     pub(crate) voters: Vec<NodeId>,
 }
 
-/// The format has room for both sets of a joint configuration.
+/// The voter list, which is large enough for both halves of a joint configuration.
 type VoterList = List<Fixed, { 2 * VOTERS_MAX }>;
 
 impl Codec for LeaderReport {
@@ -46,14 +48,14 @@ impl Codec for LeaderReport {
         let alarm = match body.u8()? {
             0 => None,
             tag => match AlarmKind::take_fields(tag, body)? {
-                None => return invalid("kind of alarm", tag),
+                None => return invalid("alarm type", tag),
                 kind => kind,
             },
         };
         let has_acls = match body.u8()? {
             0 => None,
             code @ (1 | 2) => Some(code == 2),
-            code => return Err(CodecError::Invalid { what: "use of ACLs", got: code.into() }),
+            code => return Err(CodecError::Invalid { what: "ACL status", got: code.into() }),
         };
         let voters = VoterList::take(body)?;
         Ok(Self { group, leader, term, last_contact, alarm, has_acls, voters })

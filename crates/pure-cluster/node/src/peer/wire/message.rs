@@ -1,4 +1,4 @@
-//! Defines the messages between nodes.
+//! Defines the messages that nodes exchange.
 
 use super::leaders::LeaderReport;
 use crate::event::{Class, Member, Progress, ReplacementObstacle};
@@ -21,308 +21,314 @@ use placement::sizing::Headroom;
 /// One message in a frame, with the identity of the sending replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupMessage {
-    /// The group.
+    /// The group that the message belongs to.
     pub(crate) group: GroupId,
-    /// The era that the sender's replica is in.
+    /// The current era of the sending replica.
     pub(crate) era: Era,
     /// The incarnation of the sender's disk.
     pub(crate) incarnation: Incarnation,
-    /// The payload.
     pub(crate) message: PeerMessage,
 }
 
 /// The payload of a message between nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum PeerMessage {
-    /// A message of the group's protocol.
+    /// A consensus protocol message.
     ProtocolMessage(ProtocolMessage),
-    /// Asks the receiver to propose a command if it still leads under `ballot`.
+    /// Forwards a command to the leader, which proposes it only if it still leads under `ballot`.
     Forward {
-        /// Identifies the response.
+        /// Matches the response to this request.
         call_id: CallId,
-        /// The target ballot. Under any other the message is stale.
+        /// The ballot that the command is meant for. The message is stale under any other ballot.
         ballot: Ballot,
         /// The encoded command.
         body: Bytes,
     },
     /// Reports the log position of a forwarded command.
     Forwarded {
-        /// Which command.
+        /// The ID of the forwarded command.
         call_id: CallId,
-        /// Its position in the leader's log.
+        /// The command's position in the leader's log.
         place: (Index, Ballot),
     },
-    /// This delivery of a forwarded command was not proposed, but an earlier one may have been.
+    /// This copy of a forwarded command was not proposed, but an earlier copy may have been.
     PerhapsProposed {
-        /// Which command.
+        /// The ID of the forwarded command.
         call_id: CallId,
     },
-    /// The forwarded command was not proposed and never will be, however often
-    /// its message is repeated.
+    /// The forwarded command was not proposed and never will be, even if it is retransmitted.
     NotProposed {
-        /// Which command.
+        /// The ID of the forwarded command.
         call_id: CallId,
-        /// Why.
         why: NotProposed,
     },
-    /// A client query that only the leader can answer.
+    /// A client query that only the leader can serve.
     LeaderQuery {
-        /// Identifies the response.
+        /// Matches the response to this query.
         call_id: CallId,
         /// The auth revision at which the client was authorized.
         auth_revision: u64,
         /// Boxed to keep the enum small.
         query: Box<Query>,
     },
-    /// The response to a leader query; `None` if the sender does not lead.
+    /// The response to a leader query.
     LeaderResponse {
-        /// Which query.
+        /// The ID of the query.
         call_id: CallId,
-        /// What its timers say.
+        /// The session's status according to the leader's timers, or `None` if the sender is not
+        /// the leader.
         status: Option<SessionStatus>,
     },
-    /// Asks which of these groups are quiescent at the receiver.
+    /// Checks which of the given groups are still quiescent on the receiver.
     QuiescenceQuery {
-        /// Identifies the response.
+        /// Matches the response to this query.
         call_id: CallId,
-        /// Ascending, each with the ballot and the last index at which it is quiescent at the sender.
+        /// The groups in ascending order, each with the ballot and last index at which the sender
+        /// quiesced.
         groups: Vec<(GroupId, (Ballot, Index))>,
     },
     /// The response to a quiescence query.
     QuiescenceResponse {
-        /// Which query.
+        /// The ID of the query.
         call_id: CallId,
-        /// The groups in which the sender votes and is quiescent at that position.
+        /// The groups in which the sender is a voter and is quiescent at the queried position.
         groups: Vec<GroupId>,
     },
-    /// Asks who leads these groups, of which the sender has no replica.
-    LeadersQuery {
-        /// The groups.
-        groups: Vec<GroupId>,
-    },
-    /// The response to a query for leaders.
+    /// Requests the leaders of groups that the sender has no replica of.
+    LeadersQuery { groups: Vec<GroupId> },
+    /// The response to a leaders query.
     LeadersResponse {
-        /// One for each group.
+        /// One report per queried group.
         reports: Vec<LeaderReport>,
     },
-    /// Asks which of these nodes the receiver reaches. The sender does not hear them.
+    /// An indirect probe, which checks whether the receiver can reach nodes that the sender cannot.
     LivenessQuery {
-        /// The nodes.
+        /// The nodes to probe.
         nodes: Vec<NodeId>,
     },
-    /// The response to a liveness query, unless it would be empty.
+    /// The response to a liveness query. It is not sent if none of the nodes are reachable.
     LivenessResponse {
-        /// The nodes that the sender reaches.
+        /// The probed nodes that the sender can reach.
         nodes: Vec<NodeId>,
     },
-    /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
+    /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver
+    /// needs.
     Offer(Offer),
     /// Requests part of an offered checkpoint.
     ChunkRequest {
-        /// The id of a chunk or of the table of contents.
+        /// The ID of a chunk or of the table of contents.
         id: ChunkId,
     },
     /// A requested part of a checkpoint.
     Part {
-        /// Its content id.
+        /// The content hash of the part.
         id: ChunkId,
-        /// The bytes.
+        /// The contents of the part.
         plain: Bytes,
     },
-    /// Asks for a large value that the sender cannot read. There is no answer if the receiver cannot either.
+    /// Requests a large value that the sender cannot read from its own disk. The receiver does not
+    /// respond if it cannot read the value either.
     ValueRequest {
-        /// Its name in the data model.
+        /// The value's name in the data model.
         name: Bytes,
-        /// The entry that the sender cannot apply for want of a value, or 0. A receiver that has compacted the value offers a
-        /// checkpoint after that entry.
+        /// The index of the entry that the sender cannot apply without a value, or 0 if there is
+        /// none. If the receiver has already compacted the value, it offers a checkpoint past this
+        /// entry instead.
         stuck_at: Index,
     },
-    /// That value.
+    /// The response to a value request.
     ValueResponse {
-        /// The name in the request.
+        /// The name from the request.
         name: Bytes,
-        /// Its bytes.
         value: Bytes,
     },
     /// The requested part no longer exists.
     Gone {
-        /// Its content id.
+        /// The content hash of the part.
         id: ChunkId,
     },
-    /// Asks whether the receiver knows the sender under an incarnation other than this message's.
+    /// Checks whether the receiver has a different incarnation on record for the sender.
     IncarnationQuery,
     /// The response to an incarnation query.
     IncarnationResponse {
-        /// The incarnation in the query.
+        /// The incarnation from the query.
         asked: Incarnation,
-        /// The incarnation that the sender knows, if any.
+        /// The incarnation on record for the querying node, if any.
         known: Option<Incarnation>,
     },
-    /// Asks the metadata leader for a new id, because the sender has lost the disk of its member.
+    /// Requests a new node ID from the metadata leader, because the sender has lost its disk.
     ReplacementRequest,
-    /// The answer, while that cannot be done.
+    /// Reports why a replacement request cannot be granted yet.
     ReplacementRefused(ReplacementObstacle),
-    /// The receiver's id is retired, and another member has its peer URL.
+    /// Notifies the receiver that its ID has been retired, and that a new member now has its peer
+    /// URL.
     Successor {
-        /// That member.
+        /// The ID of the new member.
         node: NodeId,
-        /// The ids, names and peer URLs of all members.
+        /// The IDs, names and peer URLs of all members.
         members: Vec<Member>,
     },
     /// The node heartbeat, which also carries the state of the groups' election coordinators.
     Heartbeat {
-        /// The state of the sender.
+        /// The state of the sending node.
         node: NodeHeartbeat,
-        /// The heartbeats of the groups that are not quiescent, and that the receiver takes part in.
+        /// One heartbeat for each non-quiescent group that the receiver participates in.
         groups: Vec<GroupHeartbeat>,
     },
     /// Timestamps for measuring round trips, sent with each heartbeat.
     Stamp(Stamp),
-    /// The progress of the sender's directory, sent with each heartbeat.
+    /// The progress of the sender's data directory, sent with each heartbeat.
     Progress(Progress),
-    /// The sender's room for background work, sent with each heartbeat.
+    /// The sender's spare capacity for background work, sent with each heartbeat.
     Headroom(Headroom),
-    /// Asks for the receiver's log position, while the sender repairs its log.
+    /// Requests the receiver's log position. Sent by a node that is repairing its log.
     PositionQuery {
-        /// Identifies the response.
+        /// Matches the response to this query.
         ctx: u64,
     },
     /// The sender's log position.
     PositionAnswer(LogReport),
-    /// Reminds a follower whose log seems too short of what it has acknowledged.
+    /// Reports the position that a follower has acknowledged. The leader sends this when the
+    /// follower's log appears to be shorter than that.
     Acknowledged(Acknowledged),
-    /// Answers that reminder: the entries are lost, and no repair is possible.
+    /// The follower's response to `Acknowledged` if it has lost the entries and cannot be repaired.
     RolledBack {
-        /// The ballot of the reminder.
+        /// The ballot from the `Acknowledged` message.
         ballot: Ballot,
     },
-    /// The leaderships whose entries the sender has applied.
+    /// The sequence of leaderships in the applied part of the sender's log.
     Timeline(Timeline),
-    /// Announces a member that the receiver may not know: the sender or the leader.
+    /// Announces the address of a member that may be unknown to the receiver. The member is either
+    /// the sender or the leader.
     MemberAddress {
-        /// The member.
         node: NodeId,
-        /// Where it is reached.
+        /// The member's peer URLs.
         urls: Vec<String>,
     },
-    /// Asks the receiver to confirm a notice that the sender was removed.
+    /// Requests confirmation of a notice that the sender was removed from the cluster.
     VerifyRemoval {
-        /// The answer repeats it.
+        /// A random number that the response must echo.
         nonce: u64,
     },
-    /// Responses on this connection may be lost, so the receiver should repeat its pending requests.
+    /// Reports that responses on a connection may have been lost, so the receiver should retransmit
+    /// its pending requests.
     Lost {
-        /// The connection. `Urgent` stands for all classes, because it may have lost such a notice too.
+        /// The affected connection. `Urgent` implies all classes, because notices for the other
+        /// classes may have been lost along with it.
         class: Class,
     },
     /// Notifies the receiver that it was removed from the cluster.
     RemovalNotice {
-        /// The nonce of the receiver's query; 0 if unsolicited.
+        /// The nonce from the receiver's `VerifyRemoval`, or 0 if the notice is unsolicited.
         nonce: u64,
     },
     /// Forwards a client request for a shard that the receiver holds and the sender does not.
     RemoteRequest {
-        /// Identifies the response.
+        /// Matches the response to this request.
         call_id: CallId,
-        /// The process that the request was first sent to. If the receiver has restarted since, the outcome is
-        /// unknown.
+        /// The ID of the process that the request was first sent to. If the receiver has restarted
+        /// since then, the outcome is unknown.
         process: u64,
         /// The encoded request.
         body: Bytes,
     },
     /// The response to a remote request.
     RemoteResponse {
-        /// Which one.
+        /// The ID of the request.
         call_id: CallId,
-        /// The answer.
+        /// The encoded response.
         body: Bytes,
     },
-    /// A part of a response that is too large for one message. The receiver requests each part after the first.
+    /// One part of a response that is too large for a single message. The first part is sent
+    /// unprompted, and the receiver requests each of the others.
     ResponsePart {
-        /// Which remote request it answers.
+        /// The ID of the remote request.
         call_id: CallId,
-        /// Which part.
         part: PartId,
-        /// Whether the response ends with it.
+        /// Whether this is the final part.
         is_last: bool,
-        /// Its bytes.
         body: Bytes,
     },
     /// Requests the next part of a response.
     ResponsePartRequest {
-        /// The remote request.
+        /// The ID of the remote request.
         call_id: CallId,
-        /// Which part.
         part: PartId,
     },
 }
 
-/// A node offered a checkpoint.
+/// An offer to transfer a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Offer {
-    /// The content id of its table of contents.
+    /// The content hash of the checkpoint's table of contents.
     pub(crate) id: ChunkId,
-    /// The log index that it covers.
+    /// The last log index that the checkpoint covers.
     pub(crate) index: Index,
-    /// The uncompressed size of all chunks.
+    /// The total uncompressed size of all chunks, in bytes.
     pub(crate) bytes: u64,
-    /// The bytes of memory that the sender's state takes; 0 from release 0.1.
+    /// The in-memory size of the sender's state, in bytes. Release 0.1 does not send it, so it
+    /// decodes as 0.
     pub(crate) memory: u64,
 }
 
 /// Identifies a part of a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PartId {
-    /// Drawn at random for each response. A read that is executed twice has two, whose parts must not be mixed.
+    /// A random ID for the response. A read that is executed twice produces two responses, and
+    /// their parts must not be mixed.
     pub(crate) response: u64,
-    /// Counts the parts from 0.
+    /// The part number, starting at 0.
     pub(crate) number: u64,
 }
 
 impl PartId {
-    /// Asks for no part. The answer is an error if the call is neither being executed nor being answered in parts.
+    /// A placeholder that checks on a call without requesting data. The peer responds with an error
+    /// unless it is still executing the call or sending its response in parts.
     pub(crate) const PROBE: Self = Self { response: 0, number: 0 };
 }
 
-/// What a follower has acknowledged to its leader.
+/// The log position that a follower has acknowledged to its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Acknowledged {
     /// The leader's ballot.
     pub(crate) ballot: Ballot,
-    /// The follower's log was durable up to here.
+    /// The position up to which the follower's log was durable.
     pub(crate) place: Place,
-    /// Which of the node's successive replicas is meant; 0 if the members name none.
+    /// Identifies which of the node's successive replicas acknowledged the position, or 0 if the
+    /// group's membership does not record one.
     pub(crate) incarnation: u64,
-    /// Whether the group can elect and commit without the follower, by the leader's membership.
+    /// Whether the group can elect a leader and commit without this follower, according to the
+    /// leader's configuration.
     pub(crate) is_repairable: bool,
 }
 
-/// A call, and the node at its other end.
+/// A call ID together with the peer at the other end of the call.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct PeerCall {
     pub(crate) peer: NodeId,
     pub(crate) id: CallId,
 }
 
-/// Identifies a forwarded command, uniquely across restarts of the forwarding node.
+/// Identifies a forwarded command. IDs are unique across restarts of the forwarding node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct CallId {
-    /// Drawn at random when the process started.
+    /// A random ID that the process chose at startup.
     pub(crate) process: u64,
-    /// Counts the commands of that process from 1.
+    /// The sequence number within that process, starting at 1.
     pub(crate) number: u64,
 }
 
-/// Why a forwarded command was not proposed.
+/// The reason that a forwarded command was not proposed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NotProposed {
-    /// This node does not lead any more, or is about to hand over: ask the next leader.
+    /// The node is no longer the leader, or is transferring leadership. The sender should retry
+    /// with the next leader.
     NotLeader,
     /// The leader is overloaded.
     Busy,
     /// The leader's disk is full.
     NoSpace,
-    /// The leader does not know such a command.
+    /// The leader does not recognize the command.
     NotUnderstood,
     /// Too few of the remaining members are reachable.
     AtRisk,

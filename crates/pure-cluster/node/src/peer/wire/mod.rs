@@ -1,4 +1,12 @@
-//! Encodes and decodes the frames of a peer connection. See docs/internals/formats.md.
+//! Encodes and decodes the frames sent over a peer connection. See docs/internals/formats.md.
+//!
+//! A frame is a version number followed by any number of messages, which may belong to different
+//! groups:
+//!
+//! ```text
+//!   frame   = version:u16  message*
+//!   message = tag:u8  length:u32  group:varint  era:varint  incarnation:u64  fields
+//! ```
 
 pub mod forge;
 mod layout;
@@ -17,7 +25,7 @@ pub(crate) use message::{
     Acknowledged, CallId, GroupMessage, NotProposed, Offer, PartId, PeerCall, PeerMessage,
 };
 
-/// The first bytes of a frame.
+/// Starts a new frame by writing its header.
 pub(crate) fn begin_frame() -> Vec<u8> {
     let mut frame = Vec::with_capacity(512);
     frame.put_u16(VERSION);
@@ -28,7 +36,7 @@ pub(crate) fn begin_frame() -> Vec<u8> {
 pub(crate) fn put_envelope(frame: &mut Vec<u8>, envelope: &GroupMessage) {
     frame.put_u8(envelope.message.tag());
     let length_at = frame.len();
-    frame.put_u32(0); // The length is known at the end.
+    frame.put_u32(0); // Filled in below, once the length is known.
     frame.put_varint(envelope.group.0);
     frame.put_varint(envelope.era.0);
     frame.put_u64(envelope.incarnation.0);
@@ -39,7 +47,8 @@ pub(crate) fn put_envelope(frame: &mut Vec<u8>, envelope: &GroupMessage) {
     }
 }
 
-/// Decodes a frame. Skips unknown message kinds, which an older node may receive during an upgrade.
+/// Decodes a frame. Unknown message types are skipped, because an older node may receive them
+/// during a rolling upgrade.
 pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError> {
     if frame.len() > FRAME_BYTES_MAX {
         return Err(CodecError::Invalid { what: "frame length", got: frame.len() as u64 });
@@ -243,9 +252,9 @@ mod tests {
         );
     }
 
-    /// The golden messages lack these.
+    /// Covers the messages that are missing from the golden file.
     #[test]
-    fn parts_of_responses_and_headroom_keep_their_bytes() {
+    fn response_part_and_headroom_encodings_are_unchanged() {
         use base::codec::{decode, encode};
         use placement::sizing::{CopySize, Headroom, LogRoom};
         let call_id = CallId { process: 1, number: 2 };
@@ -269,7 +278,8 @@ mod tests {
         }
     }
 
-    /// The suite records this traffic of a cluster with all three protocols, after this test has run.
+    /// The fixture contains traffic from a cluster that runs all three protocols. When fixtures are
+    /// regenerated, the integration suite records it after this test has run.
     #[test]
     fn golden_traffic_is_decoded_without_loss() {
         if crate::fixtures::folder_to_write().is_none() {
@@ -281,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_of_a_later_release_is_skipped() {
+    fn an_unknown_message_type_is_skipped() {
         let (whole, envelopes) = frame();
         let mut bytes = encode(&envelopes[0]);
         bytes[2] = u8::MAX;

@@ -1,15 +1,16 @@
 //! Decides which messages a peer may exchange with this node.
 //!
-//! Members act on behalf of their clients, so a peer that is believed can read and change everything. A link only shows that
-//! the peer once had a node's certificate, and it outlives the peer's membership. So every message is checked against the
-//! [`Trust`] that the current metadata gives its sender.
+//! Members act on behalf of their clients, so a fully trusted peer can read and modify all data. An
+//! established connection only proves that the peer once had a node certificate, and the connection
+//! can outlive the peer's membership. Every message is therefore checked against the [`Trust`]
+//! level that the current metadata assigns to its sender.
 
 use super::PeerMessage;
 use crate::event::Trust;
 use base::GroupId;
 
 impl Trust {
-    /// Whether a peer with this trust may send a message about `group`.
+    /// Returns true if a peer with this trust level may send `message` for `group`.
     pub(crate) fn may_send(self, group: GroupId, message: &PeerMessage) -> bool {
         let is_address = matches!(message, PeerMessage::MemberAddress { .. });
         let is_metadata = group == GroupId::METADATA;
@@ -26,7 +27,8 @@ impl Trust {
     }
 }
 
-/// Whether a message may be sent to a removed member. Anything else could be the response to a request from before its removal.
+/// Returns true if a message may be sent to a removed member. Other messages are dropped, because
+/// they could be responses to requests that the member made before its removal.
 pub(crate) const fn is_for_removed(message: &PeerMessage) -> bool {
     matches!(
         message,
@@ -36,7 +38,8 @@ pub(crate) const fn is_for_removed(message: &PeerMessage) -> bool {
     )
 }
 
-/// Whether an outdated node needs this message in order to follow the metadata group, or to find its place in the cluster.
+/// Returns true if a node with outdated metadata needs this message to catch up with the metadata
+/// group or to establish its own membership.
 const fn helps_to_catch_up(message: &PeerMessage) -> bool {
     matches!(
         message,

@@ -1,10 +1,17 @@
-//! Puts the changes of a keyspace and the responses of its connections into one order, that of their revisions.
+//! Merges a keyspace's changes with the responses to its connections, in revision order.
 //!
-//! A ZooKeeper client must get a watch event before any response that shows the change, and a watch must miss no change
-//! after the read that set it. But responses and changes arrive separately. So a response waits for all changes up to
-//! its revision, and later changes wait for that response.
+//! A ZooKeeper client must receive a watch event before any response that reflects the change, and
+//! a watch must not miss any change after the read that set it. However, responses and changes
+//! arrive independently. A response therefore waits for all changes up to its revision, and later
+//! changes wait for that response:
 //!
-//! The changes come from the local replica, or by polls from a node that holds the shard.
+//! ```text
+//!   arrival order:   response at 6, change 5, change 6, change 7
+//!   delivery order:  change 5, change 6, response at 6, change 7
+//! ```
+//!
+//! Changes come from the local replica if it can serve the shard. Otherwise they are polled from
+//! another node.
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
@@ -20,35 +27,38 @@ use core::time::Duration;
 use model::contract::{Change as _, NotRetained};
 use model::session::ConnectionId;
 
-/// The most that waits for later turns, and for how many election timeouts. The responses wait behind it.
+/// Limits on the changes deferred to later turns: their total size in bytes, and their delay in
+/// election timeouts. Responses queue behind these changes.
 const CHANGE_BYTES_MAX: u64 = 64 << 20;
 const DELAY_TIMEOUTS_MAX: u32 = 5;
 
-/// The feed of one keyspace. It exists while the keyspace has connections here.
+/// The feed for one keyspace. It exists as long as the keyspace has connections on this node.
 #[derive(Debug, Default)]
 pub(super) struct Feed {
-    /// Tells its polls from those of an earlier feed.
+    /// Distinguishes this feed's polls from those of an earlier feed for the same keyspace.
     pub(super) number: u64,
     pub(super) group: GroupId,
     pub(super) subscriptions: Subscriptions,
-    /// How many connections use it.
+    /// The number of connections that use this feed.
     pub(super) users: usize,
-    /// The changes after `passed`, up to `known`. A replica that has applied `index` has them all.
+    /// The undelivered changes after revision `passed`, up to revision `known`. A replica that has
+    /// applied `index` has all of them.
     changes: VecDeque<Change>,
-    /// The sum of their sizes.
+    /// The total size of `changes` in bytes.
     change_bytes: u64,
     delay: Option<Delay>,
+    /// The revision up to which changes have been delivered. It never exceeds `known` (I296).
     pub(super) passed: Revision,
     known: Revision,
     pub(super) index: Index,
-    /// Responses that wait for the changes that they show.
+    /// Responses that are waiting for the changes up to their revision.
     waiting: BTreeMap<(Revision, ConnectionId), ServiceResponse>,
     is_polling: bool,
-    /// The last poll failed. The next one waits for a tick.
+    /// Whether the last poll failed. If so, the next poll waits for a tick.
     pub(super) has_failed: bool,
 }
 
-/// How long the changes up to a revision have waited, as far as they are still there.
+/// Tracks how long the undelivered changes up to revision `upto` have been waiting.
 #[derive(Clone, Copy, Debug)]
 struct Delay {
     upto: Revision,
@@ -57,17 +67,17 @@ struct Delay {
     counted: Time,
 }
 
-/// What comes next.
+/// The next item to deliver.
 #[derive(Debug)]
 pub(super) enum Next {
     Change(Change),
     Response(ConnectionId, ServiceResponse),
-    /// A change that must wait for the next turn.
+    /// The next change must wait for a later turn.
     Later,
 }
 
 impl Feed {
-    /// Begins after the state that gave a response.
+    /// Creates a feed that starts after the state that served a response.
     pub(super) fn new(number: u64, served: &Served, revision: Revision) -> Self {
         Self {
             number,
@@ -79,12 +89,12 @@ impl Feed {
         }
     }
 
-    /// Whether a watch that is set at this revision would miss a change.
+    /// Returns true if a watch set at this revision would miss a change.
     pub(super) fn has_passed(&self, revision: Revision) -> bool {
         revision < self.passed
     }
 
-    /// Goes on after changes that were lost. No watch can be set before them any more.
+    /// Skips past lost changes. Watches can no longer be set at earlier revisions.
     pub(super) const fn skip_lost_changes(&mut self) {
         self.passed = self.known;
     }
@@ -97,14 +107,16 @@ impl Feed {
         self.waiting.remove(&place);
     }
 
-    /// The places of the waiting responses, in order.
+    /// Returns the positions of the waiting responses, in order.
     pub(super) fn places(&self) -> impl Iterator<Item = &(Revision, ConnectionId)> {
         self.waiting.keys()
     }
 
-    /// Takes the next change or response. Changes that no waiting response shows come only at the end of a turn, because
-    /// until then a response from an earlier state may be on its way.
+    /// Returns the next change or response to deliver. Changes that no waiting response reflects
+    /// are delivered only at the end of a turn, because a response from an earlier state may still
+    /// arrive before then.
     pub(super) fn next(&mut self, ends_turn: bool, may_notify: bool) -> Option<Next> {
+        base::invariant!(I296, self.passed <= self.known);
         let first = self.waiting.first_key_value().map(|((revision, _), _)| *revision);
         let limit = first.or(ends_turn.then_some(self.known))?.min(self.known);
         let is_due = self.changes.front().is_some_and(|change| change.revision() <= limit);
@@ -124,7 +136,8 @@ impl Feed {
     fn take_change(&mut self) -> Option<Change> {
         let change = self.changes.pop_front()?;
         self.change_bytes -= change.bytes();
-        // The next change may have to wait, and a response from an earlier state may come meanwhile.
+        // Advance now, because the next change may be deferred and a response from an earlier state
+        // may arrive in the meantime.
         self.passed = self.passed.max(change.revision());
         Some(change)
     }
@@ -134,20 +147,22 @@ impl Feed {
         self.changes.push_back(change);
     }
 
-    /// Notes that changes wait for a later turn. Returns whether they are too many, or one has waited too long.
+    /// Records that changes were deferred to a later turn. Returns true if the backlog is too large
+    /// or too old.
     pub(super) fn on_delayed(&mut self, now: Time, election_timeout: Duration) -> bool {
         let is_waiting =
             |it: &Delay| self.changes.front().is_some_and(|first| first.revision() <= it.upto);
         let new = Delay { upto: self.known, waited: Duration::ZERO, counted: now };
         let delay = self.delay.insert(self.delay.filter(is_waiting).unwrap_or(new));
-        // A pause of the process is no overload.
+        // Cap each interval, so that a process pause is not mistaken for overload.
         delay.waited += now.since(delay.counted).min(election_timeout);
         delay.counted = now;
         self.change_bytes > CHANGE_BYTES_MAX
             || delay.waited >= election_timeout * DELAY_TIMEOUTS_MAX
     }
 
-    /// Gets the new changes of the local replica, or polls for them. Fails if some are lost.
+    /// Fetches new changes from the local replica, or starts a poll for them. Fails if some changes
+    /// are no longer available.
     pub(super) fn fill(
         &mut self,
         host: &ReplicaHost,
@@ -179,7 +194,7 @@ impl Feed {
         read
     }
 
-    /// Handles the response to a poll. Fails if changes are lost.
+    /// Handles the response to a poll. Fails if some changes are no longer available.
     pub(super) fn on_polled(
         &mut self,
         served: Option<Served>,

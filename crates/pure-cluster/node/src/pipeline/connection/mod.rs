@@ -1,17 +1,25 @@
-//! Ordered connections of clients ([`ClientInput`], docs/decisions/0061-zookeeper.md).
+//! Ordered client connections, which provide ZooKeeper's ordering guarantees ([`ClientInput`],
+//! docs/decisions/0061-zookeeper.md).
 //!
-//! A ZooKeeper client sends requests without waiting, and relies on their order and on that of its watch events. The
-//! request pipeline orders nothing between requests. So a connection runs one attempt at a time (I180), and its
-//! responses are merged with the events by revision. If events are lost, or the outcome of a write cannot be found out,
-//! the connection is closed.
-//!
-//! Changes go on while a read runs on a snapshot or at another node. Only that read's connection pauses its events, and
-//! catches up around the response. So the read is not overtaken, and no other connection waits for it.
+//! A ZooKeeper client pipelines its requests. It relies on them executing in order, and on
+//! receiving a watch event before any response that reflects the change. The request pipeline
+//! provides no ordering between requests, so this module adds it:
 //!
 //! ```text
-//!   request --> queue --> the request pipeline --> feed --> session --> output
-//!                                  changes ---------^
+//!   request --> queue --> request pipeline --> feed --> session --> client
+//!                              changes ---------^
 //! ```
+//!
+//! - The `queue` runs one attempt at a time per connection (I180).
+//! - The `feed` merges responses and watch events in revision order.
+//! - The `session` holds back output unless the client's session was recently renewed.
+//!
+//! If events are lost or the outcome of a write cannot be determined, the connection is closed.
+//!
+//! Writes continue while a read runs on a snapshot or on another node, so their events could
+//! overtake the response. To prevent this, the connection pauses its events until the response
+//! arrives. It then sends the events that the response reflects, the response itself, and the later
+//! events. Other connections are not delayed.
 
 mod feed;
 mod queue;
@@ -44,19 +52,22 @@ use model::{BadRequest, KeyRange, RequestError, Unavailable};
 use queue::RequestQueue;
 use session::SessionKeeper;
 
-/// No request of a connection begins while its client has yet to receive more than this.
+/// The flow control window. A connection starts no new requests while it has more than this many
+/// unsent bytes.
 const WINDOW_BYTES: u64 = 256 << 10;
 
-/// A connection is closed at an event if its client has yet to receive more than the first of these. It is also closed
-/// if it is beyond its window, and all clients together have yet to receive more than the second.
+/// Limits on unsent bytes, checked whenever an event is sent. A connection is closed if it exceeds
+/// the first limit. If all connections together exceed the second, a connection is closed as soon
+/// as it exceeds its window.
 const UNSENT_BYTES_MAX: u64 = 64 << 20;
 const ALL_UNSENT_BYTES_MAX: u64 = 256 << 20;
 
-/// A new session is refused at once when there has been no leader for so many election timeouts. One that has waited so
-/// long is given up unless the node knows a leader.
+/// The number of election timeouts without a leader after which new sessions are rejected
+/// immediately. A session that has been waiting this long is abandoned unless the node knows of a
+/// leader.
 const LEADERLESS_TIMEOUTS: u32 = 2;
 
-/// The parts of the lane that connections use while they handle an event.
+/// The parts of the lane that connections need while handling an event.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) host: &'a mut ReplicaHost,
@@ -66,51 +77,53 @@ pub(crate) struct Context<'a> {
     pub(crate) out: &'a mut Vec<Action>,
 }
 
-/// The ordered connections of a lane.
+/// A lane's ordered connections.
 #[derive(Default, Debug)]
 pub(crate) struct Clients {
     all: BTreeMap<ConnectionId, Client>,
     feeds: BTreeMap<KeyspaceId, Feed>,
     last_feed: u64,
-    /// The `alarm` of each connection, earliest first.
+    /// The `alarm` time of each connection, earliest first.
     alarms: BTreeSet<(Time, ConnectionId)>,
-    /// The connections that were refused a session for lack of a leader.
+    /// The connections whose session was rejected because there was no leader.
     leaderless: BTreeSet<ConnectionId>,
-    /// The connections whose first write has no response, and when it came.
+    /// The connections whose first write is still pending, and the time at which it arrived.
     connecting: BTreeMap<ConnectionId, Time>,
     /// The sum of `unsent` over all connections.
     unsent: u64,
-    /// Since the replicas last ended a turn, a request has begun or events have been put off.
+    /// Whether a request was started or events were deferred since the replicas last finished a
+    /// turn.
     needs_turn: bool,
 }
 
 #[derive(Debug)]
 struct Client {
     keyspace: KeyspaceId,
-    /// The caller of the connection's newest request.
+    /// The caller of the connection's most recent request.
     caller: Caller,
     opened: Time,
     queue: RequestQueue,
     session: Option<SessionKeeper>,
     uses_feed: bool,
-    /// Its place among the responses that wait in the feed.
+    /// The revision of the connection's response, while that response is waiting in the feed.
     place: Option<Revision>,
-    /// The revision of its last event. No later read shows an older state.
+    /// The revision of the last event sent. Later reads must not return an older state.
     notified: Revision,
     pause: Option<EventPause>,
-    /// Outputs that wait until the session is confirmed.
+    /// Output that is held back until the session is confirmed.
     held: Vec<ClientOutput>,
-    /// The bytes of the outputs for which no credit has come, and of the changes in `pause`.
+    /// The size in bytes of the output that has not been credited yet, plus the changes buffered in
+    /// `pause`.
     unsent: u64,
     alarm: Option<Time>,
 }
 
-/// The events of a connection wait for the response to its read.
+/// Buffers a connection's events while it waits for the response to a read.
 #[derive(Debug)]
 struct EventPause {
-    /// The revision that the feed had passed.
+    /// The feed's position when the pause started.
     since: Revision,
-    /// The later changes that concern its watches, or those that the read may set.
+    /// The later changes that match the connection's watches, or any watches that the read may set.
     changes: Vec<Change>,
 }
 
@@ -154,7 +167,7 @@ impl Clients {
         client.queue.push(request);
     }
 
-    /// Starts what is due for a connection, and sets its alarm.
+    /// Starts any renewal or request that is due on a connection, and updates its alarm.
     fn advance(&mut self, cx: &mut Context<'_>, id: ConnectionId) {
         let Some(client) = self.all.get_mut(&id) else { return };
         if client.session.as_ref().is_some_and(|it| it.end() <= cx.now) {
@@ -165,7 +178,8 @@ impl Clients {
             cx.subrequests.submit(request, Continuation::Renewal(id));
             self.needs_turn = true;
         }
-        // No credit comes for the changes that wait for a read.
+        // Changes buffered during a pause are never credited, so they must not block the read that
+        // ends the pause.
         let may_start = client.unsent <= WINDOW_BYTES || client.pause.is_some();
         if may_start && let Some(request) = client.queue.start(cx.now, &mut cx.host.prng) {
             self.needs_turn |= !request.consistency.is_weak();
@@ -180,7 +194,7 @@ impl Clients {
         }
     }
 
-    /// Handles the response to the running attempt of a connection.
+    /// Handles the response to a connection's current attempt.
     pub(crate) fn on_response(
         &mut self,
         cx: &mut Context<'_>,
@@ -210,7 +224,7 @@ impl Clients {
     ) {
         let Some(keyspace) = self.all.get(&id).map(|it| it.keyspace) else { return };
         if self.feeds.get(&keyspace).is_some_and(|feed| feed.group != served.group) {
-            // The keyspace was rebuilt, or deleted and created again.
+            // The keyspace was rebuilt, or deleted and recreated.
             self.close_if(cx.out, CloseReason::Detached, |_, _, it| {
                 it.keyspace == keyspace && it.uses_feed
             });
@@ -222,7 +236,7 @@ impl Clients {
             Feed::new(self.last_feed, served, revision)
         });
         feed.users += usize::from(!core::mem::replace(&mut client.uses_feed, true));
-        // A read that another node has served may have been overtaken by changes.
+        // If another node served the read, the feed may already have delivered newer changes.
         let is_too_old = |it: &any_model::Query| it.sets_watches() || revision < client.notified;
         let passed = client.pause.as_ref().map_or(feed.passed, |it| it.since);
         let is_overtaken = mutant!(OvertakenReadNotRepeated, revision < passed, false);
@@ -233,7 +247,8 @@ impl Clients {
             client.queue.repeat();
             self.pause_events(id);
             if self.all.get(&id).is_some_and(|it| it.pause.is_none()) {
-                // Its watches do not fit, and every further attempt could be overtaken.
+                // The events could not be paused because the read sets too many watches, so every
+                // retry could be overtaken too.
                 self.close(cx.out, id, CloseReason::EventsLost);
             }
         } else {
@@ -243,7 +258,8 @@ impl Clients {
         }
     }
 
-    /// Postpones the events of a connection until its read has a response, which will show all changes so far.
+    /// Pauses a connection's events until its read completes. The response will reflect all changes
+    /// delivered so far.
     pub(crate) fn pause_events(&mut self, id: ConnectionId) {
         if let Some(client) = self.all.get_mut(&id).filter(|it| it.uses_feed && it.pause.is_none())
             && let Some(feed) = self.feeds.get_mut(&client.keyspace)
@@ -253,7 +269,7 @@ impl Clients {
         }
     }
 
-    /// Ends the pause of a connection, and returns the changes for [`Clients::catch_up`].
+    /// Ends a connection's pause, and returns the buffered changes for [`Clients::catch_up`].
     fn resume_events(&mut self, id: ConnectionId) -> Vec<Change> {
         let Some(client) = self.all.get_mut(&id) else { return Vec::new() };
         let Some(EventPause { changes, .. }) = client.pause.take() else { return Vec::new() };
@@ -329,7 +345,7 @@ impl Clients {
         self.run_feed(cx, keyspace, false);
     }
 
-    /// Passes on the changes and responses of a keyspace that are ready.
+    /// Delivers a keyspace's changes and responses that are ready.
     fn run_feed(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId, ends_turn: bool) {
         if self
             .feeds
@@ -350,7 +366,8 @@ impl Clients {
                         self.needs_turn = true;
                         return;
                     }
-                    // Without watchers the rest costs little. It may still end sessions.
+                    // Shed load by closing the connections with watches. The remaining changes are
+                    // then cheap to process, and may still end sessions.
                     self.close_watchers(cx.out, keyspace);
                 }
                 None => return,
@@ -385,7 +402,11 @@ impl Clients {
                 _ if *unsent > most => Err(CloseReason::EventsLost),
                 Notice::Postponed => {
                     sometimes!(EventAwaitedRead);
-                    invariant!(I182, pause.is_some(), "only the watches of {id:?} are paused");
+                    invariant!(
+                        I182,
+                        pause.is_some(),
+                        "connection {id:?} has a postponed event but is not paused"
+                    );
                     pause.iter_mut().for_each(|it| it.changes.push(change.clone()));
                     *unsent += change.bytes();
                     self.unsent += change.bytes();
@@ -419,7 +440,11 @@ impl Clients {
             }
         }
         let place = client.place.take();
-        invariant!(I182, place.is_some(), "the response of {id:?} did not wait in the feed");
+        invariant!(
+            I182,
+            place.is_some(),
+            "the response for connection {id:?} did not go through the feed"
+        );
         let responses = response.split();
         if client.queue.finish(responses.len()) {
             for response in responses {
@@ -449,12 +474,13 @@ impl Clients {
         }
     }
 
-    /// The replicas are about to end a turn.
+    /// Called just before the replicas finish a turn.
     pub(crate) const fn begin_turn_end(&mut self) {
         self.needs_turn = false;
     }
 
-    /// Passes on the changes that no response has shown. All queued responses must have been delivered.
+    /// Delivers the changes that no response has reflected yet. All queued responses must have been
+    /// delivered first.
     pub(crate) fn end_turn(&mut self, cx: &mut Context<'_>) {
         for keyspace in self.feeds.keys().copied().collect::<Vec<_>>() {
             self.run_feed(cx, keyspace, true);
@@ -472,7 +498,8 @@ impl Clients {
         }
     }
 
-    /// Runs once per heartbeat interval.
+    /// Retries failed polls, and closes connections that should reconnect. Runs once per heartbeat
+    /// interval.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.feeds.values_mut().for_each(|feed| feed.has_failed = false);
         let has_leader = |it: &Client| {
@@ -485,14 +512,16 @@ impl Clients {
         self.close_stuck_connects(cx);
         let is_gone = |feed: &Feed| cx.host.groups.is_gone(feed.group);
         if self.feeds.values().any(is_gone) {
-            // The keyspace was rebuilt or deleted. The clients connect again, and set their watches in its new shard.
+            // The keyspace was rebuilt or deleted. Clients will reconnect and set their watches on
+            // the new shard.
             self.close_if(cx.out, CloseReason::Detached, |all, _, it| {
                 it.uses_feed && all.feeds.get(&it.keyspace).is_some_and(is_gone)
             });
         }
     }
 
-    /// Lets the clients try another node whose sessions cannot begin here.
+    /// Closes connections that cannot establish a session on this node, so that their clients try
+    /// another node.
     fn close_stuck_connects(&mut self, cx: &mut Context<'_>) {
         let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
         let knows_leader = |it: &Client| {
@@ -507,23 +536,24 @@ impl Clients {
         }
     }
 
-    /// The number of watches.
+    /// Returns the total number of watches.
     pub(crate) fn watches(&self) -> usize {
         self.feeds.values().map(|feed| feed.subscriptions.count()).sum()
     }
 
-    /// Answers [`Body::Watches`].
+    /// Returns the response to [`Body::Watches`].
     pub(crate) fn report(&self, keyspace: KeyspaceId, bytes_max: usize) -> WatchReport {
         self.feeds.get(&keyspace).map(|it| it.subscriptions.report(bytes_max)).unwrap_or_default()
     }
 
-    /// Closes all connections, because the node stops serving.
+    /// Closes all connections when the node stops serving.
     pub(crate) fn stop(&mut self, out: &mut Vec<Action>) {
         self.close_if(out, CloseReason::Stopped, |_, _, _| true);
     }
 
-    /// Closes the connections that have watches in a keyspace whose changes were lost, or whose next response would set
-    /// some before the gap. Their clients set them again.
+    /// Handles a gap in a keyspace's changes. Closes every connection that has watches in the
+    /// keyspace, or whose pending response would set watches from before the gap. The clients will
+    /// reconnect and set their watches again.
     fn close_watchers(&mut self, out: &mut Vec<Action>, keyspace: KeyspaceId) {
         let Some(feed) = self.feeds.get_mut(&keyspace) else { return };
         feed.skip_lost_changes();
@@ -590,13 +620,14 @@ impl Client {
         }
     }
 
-    /// Whether no request has been made that a refusal could overtake.
+    /// Returns true if the connection has no earlier requests that an immediate rejection could
+    /// overtake.
     fn is_unused(&self) -> bool {
         !self.uses_feed && self.queue.is_empty()
     }
 }
 
-/// This node's replica of a keyspace with one shard.
+/// Returns this node's replica of a single-shard keyspace.
 fn replica_of(groups: &Groups, keyspace: KeyspaceId) -> Option<&Replica> {
     groups.get(groups.keyspace(keyspace)?.group(0)?)
 }

@@ -1,7 +1,8 @@
-//! Runs the requests of one connection one after the other. Consecutive writes share a log entry.
+//! Runs a connection's requests in order, one attempt at a time. Consecutive writes are batched
+//! into a single log entry.
 //!
-//! Only one entry is in flight, so no change of leader can reorder them. It is numbered, so it can be proposed again when
-//! its outcome is unknown.
+//! With only one entry in flight, a leader change cannot reorder the requests. Each entry carries a
+//! client ID and sequence number, so it can safely be proposed again if its outcome is unknown.
 
 use crate::event::CloseReason;
 use crate::request::{Body, Request, StateQuery};
@@ -16,42 +17,43 @@ use core::time::Duration;
 use metadata::users::Caller;
 use model::{BadRequest, RequestError, Unavailable};
 
-/// The pause before a request is tried again.
+/// The delay before a failed request is retried.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The requests of a connection that have no response yet.
+/// A connection's pending requests.
 #[derive(Default, Debug)]
 pub(super) struct RequestQueue {
     requests: VecDeque<Box<Request>>,
     state: State,
-    /// This many requests run without batching, because their batch was refused.
+    /// The number of requests that must run individually because their batch was rejected.
     singly: usize,
     numbering: Option<Numbering>,
-    /// No read shows an older state than this.
+    /// The log positions that this connection has observed. Reads never return an older state.
     seen: Arc<Positions>,
 }
 
-/// What has become of the oldest requests.
+/// The state of the requests at the front of the queue.
 #[derive(Clone, Copy, Default, Debug)]
 enum State {
-    /// They have had no effect, and the next attempt may take any number of them.
+    /// The requests have had no effect, so the next attempt may batch any number of them.
     #[default]
     Idle,
-    /// An attempt waits for its response (I180).
+    /// An attempt is waiting for its response (I180).
     Running(Batch),
-    /// The next attempt takes the same requests (I181). It is due at this time, or at once.
+    /// The next attempt must contain the same requests (I181). It is due at `at`, or immediately if
+    /// that is `None`.
     Retrying { batch: Batch, at: Option<Time> },
 }
 
-/// The oldest requests, which are tried together.
+/// The requests at the front of the queue that are attempted together.
 #[derive(Clone, Copy, Debug)]
 struct Batch {
     requests: usize,
-    /// An earlier attempt may have taken effect.
+    /// Whether an earlier attempt may have taken effect.
     is_uncertain: bool,
 }
 
-/// How the writes of one caller are numbered.
+/// The client ID and next sequence number for one caller's writes.
 #[derive(Debug)]
 struct Numbering {
     caller: Caller,
@@ -76,7 +78,7 @@ impl RequestQueue {
         self.requests.front_mut().map(|it| &mut **it)
     }
 
-    /// The oldest request, if it is a read.
+    /// Returns the query of the oldest request, if that request is a read.
     pub(super) fn query(&self) -> Option<&Query> {
         match &self.requests.front()?.body {
             Body::Read(StateQuery::Service(query)) => Some(query),
@@ -84,12 +86,12 @@ impl RequestQueue {
         }
     }
 
-    /// Makes later reads wait for this position.
+    /// Ensures that later reads observe at least this position.
     pub(super) fn observe(&mut self, group: GroupId, index: Index) {
         Arc::make_mut(&mut self.seen).advance(group, index);
     }
 
-    /// The next attempt, unless one is running or none is due.
+    /// Starts and returns the next attempt, unless one is already running or none is due.
     pub(super) fn start(&mut self, now: Time, prng: &mut Prng) -> Option<Request> {
         let earlier = match self.state {
             State::Idle => None,
@@ -108,9 +110,13 @@ impl RequestQueue {
         });
         let requests = 1 + command.append(later);
         let batch = earlier.unwrap_or(Batch { requests, is_uncertain: false });
-        invariant!(I181, batch.requests == requests, "{batch:?} is repeated with {requests}");
+        invariant!(
+            I181,
+            batch.requests == requests,
+            "{batch:?} was retried with {requests} requests"
+        );
         self.state = State::Running(batch);
-        // Each user has its own numbers.
+        // Sequence numbers are scoped to a user.
         self.numbering.take_if(|it| it.caller != *caller);
         invariant!(I181, self.numbering.is_some() || !batch.is_uncertain);
         let first = || Numbering { caller: caller.clone(), client: prng.next(), next: 1 };
@@ -122,20 +128,21 @@ impl RequestQueue {
     /// Ends the running attempt, and returns its batch.
     fn stop(&mut self) -> Batch {
         let State::Running(batch) = core::mem::take(&mut self.state) else {
-            invariant!(I180, false, "a response has no running attempt");
+            invariant!(I180, false, "received a response with no attempt running");
             return Batch { requests: 0, is_uncertain: false };
         };
         invariant!(I180, (1..=self.requests.len()).contains(&batch.requests), "{batch:?}");
         batch
     }
 
-    /// Discards the response of the running read, so that it starts again.
+    /// Discards the response to the current read and retries it.
     pub(super) fn repeat(&mut self) {
         self.state = State::Retrying { batch: self.stop(), at: None };
     }
 
-    /// Removes the requests of the running attempt, which has so many responses. Returns false if it has fewer responses
-    /// than requests: the batch did not fit in the quota, and its requests run again one by one, under new numbers.
+    /// Completes the current attempt, which produced the given number of responses. Returns false
+    /// if there are fewer responses than requests. That means the batch exceeded the quota, and its
+    /// requests are retried individually with new sequence numbers.
     pub(super) fn finish(&mut self, responses: usize) -> bool {
         let batch = self.stop();
         let is_write = self.query().is_none();
@@ -161,8 +168,9 @@ impl RequestQueue {
         self.singly = batch.requests;
     }
 
-    /// Handles the failure of the running attempt. Returns whether `why` is the response to the oldest request;
-    /// otherwise that is tried again. `is_local`: no other node can have repeated the attempt.
+    /// Handles the failure of the current attempt. Returns true if `why` should be sent as the
+    /// response to the oldest request, or false if the request will be retried. `is_local` is true
+    /// if no other node can have retried the attempt.
     pub(super) fn fail(
         &mut self,
         now: Time,
@@ -173,7 +181,8 @@ impl RequestQueue {
         let is_write = self.query().is_none();
         let is_first = self.numbering.as_ref().is_some_and(|it| it.next == 1);
         match why {
-            // If the cluster has forgotten the client meanwhile, it would take a first write for a new one.
+            // Retrying the first write is unsafe. If the cluster has forgotten this client in the
+            // meantime, it would treat the retry as a new write.
             RequestError::Unknown(_) if is_write && is_first => {
                 return Err(CloseReason::OutcomeUnknown);
             }

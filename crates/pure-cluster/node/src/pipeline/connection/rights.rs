@@ -1,7 +1,7 @@
-//! Applies the permissions of users to single events, and to the single reads of a query.
+//! Checks permissions for individual watch events, and for the individual reads within a query.
 //!
-//! An event is authorized when it is sent. So a change of the users costs nothing here, and concerns only those
-//! connections whose own rights it changes.
+//! Each event is authorized at the time it is sent. A permission change therefore requires no work
+//! here, and only affects the connections whose permissions actually changed.
 
 use crate::event::CloseReason;
 use crate::host::ReplicaHost;
@@ -15,7 +15,8 @@ use model::{Access, Forbidden, KeyRange, Need, RequestError};
 
 const DENIED: RequestError = RequestError::Forbidden(Forbidden::Denied);
 
-/// Whether a caller may learn of a change of `key`. Fails if the caller must log in again, or if this node cannot know.
+/// Returns true if a caller may see a change to `key`. Fails if the caller must authenticate again,
+/// or if this node's auth state is unconfirmed.
 pub(super) fn may_see(
     host: &ReplicaHost,
     authorizer: &mut Authorizer,
@@ -33,7 +34,8 @@ pub(super) fn may_see(
     }
 }
 
-/// If a query was denied, makes the forbidden ones of its reads fail alone. Returns whether it is worth another attempt.
+/// After a query has been denied, marks its forbidden reads to fail individually so that the others
+/// can succeed. Returns true if the query should be retried.
 pub(super) fn deny_reads(
     groups: &Groups,
     authorizer: &mut Authorizer,

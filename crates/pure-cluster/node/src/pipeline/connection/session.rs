@@ -1,8 +1,19 @@
-//! Keeps the session of a connection alive while its client is, and keeps the client from trusting it for too long.
+//! Keeps a connection's session alive while the client is active, and ensures that the client never
+//! trusts an expired session.
 //!
-//! A client trusts its session for two thirds of the timeout after the last bytes that it received. The leader keeps the
-//! session for a whole timeout after a renewal. So the node sends only within one third of the timeout after it began a
-//! successful renewal. Then the client gives up first, even if it never learns that its connection was closed.
+//! A ZooKeeper client assumes that its session is valid for two thirds of the session timeout after
+//! it last received data. The leader keeps the session for a full timeout after each renewal. The
+//! node therefore sends data only during the first third of the timeout after it started a
+//! successful renewal:
+//!
+//! ```text
+//!   renewal starts        1/3                   2/3                   timeout
+//!   |---------------------|---------------------|---------------------|
+//!   | the node may send   | the client may still trust its session    | may expire
+//! ```
+//!
+//! This way the client always gives up before the session can expire, even if it never learns that
+//! its connection was closed.
 
 use super::queue::RETRY_PAUSE;
 use any_model::Query;
@@ -10,25 +21,27 @@ use any_model::connection::HeldSession;
 use base::{Time, mutant};
 use core::time::Duration;
 
-/// A client that was heard is renewed after a sixth of its timeout, or after this time if that is shorter.
+/// The maximum interval between renewals. An active client's session is renewed after a sixth of
+/// its timeout or after this interval, whichever is shorter.
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
-/// The session of a connection.
+/// Tracks and renews a connection's session.
 #[derive(Debug)]
 pub(super) struct SessionKeeper {
     session: HeldSession,
-    /// When the last successful renewal began.
+    /// When the last successful renewal started.
     confirmed: Time,
-    /// When the running renewal began.
+    /// When the renewal in progress started, if there is one.
     renewing: Option<Time>,
-    /// When the next renewal may begin.
+    /// The earliest time at which the next renewal may start.
     next: Time,
-    /// The client has sent something since the last renewal began.
+    /// Whether the client has sent anything since the last renewal started.
     is_heard: bool,
 }
 
 impl SessionKeeper {
-    /// `confirmed`: when the write began that gave the session to the connection.
+    /// Starts tracking a session. `confirmed` is the start time of the write that attached the
+    /// session to this connection.
     pub(super) fn new(session: HeldSession, confirmed: Time) -> Self {
         let mut keeper = Self {
             session,
@@ -49,7 +62,7 @@ impl SessionKeeper {
         mutant!(SentWithoutConfirmedSession, now < self.confirmed + self.session.timeout / 3, true)
     }
 
-    /// When the connection must be closed.
+    /// Returns the time at which the connection must be closed unless the session is renewed.
     pub(super) fn end(&self) -> Time {
         self.confirmed + self.session.timeout * 2 / 3
     }
@@ -62,7 +75,7 @@ impl SessionKeeper {
         }
     }
 
-    /// The renewal to send, if one is due.
+    /// Returns the renewal query to send, if one is due.
     pub(super) fn start_renewal(&mut self, now: Time) -> Option<Query> {
         (self.is_heard && self.renewing.is_none() && self.next <= now).then(|| {
             self.renewing = Some(now);

@@ -1,11 +1,12 @@
-//! Checks that the indexes and totals of the ordered connections match the connections.
+//! Checks that the indexes and totals for ordered connections are consistent with the connections
+//! themselves.
 
 use super::{Client, Clients};
 use alloc::collections::BTreeSet;
 use base::invariant;
 
 impl Clients {
-    /// Stops the process on a violation. For tests and the simulator, between two steps of the lane.
+    /// Panics if an invariant is violated. Called by tests and the simulator between lane steps.
     pub(crate) fn validate(&self) {
         invariant!(I182, self.unsent == self.all.values().map(|it| it.unsent).sum::<u64>());
         let alarms = self.all.iter().filter_map(|(id, it)| Some((it.alarm?, *id)));

@@ -1,7 +1,9 @@
-//! Records the level of protection for data that comes from cluster version 1, by an upgrade or from a backup.
+//! Determines the protection level for data from cluster version 1, after an upgrade or a restore
+//! from backup.
 //!
-//! Version 1 stored no level: ZooKeeper or Consul ACLs in the data closed the cluster. So the metadata leader looks for such
-//! ACLs once, and records the result in an entry. Anonymous administration waits until then.
+//! Version 1 did not store a protection level. Instead, the cluster was closed whenever its data
+//! contained ZooKeeper or Consul ACLs. The metadata leader therefore checks for such ACLs once and
+//! records the result in the log. Anonymous administrative requests wait until it has done so.
 
 use crate::host::ReplicaHost;
 use crate::host::status::shard_status;
@@ -11,7 +13,8 @@ use metadata::protection::Protection;
 use metadata::state::change::Change;
 use model::Version;
 
-/// Returns the change that records the level, once this node leads the metadata group and knows it.
+/// Returns the change that records the inherited level, once this node is the metadata leader and
+/// has determined that level.
 pub(crate) fn tick(host: &mut ReplicaHost, now: Time) -> Option<Change> {
     let metadata = host.metadata().filter(|it| it.inherits_protection())?;
     let with_acls = metadata.keyspaces().all().filter(|it| it.service.has_acls());
@@ -28,7 +31,7 @@ pub(crate) fn tick(host: &mut ReplicaHost, now: Time) -> Option<Change> {
     if shards.iter().any(|it| has_acls(*it) == Some(true)) {
         return Some(Change::InheritProtection(Protection::Closed));
     }
-    // A replica without a leader may have missed the first ACL.
+    // A replica without a leader may have missed the write that added the first ACL.
     let has_none = |group| {
         has_acls(group) == Some(false) && host.leaders().has_leader(now, group) == Some(true)
     };

@@ -1,4 +1,5 @@
-//! Finds the level of protection that this node enforces without users, and applies it to requests and watches.
+//! Enforces the cluster's *protection level*, which restricts anonymous requests and watches while
+//! authentication is disabled.
 
 pub(crate) mod inherit;
 pub(crate) mod start;
@@ -13,11 +14,11 @@ use metadata::protection::{AccessConfig, Protection};
 use metadata::users::{Caller, Users};
 use model::Forbidden;
 
-/// Combines this node's configuration with what it knows of its cluster.
+/// Derives the protection level from this node's configuration and the cluster metadata.
 #[derive(Debug, Default)]
 pub(crate) struct Enforcer {
     config: AccessConfig,
-    /// The level that the driver has; `None` while this node cannot know it.
+    /// The level that was last passed to the driver, or `None` while the level is unknown.
     published: Option<Protection>,
 }
 
@@ -26,20 +27,22 @@ impl Enforcer {
         Self { config, published: None }
     }
 
-    /// The level by the configuration and the metadata alone.
+    /// Returns the level set by the configuration and the metadata, ignoring any level that has yet
+    /// to be inherited.
     fn declared(&self, groups: &Groups) -> Protection {
         self.config.enforced(groups.users().map_or(Protection::Closed, Users::protection))
     }
 
-    /// The level that this node enforces; `None` until [`inherit`] has recorded the level of data from version 1.
+    /// Returns the level that this node enforces, or `None` until [`inherit`] has recorded the
+    /// level for data from version 1.
     fn level(&self, groups: &Groups) -> Option<Protection> {
         let level = self.declared(groups);
         let may_rise = groups.metadata().is_some_and(|it| it.inherits_protection());
         (level == Protection::Closed || !may_rise).then_some(level)
     }
 
-    /// The level that decides on this purpose. Version 1 protected only administration, so only that is refused while the
-    /// inherited level is unknown.
+    /// Returns the level that applies to requests with the given purpose. Version 1 only protected
+    /// administrative requests, so only those are rejected while the inherited level is unknown.
     pub(crate) fn level_for(&self, groups: &Groups, purpose: RequestPurpose) -> Protection {
         if purpose == RequestPurpose::Administration {
             self.level(groups).unwrap_or(Protection::Closed)
@@ -48,7 +51,8 @@ impl Enforcer {
         }
     }
 
-    /// Checks a request. One that an API has permitted gets the caller that the metadata accepts for it.
+    /// Checks a request against the protection level. If an API has already authorized the request,
+    /// its caller is replaced with one that the metadata group accepts.
     pub(super) fn check(&self, groups: &Groups, request: &mut Request) -> Result<(), Forbidden> {
         if closed::is_administrator(&request.caller) {
             return Ok(());
@@ -61,7 +65,7 @@ impl Enforcer {
         closed::check(self.level_for(groups, purpose), purpose)
     }
 
-    /// Whether a request must wait for the inherited level, which decides whether it is allowed.
+    /// Returns true if a request cannot be checked until the inherited level is known.
     pub(super) fn awaits_level(&self, groups: &Groups, request: &Request) -> bool {
         self.level(groups).is_none()
             && groups.users().is_some_and(|it| !it.enabled())
@@ -70,14 +74,15 @@ impl Enforcer {
             && !closed::is_permitted_by_api(request)
     }
 
-    /// Passes a changed level to the driver.
+    /// Notifies the driver if the level has changed.
     pub(crate) fn publish(
         &mut self,
         groups: &Groups,
         are_users_trusted: bool,
         out: &mut Vec<Action>,
     ) {
-        // The front end refuses by a known level. It must not refuse the users of which a restarted node has yet to learn.
+        // The front end rejects requests based on this level. Withhold it until the auth state is
+        // trusted, or a restarted node could reject users that it has not learned of yet.
         let level = if are_users_trusted { self.level(groups) } else { None };
         if self.published != level {
             self.published = level;

@@ -1,10 +1,15 @@
-//! Stops a node whose access settings do not fit the state of its cluster.
+//! Stops a node at startup if its access settings conflict with the state of the cluster.
 //!
-//! There are two such cases. `--root-password-file` promises authentication, but cannot enable it once users or roles
-//! have been changed. And a setting that closes the cluster would lock out etcd clients that work without users.
+//! There are two possible conflicts:
 //!
-//! The node's own replicas may be stale or missing, so the check uses linearizable reads. Until it passes, the node
-//! enforces its level but is not ready, does not ask the cluster for that level, and gets no vote if it is joining.
+//! - `--root-password-file` is meant to guarantee that authentication is enabled, but it cannot
+//!   enable authentication once users or roles have been modified.
+//! - A setting that closes the cluster would lock out existing etcd clients that do not
+//!   authenticate.
+//!
+//! The node's own replicas may be stale or missing, so the check uses linearizable reads. Until the
+//! check passes, the node enforces its configured level locally but does not propose it to the
+//! cluster. It also does not report ready, and is not given a vote if it is joining.
 
 use crate::event::{Halt, Response};
 use crate::host::ReplicaHost;
@@ -18,7 +23,8 @@ use metadata::protection::{AccessConfig, Protection};
 use metadata::users::{Users, UsersQuery, UsersResponse};
 use model::Version;
 
-/// The check of one start. It runs while [`metadata::state::LocalNode::protection`] is `None`.
+/// The startup access check. It runs as long as [`metadata::state::LocalNode::protection`] is
+/// `None`.
 #[derive(Debug)]
 pub(crate) struct AccessCheck {
     config: AccessConfig,
@@ -30,7 +36,7 @@ impl AccessCheck {
         Self { config, is_reading: false }
     }
 
-    /// Begins the reads, or repeats them after a failure. Runs once per heartbeat interval.
+    /// Starts the reads, or retries them after a failure. Runs once per heartbeat interval.
     pub(crate) fn tick(
         &mut self,
         host: &mut ReplicaHost,
@@ -66,7 +72,8 @@ impl AccessCheck {
                 return read(subrequests, Query::key_count());
             }
             Response::Keyspaces(_) => Some(Halt::EtcdInUse),
-            // A client that only takes locks has no key between them.
+            // Also check for leases, because a client that only takes locks has no keys while it
+            // holds none.
             Response::Service(it) if it.key_count() == Some(0) => {
                 return read(subrequests, Query::leases());
             }
@@ -74,7 +81,7 @@ impl AccessCheck {
             Response::Service(it) if it.key_count().is_some() || it.lease_count().is_some() => {
                 Some(Halt::EtcdInUse)
             }
-            // The read has failed, or the driver has yet to create `root`.
+            // The read failed, or the driver has not created `root` yet.
             _ => {
                 self.is_reading = false;
                 return;
@@ -86,14 +93,16 @@ impl AccessCheck {
         }
     }
 
-    /// Passes without a read if etcd clients already need credentials. Returns whether the check is over.
+    /// Passes the check without any reads if etcd clients already need credentials. Returns true if
+    /// the check has passed.
     ///
-    /// That shortcut does not apply to `--root-password-file`: authentication may have been disabled while the node was down.
+    /// This shortcut does not apply to `--root-password-file`, because authentication may have been
+    /// disabled while the node was down.
     fn maybe_pass(&self, host: &mut ReplicaHost, now: Time) -> bool {
         let is_closed = |users: &Users| match users.protection() {
             _ if users.enabled() => true,
             Protection::Open => false,
-            // A member of release 0.2 may still serve etcd clients at this level.
+            // A member running release 0.2 may still serve etcd clients at this level.
             Protection::ClosedExceptEtcd => host.version >= Version::V3,
             Protection::Closed => true,
         };

@@ -1,15 +1,20 @@
 //! Routes a request to the shard that holds its keys.
 //!
-//! A client may call any node, but a node holds only some shards, and its metadata may be behind. So the router
-//! forwards what no local replica can serve, and reports a keyspace as missing only after a linearizable read of the
-//! metadata. Only reads may span shards. Such a read fails if any part fails, so no client takes a partial result for
-//! the whole.
+//! A client can connect to any node, but each node holds only some of the shards. The router
+//! forwards any request that no local replica can serve:
 //!
 //! ```text
-//!   request --+-- the shard is on this node   --> its replica
-//!             +-- it is on other nodes        --> `remote`
-//!             +-- the keys span several       --> a part from each, and one merged response
+//!   request --+-- the shard is on this node   --> local replica
+//!             +-- the shard is on other nodes --> forwarded by `remote`
+//!             +-- the keys span many shards   --> one subrequest per shard, merged into
+//!                                                 one response
 //! ```
+//!
+//! Only reads may span shards. Such a read fails if any of its parts fails, so a client never
+//! mistakes a partial result for a complete one.
+//!
+//! The local metadata may be stale, so the router reports that a keyspace does not exist only after
+//! confirming it with a linearizable read.
 
 mod parts;
 pub(crate) mod paused;
@@ -47,10 +52,11 @@ use references::ReferenceResolver;
 use remote::RemoteCalls;
 use uploads::Uploads;
 
-/// Set in the id of a keyspace that a user has created, and not in the id of a single shard.
+/// The bit that is set in the ID of a user-created keyspace. It is clear in IDs that address a
+/// single shard.
 const NAMED: u64 = 1 << 63;
 
-/// The requests that a local replica cannot serve by itself.
+/// Handles the requests that a local replica cannot serve on its own.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     pub(crate) remote: RemoteCalls,
@@ -58,32 +64,33 @@ pub(crate) struct Router {
     pub(crate) quiescent: QuiescentReads,
     pub(crate) paused: PausedRequests,
     pub(crate) uploads: Uploads,
-    /// Ranges over several shards that wait for their parts. Each is an admitted request.
+    /// Multi-shard range reads that are waiting for their parts. Each is an admitted request.
     merges: BTreeMap<u64, PendingMerge>,
     last_merge: u64,
 }
 
-/// A query that waits for the responses of several shards.
+/// A query that is waiting for responses from several shards.
 #[derive(Debug)]
 struct PendingMerge {
     id: RequestId,
     /// The number of shards that have not responded yet.
     left: usize,
-    /// The request for any shard but the first.
+    /// The request that is sent to every shard except the first.
     part: Box<Request>,
     served: Option<Served>,
     merge: Merge,
 }
 
 impl Router {
-    /// `process` identifies this process to other nodes.
+    /// Creates a router. `process` identifies this process to other nodes.
     pub(crate) fn new(process: u64) -> Self {
         let remote = RemoteCalls::new(process);
         let quiescent = QuiescentReads::new(process);
         Self { remote, quiescent, ..Self::default() }
     }
 
-    /// Returns the request if this node is to execute it now, and `None` if the router has taken it over.
+    /// Routes a request. Returns the request if it should be executed locally now, or `None` if the
+    /// router has taken ownership of it.
     pub(crate) fn route(
         &mut self,
         host: &mut ReplicaHost,
@@ -166,7 +173,7 @@ impl Router {
         Ok(None)
     }
 
-    /// Asks each of these shards for its part of a range.
+    /// Sends a range read to each of the given shards.
     fn scatter(
         &mut self,
         host: &mut ReplicaHost,
@@ -195,7 +202,8 @@ impl Router {
         if let Some(group) = groups.next() {
             subrequests.submit_to(group, first, Continuation::Part(number));
         }
-        // A subrequest costs several times as much as the query, so the parts that need none get none.
+        // A subrequest costs several times as much as the query itself, so avoid one wherever
+        // possible.
         for group in groups {
             part = part.of_shard(group);
             let is_local = is_plain_read(&part.body) && host.can_serve(group);
@@ -217,7 +225,8 @@ impl Router {
         Ok(())
     }
 
-    /// Takes over a linearizable read of a quiescent shard. Returns any other body.
+    /// Takes ownership of a linearizable read of a quiescent shard. Any other request body is
+    /// returned unchanged.
     pub(crate) fn read_quiescent(
         &mut self,
         host: &mut ReplicaHost,
@@ -238,7 +247,7 @@ impl Router {
         }
     }
 
-    /// Another node has told which shards are quiescent there.
+    /// Handles another node's response to a quiescence query.
     pub(crate) fn on_quiescence_response(
         &mut self,
         host: &mut ReplicaHost,
@@ -258,7 +267,7 @@ impl Router {
         }
     }
 
-    /// Gives up the confirmations that take too long.
+    /// Falls back to a regular read for quiescence checks that have timed out.
     pub(crate) fn retry_quiescent_reads(
         &mut self,
         host: &mut ReplicaHost,
@@ -270,7 +279,8 @@ impl Router {
         }
     }
 
-    /// Adds a part that was read without a subrequest. It gets one after all if it is deferred.
+    /// Adds a part that was read without a subrequest. If the read was deferred, it is turned into
+    /// a subrequest after all.
     fn gather_local(
         &mut self,
         host: &mut ReplicaHost,
@@ -317,7 +327,7 @@ impl Router {
         }
     }
 
-    /// Wakes the shard of a read that was not confirmed, and starts the read there.
+    /// Wakes a shard whose quiescence could not be confirmed, and starts a regular read on it.
     fn read_awake(
         &self,
         host: &mut ReplicaHost,
@@ -326,7 +336,7 @@ impl Router {
         QuiescentRead { group, waiter, .. }: QuiescentRead,
     ) {
         match waiter {
-            // A replica that was removed has failed its requests.
+            // If the replica was removed, its requests have already been failed.
             ReadWaiter::Request(id, query) if host.requests.has(id) => {
                 if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
                     reads.read(log, ReadOrigin::Client(id), *query);
@@ -342,7 +352,8 @@ impl Router {
         }
     }
 
-    /// Adds one shard's part to a range. The last part, or the first error, completes it.
+    /// Merges one shard's result into a range read. The read completes with the last part or the
+    /// first error.
     pub(crate) fn gather(
         &mut self,
         host: &mut ReplicaHost,
@@ -351,7 +362,8 @@ impl Router {
         part: Response,
     ) {
         let Entry::Occupied(mut entry) = self.merges.entry(number) else { return };
-        // The parts so far have the memory that the next one waits for, so a retry would fail in the same way.
+        // If the earlier parts hold the memory that the next part needs, a retry would fail in the
+        // same way.
         let blocks_itself = part == Response::Error(Unavailable::TooManyRequests.into())
             && entry.get().merge.bytes().min(host.disk.values.bytes_beside_cache())
                 > host.disk.values.loaded_bytes_max / 2;
@@ -374,7 +386,8 @@ impl Router {
             return;
         }
         let PendingMerge { id, part, served, merge, .. } = entry.remove();
-        // One shard may have met only `session`, and another only `bounded`.
+        // The merged result may meet no level at all, for example if one shard met only `session`
+        // and another only `bounded`.
         if served.as_ref().is_some_and(|it| part.consistency.best(it.freshness).is_none()) {
             return host.requests.fail(id, Unavailable::ConsistencyNotMet);
         }
@@ -382,8 +395,9 @@ impl Router {
     }
 }
 
-/// A session that has seen a later group than the keyspace has here may have seen it rebuilt. Its reads are then linearizable,
-/// which a retired shard refuses.
+/// Upgrades a session's reads to linearizable if the session has seen a newer group than any in
+/// this node's view of the keyspace. The keyspace may have been rebuilt, and a retired shard
+/// rejects linearizable reads rather than returning stale data.
 fn distrust_stale_shards(groups: &Groups, request: &mut Request) {
     let newest =
         || groups.keyspace(request.keyspace).and_then(|it| it.shards.last()).map(|it| it.group);
@@ -392,13 +406,14 @@ fn distrust_stale_shards(groups: &Groups, request: &mut Request) {
     }
 }
 
-/// Whether the state of any replica can answer it. A query about a session needs the leader.
+/// Returns true if any replica can serve the request from its state. Queries about sessions need
+/// the leader.
 fn is_plain_read(body: &Body) -> bool {
     matches!(body, Body::Read(StateQuery::Service(query)) if query.session().is_none())
 }
 
-/// Every node has a replica of `default`, but other nodes serve its clients while that replica is dormant or would
-/// keep them waiting.
+/// Returns true if a request for the `default` keyspace should be forwarded. Every node has a
+/// replica of that group, but the replica may be dormant or unable to serve the request promptly.
 fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> bool {
     let group = GroupId::DEFAULT;
     if !host.groups.holds(group) {
@@ -407,7 +422,8 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
     if host.can_serve(group) || is_about_replica(request) {
         return false;
     }
-    // The entries that a stalled disk has not taken are in memory.
+    // A stalled disk does not make the replica stale, because unwritten entries are still in
+    // memory.
     let is_current = !host.disk.space.is_full_for(host.own.me, host.own.me, group)
         && host.groups.get(group).is_some_and(Replica::is_caught_up);
     let is_isolated = || {
@@ -416,18 +432,18 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
     !(request.consistency.is_weak() && (is_current || is_isolated()))
 }
 
-/// Whether this node must catch up with the metadata to know if the keyspace exists.
+/// Returns true if this node has to refresh its metadata to find out whether the keyspace exists.
 pub(crate) fn is_unknown(groups: &Groups, keyspace: KeyspaceId) -> bool {
     keyspace.0 & NAMED != 0 && groups.keyspace(keyspace).is_none()
 }
 
-/// A linearizable read that brings this node's list of keyspaces up to date.
+/// Returns a linearizable read that brings this node's list of keyspaces up to date.
 pub(crate) const fn list_keyspaces() -> Request {
     Request::of_node(GroupId::METADATA, Body::Read(StateQuery::Keyspaces))
 }
 
-/// The shard that stands for a keyspace in this node's status: the first one that it holds. Without any, the metadata
-/// group, which has a leader and no keys.
+/// Returns the shard that represents a keyspace in this node's status, which is the first one that
+/// the node holds. If it holds none, returns the metadata group, which has a leader but no keys.
 pub(crate) fn first_local_shard(
     groups: &Groups,
     keyspace: KeyspaceId,
@@ -440,14 +456,14 @@ pub(crate) fn first_local_shard(
     Ok(all.find(|group| groups.has(*group)).unwrap_or(GroupId::METADATA))
 }
 
-/// The number of the shard that a caller has named by its group. Groups are never used again, so one of a deleted
-/// keyspace is refused even if another keyspace has taken the name.
+/// Returns the number of the shard that a caller has identified by group ID. Group IDs are never
+/// reused, so a shard of a deleted keyspace is rejected even if a new keyspace has the same name.
 fn named_shard(groups: &Groups, keyspace: KeyspaceId, group: GroupId) -> Result<usize, BadRequest> {
     let shards = groups.keyspace(keyspace).map_or(&[][..], |it| &it.shards);
     shards.iter().position(|shard| shard.group == group).ok_or(BadRequest::NoSuchShard)
 }
 
-/// The shard that holds all keys of a watch.
+/// Returns the shard that holds all of a watch's keys.
 pub(crate) fn shard_of_watch(groups: &Groups, open: &WatchOpen) -> Result<GroupId, RequestError> {
     if open.keyspace.0 & NAMED == 0 {
         let is_own = open.shard.is_none_or(|group| group.0 == open.keyspace.0);

@@ -1,7 +1,7 @@
-//! Cuts responses that are too large for one message into parts, and joins them again.
+//! Splits responses that are too large for one message into parts, and reassembles them.
 //!
-//! The receiver requests each part when it has the one before, so a large response does not fill the connection that
-//! it shares with the entries of the logs.
+//! The receiver requests each part only after it has received the previous one. This keeps a large
+//! response from saturating the connection, which it shares with log replication.
 
 use crate::disk::values::{Suspended, ValueLoad, ValueLoader};
 use crate::peer::wire::{CallId, PartId, PeerCall, PeerMessage};
@@ -14,22 +14,27 @@ use base::{NodeId, Time};
 use bytes::Bytes;
 use model::value::ValueNeeds;
 
-/// The most bytes of a response in one message.
+/// The maximum number of response bytes in one message.
 pub(super) const PART_BYTES_MAX: usize = 2 << 20;
 
-/// Bytes of the responses that a node sends in parts at one time, and of those that it receives.
+/// The maximum total size in bytes of the multi-part responses that a node is sending at once. The
+/// same limit applies to receiving.
 pub(super) const PARTED_BYTES_MAX: usize = 1 << 30;
 
-/// The response to a read is encoded only if it is the only one, or all together then have no more than this.
+/// A lower limit for responses to reads. It does not apply if no other multi-part response is being
+/// sent.
 const PARTED_READ_BYTES_MAX: usize = PARTED_BYTES_MAX / 8;
 
-/// What a snapshot counts towards [`PARTED_BYTES_MAX`]. Its chunks are encoded as they are requested, but it keeps an old state.
+/// The amount that a snapshot counts toward [`PARTED_BYTES_MAX`]. Its chunks are encoded on demand,
+/// but it keeps an old version of the state in memory.
 const SNAPSHOT_BYTES: usize = PARTED_BYTES_MAX / 8;
 
-const _: () =
-    assert!(PART_BYTES_MAX < PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX, "a frame has room");
+const _: () = assert!(
+    PART_BYTES_MAX < PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX,
+    "a part must fit in a frame"
+);
 
-/// The responses that are on their way in parts.
+/// The multi-part responses that are being sent or received.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     sending: BTreeMap<PeerCall, Sending>,
@@ -38,15 +43,15 @@ pub(super) struct Parts {
 
 #[derive(Debug)]
 struct Sending {
-    /// The newest part, which may have to be sent again.
+    /// The most recently sent part, which may have to be retransmitted.
     part: (PartId, Bytes),
     rest: Bytes,
-    /// Its chunks follow `rest`.
+    /// A snapshot whose chunks are sent after `rest`.
     snapshot: Option<Snapshot>,
-    /// The large values of its next chunk, while they are read for the next part.
+    /// The pending load of large values for the snapshot's next chunk.
     load: Option<ValueLoad>,
     bytes: usize,
-    /// The receiver has given up by then.
+    /// The time by which the receiver will have given up.
     deadline: Time,
 }
 
@@ -63,22 +68,23 @@ struct Receiving {
     bytes: Vec<u8>,
 }
 
-/// What follows from a part that has arrived.
+/// The result of receiving a part.
 #[derive(Debug)]
 pub(super) enum Received {
-    /// It is a repetition, or belongs to a response that was replaced.
+    /// The part is a duplicate, or belongs to a response that has been superseded.
     Ignored,
     /// The next part must be requested.
     More(PartId),
     Whole(Bytes),
-    /// The response is dropped, because it is too large by itself or together with the others.
+    /// The response was dropped because it is too large, either on its own (`is_alone`) or together
+    /// with other responses.
     Dropped {
         is_alone: bool,
     },
 }
 
 impl Parts {
-    /// The accounted bytes in both directions.
+    /// Returns the total accounted size of the responses being sent and received.
     pub(super) fn bytes(&self) -> usize {
         self.sending_bytes() + self.receiving_bytes()
     }
@@ -91,9 +97,10 @@ impl Parts {
         self.receiving.values().map(|it| it.bytes.len()).sum()
     }
 
-    /// The size up to which a response is worth encoding.
+    /// Returns the size of the largest response that can currently be sent.
     pub(super) fn room(&self, is_write: bool) -> usize {
-        // A read can be repeated, but a write would lose its outcome.
+        // Reads get a lower limit. A read can be retried, but dropping a write's response would
+        // lose its outcome.
         let responses = self.sending.values().filter(|it| it.snapshot.is_none());
         let others: usize = responses.map(|it| it.bytes).sum();
         let mut room = PARTED_BYTES_MAX.saturating_sub(self.sending_bytes());
@@ -103,7 +110,8 @@ impl Parts {
         room.max(PART_BYTES_MAX)
     }
 
-    /// Begins to send a response under a new random id. Returns its first part, or `None` if there is no room.
+    /// Starts sending a response under the random ID `response`. Returns the first part, or `None`
+    /// if the memory limit has been reached.
     pub(super) fn send(
         &mut self,
         call: PeerCall,
@@ -127,7 +135,7 @@ impl Parts {
         self.sending.contains_key(&call)
     }
 
-    /// Whether the wanted part must wait for large values.
+    /// Returns true if the requested part has to wait for large values to be loaded.
     pub(super) fn must_wait(
         &mut self,
         call: PeerCall,
@@ -157,7 +165,8 @@ impl Parts {
         self.sending.remove(&call);
     }
 
-    /// The part that is wanted if it is the next one, and otherwise the newest again. `None` if the response is gone.
+    /// Returns the requested part if it is the next one, and otherwise retransmits the most recent
+    /// part. Returns `None` if the response no longer exists.
     pub(super) fn part(&mut self, call: PeerCall, wanted: PartId) -> Option<PeerMessage> {
         let Sending { part: (part, body), rest, snapshot, .. } = self.sending.get_mut(&call)?;
         if wanted == (PartId { number: part.number + 1, ..*part }) {
@@ -173,13 +182,15 @@ impl Parts {
         Some(PeerMessage::ResponsePart { call_id: call.id, part, is_last, body })
     }
 
-    /// Drops the responses whose receivers have stopped asking.
+    /// Drops outgoing responses that have timed out, and incoming responses whose calls are no
+    /// longer pending.
     pub(super) fn expire(&mut self, now: Time, is_pending: impl Fn(CallId) -> bool) {
         self.sending.retain(|_, it| now < it.deadline);
         self.receiving.retain(|call_id, _| is_pending(*call_id));
     }
 
-    /// Adds a part to its response. A first part replaces what has come of another response.
+    /// Appends a part to its response. The first part of a new response discards any partial
+    /// response to the same call.
     pub(super) fn receive(
         &mut self,
         call: PeerCall,
@@ -210,14 +221,14 @@ impl Parts {
         Received::More(next)
     }
 
-    /// The next part, if this node has begun to send its response.
+    /// Returns the next part to request, if the peer has started sending its response.
     pub(super) fn wanted(&self, call: PeerCall) -> Option<PartId> {
         self.receiving.get(&call.id).filter(|it| it.from == call.peer).map(|it| it.next)
     }
 }
 
-/// Encodes some chunks of a snapshot, each with its length. The snapshot is dropped after its last one. Fails if the first
-/// needs large values that are not in memory.
+/// Encodes the next few chunks of a snapshot, each prefixed with its length, and drops the snapshot
+/// after its last chunk. Fails if the first chunk needs large values that are not in memory.
 fn next_chunks(snapshot: &mut Option<Snapshot>) -> Result<Bytes, ValueNeeds> {
     let mut bytes = Vec::new();
     while bytes.len() < PART_BYTES_MAX / 4
@@ -249,13 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_two_executions_are_not_mixed_and_a_repeated_part_counts_once() {
+    fn parts_from_different_executions_are_not_mixed_and_duplicates_are_ignored() {
         let mut sender = Parts::default();
         let mut receiver = Parts::default();
         let response = |byte| Bytes::from(vec![byte; 2 * PART_BYTES_MAX + 1]);
         let first = sender.send(CALL, 1, Time(9), response(1), None);
         let Received::More(old) = receive(&mut receiver, first) else { panic!() };
-        // The request comes again, and the first part of the new response is lost.
+        // The request is retransmitted, and the first part of the new response is lost.
         sender.send(CALL, 2, Time(9), response(2), None);
         let Received::More(next) = receive(&mut receiver, sender.part(CALL, old)) else { panic!() };
         let Received::More(last) = receive(&mut receiver, sender.part(CALL, next)) else {

@@ -1,7 +1,8 @@
-//! Holds the requests that the shards of a keyspace refuse while it is rebuilt, and routes them again.
+//! Holds and retries requests that are rejected because their keyspace is being rebuilt.
 //!
-//! So a read sees only a short delay at the switch, and a write waits for the copy if that is short. What has waited too long
-//! fails with [`Unavailable::Rebuilding`], which says that it had no effect.
+//! As a result, reads see only a brief delay during the switch, and writes succeed if the copy is
+//! quick. A request that has waited too long fails with [`Unavailable::Rebuilding`], which
+//! guarantees that it had no effect.
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
@@ -16,14 +17,16 @@ use base::{GroupId, KeyspaceId, RequestId, Time};
 use metadata::rebuild::{Rebuild, RebuildStage};
 use model::{RequestError, Unavailable, UnknownOutcome};
 
-/// After a cancellation, the old shards have so many election timeouts to open again.
+/// The number of election timeouts that the old shards are given to reopen after a rebuild is
+/// cancelled.
 const REOPENING_TIMEOUTS: u32 = 3;
 
-/// The requests that wait for their next attempt. Each is an admitted request.
+/// The requests that are waiting for their next attempt. Each is an admitted request.
 #[derive(Default, Debug)]
 pub(crate) struct PausedRequests {
     all: Vec<SupervisedRequest>,
-    /// The keyspace whose rebuild was last seen running, and until when its shards may still be closed.
+    /// The keyspace that was most recently being rebuilt, and the time until which its shards may
+    /// still be closed.
     recent: Option<(KeyspaceId, Time)>,
 }
 
@@ -40,7 +43,8 @@ fn attempt(subrequests: &mut Subrequests, supervised: SupervisedRequest) {
 }
 
 impl PausedRequests {
-    /// Takes over a request for a keyspace that is being rebuilt. Returns any other, and the attempts.
+    /// Takes ownership of a client request for a keyspace that is being rebuilt. All other
+    /// requests, including the resulting attempts, are returned unchanged.
     pub(super) fn supervise(
         &self,
         host: &ReplicaHost,
@@ -60,13 +64,14 @@ impl PausedRequests {
         {
             return Some(request);
         }
-        // The client should get the refusal before its own deadline makes the outcome unknown.
+        // Give up early, so that the client gets a definite rejection rather than a timeout with an
+        // unknown outcome.
         let until = now + request.deadline.since(now).min(host.requests.timeout()) * 2 / 3;
         attempt(subrequests, SupervisedRequest { id, request, until });
         None
     }
 
-    /// Passes on the response to an attempt, or holds its request for another one.
+    /// Returns an attempt's response to the client, or holds the request for another attempt.
     pub(crate) fn on_response(
         &mut self,
         requests: &mut Requests,
@@ -80,7 +85,7 @@ impl PausedRequests {
             Response::Error(RequestError::Unavailable(
                 Unavailable::Rebuilding | Unavailable::Moved,
             )) => true,
-            // Its replica was removed.
+            // The replica was removed.
             Response::Error(RequestError::Unknown(UnknownOutcome::LeaderChanged)) => {
                 matches!(request.body, Body::Read(_))
             }
@@ -97,7 +102,8 @@ impl PausedRequests {
         }
     }
 
-    /// Begins the next attempts, except those of writes while the shards are sealed. Runs once per heartbeat interval.
+    /// Retries the waiting requests. Writes keep waiting as long as the shards are sealed. Runs
+    /// once per heartbeat interval.
     pub(crate) fn tick(
         &mut self,
         host: &mut ReplicaHost,

@@ -1,14 +1,22 @@
-//! Confirms linearizable reads of quiescent shards without waking them, with one message to each node for all shards
-//! of a turn (docs/decisions/0057-many-shards.md).
+//! Serves linearizable reads from quiescent shards without waking them
+//! (docs/decisions/0057-many-shards.md).
+//!
+//! An idle shard *quiesces*: its replicas agree on a log position and stop their heartbeats and
+//! timers. A regular read index would wake the shard, which is expensive when a range read covers
+//! hundreds of them. Instead, the node checks that a quorum is still quiescent at the same
+//! position, using one message per peer for all the reads in a turn:
 //!
 //! ```text
-//!   this node  -- are these shards still quiescent at these positions? -->  their other voters
-//!              <-- those that are --
+//!   this node  -- are these shards still quiescent at these positions? -->  other voters
+//!              <-- the shards that are --
 //! ```
 //!
-//! A write that was acknowledged before the read began is on a quorum. If it is not in the local state, it has a later
-//! index or ballot, and has moved every replica of that quorum off the position. So the local state is current if a
-//! quorum is still there after the read began. In any other case the read wakes its shard and takes a read index.
+//! This is safe because any write that was acknowledged before the read began is stored on a
+//! quorum. If the write is not in the local state, it has a later index or ballot, so no replica in
+//! that quorum is still at the old position. Quorums intersect, so if a quorum confirms the
+//! position after the read began, the local state is current.
+//!
+//! If the check fails or times out, the read wakes the shard and uses a read index.
 
 use crate::host::ReplicaHost;
 use crate::host::groups::Groups;
@@ -19,51 +27,54 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index, NodeId, RequestId, Time};
 
-/// The reads that wait for a confirmation. Each belongs to an admitted request.
+/// The reads that are waiting for confirmation. Each belongs to an admitted request.
 #[derive(Debug, Default)]
 pub(crate) struct QuiescentReads {
-    /// The newest round. Its `process` keeps responses to an earlier process from matching.
+    /// The ID of the latest round. It includes the process ID, so responses meant for an earlier
+    /// process do not match.
     last: CallId,
-    /// The reads of this turn.
+    /// The reads collected during the current turn.
     gathered: Vec<QuiescentRead>,
     rounds: BTreeMap<CallId, ConfirmationRound>,
 }
 
-/// A read of one shard.
+/// A read of one quiescent shard.
 #[derive(Debug)]
 pub(super) struct QuiescentRead {
     pub(super) group: GroupId,
-    /// Where the local replica was quiescent after the read began.
+    /// The position at which the local replica was quiescent after the read began.
     pub(super) position: (Ballot, Index),
     pub(super) waiter: ReadWaiter,
 }
 
-/// What waits for a read.
+/// The receiver of a read's result.
 #[derive(Debug)]
 pub(super) enum ReadWaiter {
-    /// A request to this shard alone.
+    /// A request for this shard only.
     Request(RequestId, Box<StateQuery>),
-    /// The range over several shards with this number.
+    /// The multi-shard range read with this number.
     Merge(u64),
 }
 
-/// The reads of one turn.
+/// The reads from one turn, which are confirmed together.
 #[derive(Debug)]
 struct ConfirmationRound {
     begun: Time,
     reads: Vec<QuiescentRead>,
-    /// The groups that each node has confirmed, ascending.
+    /// The groups that each node has confirmed, in ascending order.
     confirmed: BTreeMap<NodeId, Vec<GroupId>>,
 }
 
 impl QuiescentRead {
-    /// The position at which a read of `group` can be confirmed, if its replica is quiescent and has peers.
+    /// Returns the position at which a read of `group` can be confirmed, or `None` unless its
+    /// replica is quiescent and has peers.
     pub(super) fn position(groups: &Groups, group: GroupId) -> Option<(Ballot, Index)> {
         let replica = groups.get(group).filter(|_| group > GroupId::DEFAULT)?;
         replica.quiescent_position().filter(|_| !replica.log.members().is_alone(replica.log.me))
     }
 
-    /// Whether it is confirmed or never will be; `None` while that is open.
+    /// Returns `Some(true)` if the read is confirmed, `Some(false)` if confirmation has failed, and
+    /// `None` if more responses are needed.
     fn verdict(
         &self,
         groups: &Groups,
@@ -96,7 +107,7 @@ impl QuiescentReads {
         self.gathered.push(QuiescentRead { group, position, waiter });
     }
 
-    /// Asks the other voters about the reads of this turn.
+    /// Sends quiescence queries to the other voters for all reads collected during this turn.
     pub(crate) fn end_turn(&mut self, host: &mut ReplicaHost, now: Time) {
         if self.gathered.is_empty() {
             return;
@@ -104,7 +115,8 @@ impl QuiescentReads {
         let mut reads = core::mem::take(&mut self.gathered);
         reads.sort_by_key(|read| read.group);
         let mut queries: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-        // A replica quiesces at the end of a turn only, so all reads of a group have the same position.
+        // Replicas only quiesce at the end of a turn, so all reads of a group have the same
+        // position.
         for read in reads.chunk_by(|one, next| one.group == next.group).filter_map(<[_]>::first) {
             let Some(replica) = host.groups.get(read.group) else { continue };
             let voters = replica.log.members().outgoing_voters().ids();
@@ -120,7 +132,7 @@ impl QuiescentReads {
         self.rounds.insert(self.last, round);
     }
 
-    /// Handles a response. Returns the reads that it decides, and whether each is confirmed.
+    /// Handles a response. Returns the reads that are now decided, and whether each was confirmed.
     pub(super) fn on_response(
         &mut self,
         groups: &Groups,
@@ -143,7 +155,8 @@ impl QuiescentReads {
         decided
     }
 
-    /// Takes the reads that have waited for half an election timeout: their messages may be lost.
+    /// Removes and returns the reads that have waited for half an election timeout, since their
+    /// messages may have been lost.
     pub(super) fn take_late(&mut self, host: &ReplicaHost, now: Time) -> Vec<QuiescentRead> {
         let limit = host.election_timeout() / 2;
         let mut late = Vec::new();
@@ -156,7 +169,7 @@ impl QuiescentReads {
     }
 }
 
-/// Answers another node's query.
+/// Responds to another node's quiescence query.
 pub(crate) fn on_query(
     host: &mut ReplicaHost,
     from: NodeId,

@@ -1,9 +1,11 @@
-//! Creates and verifies references from one shard to state in another, such as a session ([`any_model::sharding`]).
+//! Creates and verifies references from one shard to state in another, such as a session
+//! ([`any_model::sharding`]).
 //!
-//! A key may be attached to a lease that another shard stores, and no entry is atomic across two logs. So the write
-//! waits until the lease was found there and its own shard has stored a reference to it. The leader of that shard then
-//! asks regularly whether the lease still exists, and deletes the reference if not. Otherwise the key would never
-//! expire.
+//! A key can be attached to a lease that is stored in a different shard, but there are no atomic
+//! operations across shards. Such a write therefore waits until the lease has been found in its
+//! shard, and the key's shard has stored a reference to it. The leader of the key's shard then
+//! periodically checks that the lease still exists, and deletes the reference when it does not.
+//! Without this check, the key would never expire.
 
 use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
@@ -16,10 +18,10 @@ use base::{GroupId, Time};
 use core::time::Duration;
 use model::{Shards, Unavailable};
 
-/// How often the leader of a shard verifies its references.
+/// The interval at which a shard's leader verifies its references.
 const VERIFY_EVERY: Duration = Duration::from_secs(1);
 
-/// What this node knows about references between shards.
+/// This node's state for cross-shard references.
 #[derive(Debug, Default)]
 pub(crate) struct ReferenceResolver {
     known: References,
@@ -27,7 +29,7 @@ pub(crate) struct ReferenceResolver {
 }
 
 impl ReferenceResolver {
-    /// The references that a shard needs before it can execute a request.
+    /// Returns the references that a shard must store before it can execute a request.
     pub(super) fn missing(
         &self,
         spread: &Shards,
@@ -39,7 +41,8 @@ impl ReferenceResolver {
         self.known.missing(spread, shard, group, command)
     }
 
-    /// Continues a waiting write: the other shard has answered, or the write's shard has stored the reference.
+    /// Continues a waiting write after the other shard has responded or the write's own shard has
+    /// stored the reference.
     pub(crate) fn on_response(
         &mut self,
         host: &mut ReplicaHost,
@@ -67,14 +70,15 @@ impl ReferenceResolver {
         }
     }
 
-    /// Asks other shards whether the references of the shards that this node leads are still valid.
+    /// For each shard that this node leads, checks with the other shards that its references are
+    /// still valid.
     pub(crate) fn verify(&mut self, groups: &Groups, subrequests: &mut Subrequests, now: Time) {
         if now < self.verify_at {
             return;
         }
         self.verify_at = now + VERIFY_EVERY;
         let Some(metadata) = groups.metadata() else { return };
-        // A shard does not ask again while its last question is unanswered.
+        // Skip shards whose previous check is still in flight.
         let waiting = subrequests.verifying();
         let shards = groups.range(GroupId::DEFAULT.next()..);
         for (group, replica) in shards.filter(|(group, _)| !waiting.contains(group)) {
@@ -102,12 +106,13 @@ pub(crate) fn on_verified(subrequests: &mut Subrequests, group: GroupId, respons
     }
 }
 
-/// A subrequest that a client's write needs. A shard's fence rejects it like the write itself.
+/// Builds a subrequest on behalf of a client's write. It carries the write's auth revision, so it
+/// is subject to the same fence.
 fn step_of(write: &Request, group: GroupId, body: Body) -> Request {
     Request { auth_revision: write.auth_revision, ..Request::of_node(group, body) }
 }
 
-/// Looks up the next missing reference of an admitted write, or resumes the write if none is left.
+/// Looks up the next missing reference for an admitted write, or resumes the write if none remain.
 pub(super) fn resolve_next(
     groups: &Groups,
     requests: &mut Requests,
@@ -127,7 +132,8 @@ pub(super) fn resolve_next(
             let read = step_of(&write.request, other, Body::Read(query.into()));
             subrequests.submit_to(other, read, Continuation::Reference(write));
         }
-        // The keyspace may have new shards. If it was deleted, the next attempt finds that out.
+        // The keyspace may have been rebuilt. If it was deleted instead, the next attempt will
+        // report that.
         None => requests.fail(id, Unavailable::Rebuilding),
     }
 }

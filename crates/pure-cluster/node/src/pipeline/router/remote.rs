@@ -1,9 +1,17 @@
-//! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
+//! Forwards requests to the nodes that hold their shard, and executes requests forwarded by other
+//! nodes.
 //!
-//! A call without a response may have been executed, so a blind retry could apply a write twice. Only idempotent calls,
-//! such as reads and numbered writes, go to another node while their outcome is open. Any other call is accepted at
-//! most once, and only by the process that it was sent to (I149); if that process is lost, the client gets an unknown
-//! outcome. The receiver never passes a call on but declines it, so stale placements cause no forwarding loop.
+//! A forwarded request is known as a *call*. If a call gets no response, it may still have been
+//! executed, so a blind retry could apply a write twice. The retry policy depends on the type of
+//! call:
+//!
+//! - Idempotent calls, such as reads and most writes with a sequence number, can be sent to another
+//!   node even while their outcome is unknown.
+//! - Any other call is accepted at most once, and only by the process that it was first sent to
+//!   (I149). If that process fails, the client gets an unknown outcome.
+//!
+//! A node that cannot serve a call never forwards it again. It declines the call, and the sender
+//! picks another node. Stale shard placements therefore cannot cause forwarding loops.
 
 use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, Received};
 use crate::disk::values::LoadFailure;
@@ -31,65 +39,69 @@ use bytes::Bytes;
 use model::Consistency;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
-/// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
-/// only queue the same changes behind it.
+/// The maximum lifetime of a poll, in request timeouts. On a slow link the response can take longer
+/// than one timeout, and a new poll would only queue the same changes behind it.
 const POLL_TIMEOUTS_MAX: u32 = 16;
 
-/// A request that another node has forwarded.
+/// A request forwarded by another node.
 pub(crate) struct IncomingCall {
     pub(crate) call: PeerCall,
     pub(crate) group: GroupId,
-    /// The process of this node for which the sender meant it.
+    /// The ID of the process on this node that the sender addressed.
     pub(crate) process: u64,
     pub(crate) body: Bytes,
 }
 
-/// The calls between this node and others that have no response yet.
+/// The outstanding calls between this node and other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteCalls {
-    /// The newest call. Its `process` keeps messages for an earlier process from matching.
+    /// The ID of the latest call. It includes the process ID, so messages meant for an earlier
+    /// process do not match.
     last: CallId,
     /// Calls to other nodes. Each is an admitted request.
     sent: BTreeMap<CallId, RemoteCall>,
-    /// Calls from other nodes that are being executed, and whether each is a write.
+    /// Calls from other nodes that are currently executing, and whether each is a write.
     executing: BTreeMap<PeerCall, bool>,
-    /// I149: calls from other nodes that are not idempotent, and were executed or rejected.
+    /// Non-idempotent calls from other nodes that have already been executed or rejected (I149).
     taken: ReceivedCalls,
     parts: Parts,
 }
 
-/// A request that another node is to execute.
+/// A request that is being forwarded to another node.
 #[derive(Debug, Default)]
 struct RemoteCall {
     id: RequestId,
     group: GroupId,
     body: Bytes,
     deadline: Time,
-    /// It is a read or a numbered write, so two nodes may execute it.
+    /// Whether the call can safely be executed by more than one node.
     idempotent: bool,
     is_write: bool,
     is_poll: bool,
-    /// The only node that can serve it, if there is one.
+    /// The node that must serve the call, if it is pinned to one.
     only_node: Option<NodeId>,
     needs_leader: bool,
-    /// When it was last dispatched.
+    /// When the call was last dispatched.
     sent_at: Time,
-    /// It is a write that a node has got and not answered, so it may take effect even if another copy is refused.
+    /// Whether this is a write with an unacknowledged earlier copy. That copy may take effect even
+    /// if a later one is rejected.
     is_uncertain: bool,
-    /// How often it may outlast the request timeout.
+    /// The number of times that the request timeout can still be extended.
     extensions: u32,
-    /// The node that was asked; `None` while no node is available.
+    /// The node that the call was sent to, or `None` while no node is available.
     to: Option<NodeId>,
-    /// The process of that node.
+    /// The process ID of the target node.
     process: u64,
-    /// Nodes that were asked earlier under the same id. Their responses count too.
+    /// Nodes that were sent this call earlier under the same ID. Their responses are still
+    /// accepted.
     earlier: Vec<NodeId>,
     /// Nodes that have reported since the last tick that they cannot serve the shard.
     declined: Vec<NodeId>,
 }
 
 impl RemoteCall {
-    /// The heartbeats tell who leads `default`.
+    /// Starts tracking the shard's leader. The leader of the `default` group is already known from
+    /// heartbeats.
     fn track_leader(&self, host: &mut ReplicaHost, now: Time) {
         if self.group > GroupId::DEFAULT {
             host.tracked_leaders.track(now, self.group);
@@ -106,10 +118,10 @@ impl RemoteCall {
             .copied()
             .filter(|node| !self.declined.contains(node) && host.net.links.reaches(now, *node))
             .filter_map(|node| Some((node, host.net.round_trips.process(node)?)));
-        // A node that has not responded is asked again only if there is no other.
+        // Retry the same unresponsive node only if there is no alternative.
         let another = usable.clone().find(|(node, _)| Some(*node) != self.to);
         let chosen = another.or_else(|| usable.next());
-        // A better node may be alive and not heard, because this node has had no business with it.
+        // A preferred node may be alive but unmonitored, so start monitoring it for future calls.
         let better = candidates.iter().take_while(|node| Some(**node) != chosen.map(|(to, _)| to));
         better.for_each(|node| host.monitor(now, *node));
         let Some((to, process)) = chosen else { return };
@@ -128,8 +140,8 @@ impl RemoteCall {
         net.send_about(self.group, to, message);
     }
 
-    /// Whether to dispatch it again: no node has it, or it is idempotent and its node is silent or may be cut off from
-    /// the leader.
+    /// Returns true if the call should be dispatched again. That is the case if it has no target,
+    /// or if it is idempotent and its target is unresponsive or may be cut off from the leader.
     fn needs_another_node(&self, host: &ReplicaHost, now: Time) -> bool {
         let lead = host.leaders().remote_lead(now, self.group);
         let Some(node) = self.to else {
@@ -138,7 +150,8 @@ impl RemoteCall {
         let is_other_leader = |leader: NodeId| {
             leader != node && !self.was_sent_to(leader) && host.net.links.reaches(now, leader)
         };
-        // A poll waits for changes, and its holder declines it when it loses the leader.
+        // A poll is expected to take a while, and its target declines it if it loses contact with
+        // the leader.
         let is_late = !self.is_poll && now.since(self.sent_at) >= host.election_timeout();
         let is_misdirected = is_late
             && matches!(lead, RemoteLead::Led { report, .. } if report.leader.is_some_and(is_other_leader));
@@ -170,12 +183,12 @@ impl RemoteCalls {
         Self { last: CallId { process, number: 0 }, ..Self::default() }
     }
 
-    /// The accounted bytes of the responses that are on their way in parts.
+    /// Returns the accounted size in bytes of the multi-part responses in transit.
     pub(crate) fn part_bytes(&self) -> usize {
         self.parts.bytes()
     }
 
-    /// The size of the largest response to a read that can be sent now.
+    /// Returns the size of the largest read response that can currently be sent.
     pub(crate) fn room_for_read(&self) -> usize {
         self.parts.room(false)
     }
@@ -225,10 +238,12 @@ impl RemoteCalls {
         self.sent.insert(self.last, call);
     }
 
-    /// Sends the calls to a peer again under their old ids, after a connection was replaced.
+    /// Retransmits the outstanding calls to a peer with their original IDs, after a connection has
+    /// been replaced.
     pub(crate) fn resend(&mut self, net: &mut Network, peer: NodeId) {
         for (call_id, call) in self.sent.iter_mut().filter(|(_, call)| call.to == Some(peer)) {
-            // The peer executes a numbered write again, also if its refusal of the first copy is on the way.
+            // The peer executes an idempotent write again, even if its rejection of the first copy
+            // is still in flight.
             call.is_uncertain |= call.is_write && call.idempotent;
             let peer_call = PeerCall { peer, id: *call_id };
             match self.parts.wanted(peer_call) {
@@ -238,9 +253,10 @@ impl RemoteCalls {
         }
     }
 
-    /// Retries the calls that no node has taken, and idempotent calls to nodes that have fallen silent. Other
-    /// calls end with an unknown outcome once their node has been silent long enough to lose its leaderships. A node
-    /// that is still heard is only slow.
+    /// Retries calls that have no target, and idempotent calls whose target has become
+    /// unresponsive. Other calls fail with an unknown outcome once their target has been
+    /// unresponsive for long enough to lose its leaderships. A target that is still sending
+    /// heartbeats is assumed to be merely slow.
     pub(crate) fn tick(
         &mut self,
         host: &mut ReplicaHost,
@@ -250,7 +266,8 @@ impl RemoteCalls {
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
         self.sent.retain(|call_id, call| {
             if host.groups.is_gone(call.group) && (call.to.is_none() || !call.is_write) {
-                // The keyspace may have new shards. If it was deleted, the next attempt finds that out.
+                // The keyspace may have been rebuilt. If it was deleted instead, the next attempt
+                // will report that.
                 call.complete(host, None, Response::Error(Unavailable::Rebuilding.into()));
                 return false;
             }
@@ -259,7 +276,7 @@ impl RemoteCalls {
                 && call.only_node.is_none()
                 && host.can_serve(call.group)
             {
-                // The shard has moved to this node meanwhile.
+                // The shard has moved to this node in the meantime.
                 if let Ok(request) = decode_request(&call.body, now)
                     && host.requests.finish(call.id)
                 {
@@ -295,11 +312,12 @@ impl RemoteCalls {
         if !self.sent.get(&call_id).is_some_and(|call| call.was_sent_to(from)) {
             return Ok(());
         }
-        let (served, response) =
-            decode_response(body).map_err(|_| "remote response cannot be decoded")?;
+        let (served, response) = decode_response(body)
+            .map_err(|_| "failed to decode the response to a forwarded request")?;
         let Some(mut call) = self.sent.remove(&call_id) else { return Ok(()) };
         if response == Response::Error(RequestError::Unavailable(Unavailable::Elsewhere)) {
-            // That node does not hold the shard. It has executed no write, and never will under this id.
+            // The node declined the call. It has not executed the write, and never will under this
+            // ID.
             call.to = None;
             call.earlier = Vec::new();
             call.declined.push(from);
@@ -310,7 +328,8 @@ impl RemoteCalls {
         Ok(())
     }
 
-    /// Handles a part of the response to a call. Fails if the whole response cannot be decoded.
+    /// Handles one part of the response to a call. Fails if the reassembled response cannot be
+    /// decoded.
     pub(crate) fn on_part(
         &mut self,
         host: &mut ReplicaHost,
@@ -356,7 +375,7 @@ impl RemoteCalls {
         net.send_about(group, call.peer, message.unwrap_or_else(lost));
     }
 
-    /// Sends a part that has waited for large values, or the reason why there is none.
+    /// Sends a part that was waiting for large values, or an error if they could not be loaded.
     pub(crate) fn resume_part(
         &mut self,
         net: &mut Network,
@@ -365,7 +384,7 @@ impl RemoteCalls {
         part: PartId,
         outcome: Result<(), LoadFailure>,
     ) {
-        // The receiver finds the call by its id alone.
+        // Any group will do, because the receiver looks up the call by ID alone.
         let group = GroupId::METADATA;
         let Err(failure) = outcome else {
             return self.on_part_request(net, disk, call, group, part);
@@ -375,7 +394,8 @@ impl RemoteCalls {
         net.send_about(group, call.peer, message);
     }
 
-    /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.
+    /// Handles a link to a peer going down. Idempotent calls are sent to another node, and all
+    /// other calls fail with an unknown outcome.
     pub(crate) fn on_link_down(&mut self, host: &mut ReplicaHost, now: Time, peer: NodeId) {
         self.sent.retain(|call_id, call| {
             if call.to != Some(peer) {
@@ -390,8 +410,9 @@ impl RemoteCalls {
         });
     }
 
-    /// Gives the polls that a node has taken more time, and removes them from `expired`. A probe finds those whose
-    /// request or response was lost: its answer queues behind a response that is only slow.
+    /// Extends the timeout of polls that have been dispatched, and removes them from `expired`.
+    /// Also sends a probe to detect a lost request or response. If the response is merely slow, any
+    /// reply to the probe queues behind it.
     pub(crate) fn extend_polls(
         &mut self,
         net: &mut Network,
@@ -410,7 +431,7 @@ impl RemoteCalls {
         }
     }
 
-    /// Answers the requests whose deadline has passed.
+    /// Fails the calls that have timed out.
     pub(crate) fn expire(&mut self, requests: &mut Requests, expired: &BTreeSet<RequestId>) {
         self.sent.retain(|_, call| {
             let is_expired = expired.contains(&call.id);
@@ -436,7 +457,7 @@ impl RemoteCalls {
     ) -> Result<(), &'static str> {
         let IncomingCall { call, group, process, body } = incoming;
         let mut request =
-            decode_request(&body, now).map_err(|_| "remote request cannot be decoded")?;
+            decode_request(&body, now).map_err(|_| "failed to decode a forwarded request")?;
         let is_write = matches!(request.body, Body::Write(_));
         if self.executing.insert(call, is_write).is_some() {
             base::sometimes!(RemoteRequestTwice);
@@ -444,16 +465,19 @@ impl RemoteCalls {
         }
         let meant = base::mutant!(RequestToOldProcessExecuted, process == self.last.process, true);
         if !(is_idempotent(group, &request) || meant && self.taken.take(call.peer, call.id)) {
-            // It was answered before, or an earlier process may have executed it.
+            // This call has already received a response, or an earlier process may have executed
+            // it.
             let unknown = Response::Error(RequestError::Unknown(UnknownOutcome::OutcomeLost));
             self.respond(host, now, call, group, None, unknown);
             return Ok(());
         }
         let id = subrequests.register(Continuation::Peer { call, group });
-        // A call is never forwarded twice: its sender chooses the next node.
+        // A call is never forwarded a second time. If this node declines it, the sender picks the
+        // next node.
         if takes(host, now, group, &request) {
-            // The sender has shown nothing since it started, and does not know what it has shown before. Like a
-            // replica after a restart, it catches up with the leader if there is one.
+            // The sender has served no reads of this shard since it started, and does not know what
+            // it served before. To keep reads monotonic, catch up with the leader if there is one,
+            // just as a restarted replica does.
             if request.consistency == Consistency::EVENTUAL
                 && request.shown == Index::ZERO
                 && host.groups.get(group).is_some_and(|it| it.log.leader().is_some())
@@ -507,13 +531,15 @@ fn request_part(net: &mut Network, call: PeerCall, group: GroupId, part: PartId)
 }
 
 fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
-    // A peer whose read has lost its replica asks another holder. Release 0.1 knows only `Elsewhere` for that.
+    // When a read's replica is removed, the peer should try another node. Release 0.1 only
+    // recognizes `Elsewhere` for this.
     let why = if why == Unavailable::Moved.into() { Unavailable::Elsewhere.into() } else { why };
     PeerMessage::RemoteResponse { call_id, body: encode_response(None, &Response::Error(why)) }
 }
 
-/// The error for a response that is too large to be passed on, `is_alone` or beside others. A write has had its
-/// effect, and must not appear rejected.
+/// Returns the error for a response that is too large to send, either on its own (`is_alone`) or
+/// together with other responses. A write has already taken effect, so it must not appear to have
+/// been rejected.
 fn no_room(is_write: bool, is_alone: bool) -> RequestError {
     match (is_write, is_alone) {
         (true, _) => UnknownOutcome::OutcomeLost.into(),
@@ -522,8 +548,8 @@ fn no_room(is_write: bool, is_alone: bool) -> RequestError {
     }
 }
 
-/// Whether this node takes a call. A replica that has long been without a leader may be the only one, so it leaves to
-/// the others what would have to wait here.
+/// Returns true if this node should accept a call. A replica that has had no leader for a while may
+/// be the only one that is cut off, so it declines calls that would have to wait.
 fn takes(host: &ReplicaHost, now: Time, group: GroupId, request: &Request) -> bool {
     let is_stuck = |it: &Replica| {
         it.log.is_leaderless_for(now, host.election_timeout() / 2)

@@ -1,7 +1,7 @@
-//! Turns one request into steps of several shards: the upload of a page, or the end of a delay of locks.
+//! Fans out a request to several shards, either to upload a page of items or to end a lock delay.
 //!
-//! The shards commit independently, so some may have taken their step when another fails. The request succeeds only
-//! when all have, and after an error the caller can repeat it as a whole.
+//! The shards commit independently, so some may succeed while others fail. The request succeeds
+//! only if all of them do. After an error, the caller can safely retry the whole request.
 
 use crate::event::Response;
 use crate::host::ReplicaHost;
@@ -22,12 +22,14 @@ use model::machine::rebuild::{RebuildAction, RebuildStep};
 use model::transfer::TransferPage;
 use model::{BadRequest, Unavailable};
 
-/// The requests that wait for their shards, and for how many. Each is an admitted request.
+/// The number of shards that each pending request is still waiting for. Each is an admitted
+/// request.
 #[derive(Default, Debug)]
 pub(crate) struct Uploads(BTreeMap<RequestId, usize>);
 
 impl Uploads {
-    /// Sends each new shard its items. The response comes when all have them; after an error the page can be sent again.
+    /// Distributes a page's items to the new shards, and responds once all shards have committed
+    /// them. The page can be resent after an error.
     pub(crate) fn start(
         &mut self,
         host: &mut ReplicaHost,
@@ -76,7 +78,7 @@ impl Uploads {
         Ok(None)
     }
 
-    /// Ends the delay of locks in each shard of a keyspace. After an error the request can be sent again.
+    /// Ends the lock delay in every shard of a keyspace. The request can be retried after an error.
     pub(crate) fn allow_locks(
         &mut self,
         host: &mut ReplicaHost,
@@ -90,7 +92,8 @@ impl Uploads {
 
         host.requests.admit(now, id, request, GroupId::METADATA, size_of::<Request>())?;
         for shard in shards {
-            // A group gets one delay at most, so the step need not name its rebuild.
+            // A group has at most one lock delay, so the step does not need to identify the
+            // rebuild.
             let step = RebuildStep { rebuild: Index::ZERO, action: RebuildAction::AllowLocks };
             self.send(subrequests, id, shard.group, step);
         }
@@ -109,7 +112,8 @@ impl Uploads {
         subrequests.submit_to(group, request, Continuation::Upload(id));
     }
 
-    /// One shard has answered. The last one, or the first error, completes the request.
+    /// Handles one shard's response. The request completes with the last response or the first
+    /// error.
     pub(crate) fn on_response(
         &mut self,
         groups: &Groups,

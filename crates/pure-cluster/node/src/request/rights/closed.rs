@@ -1,6 +1,8 @@
-//! The list of what a closed cluster without users allows a caller who is no administrator.
+//! Defines what non-administrators may do in a *closed* cluster, which restricts access even though
+//! authentication is disabled.
 //!
-//! The matches have no wildcard, so that a new request does not compile until it has a purpose.
+//! Every request is classified by its purpose. The matches deliberately have no wildcard arm, so a
+//! new request type does not compile until it has been classified.
 
 use crate::request::{Body, MemberChange, Request, StateQuery};
 use any_model::purpose::RequestPurpose;
@@ -9,7 +11,7 @@ use metadata::protection::Protection;
 use metadata::users::{Caller, Users, UsersQuery};
 use model::{Forbidden, Need};
 
-/// Checks a request of a caller who is no administrator.
+/// Checks whether a non-administrator may make a request with the given purpose.
 pub(crate) fn check(level: Protection, purpose: RequestPurpose) -> Result<(), Forbidden> {
     let is_allowed = match purpose {
         RequestPurpose::Description | RequestPurpose::DataWithAcls => true,
@@ -20,7 +22,8 @@ pub(crate) fn check(level: Protection, purpose: RequestPurpose) -> Result<(), Fo
     if is_allowed { Ok(()) } else { Err(Forbidden::Closed) }
 }
 
-/// Checks an authorized request again where the metadata serves it: its node may not have known that the cluster is closed.
+/// Rechecks an authorized request when the metadata group serves it. The node that authorized it
+/// may not have known yet that the cluster is closed.
 pub(super) fn check_again(
     users: &Users,
     caller: &Caller,
@@ -32,18 +35,21 @@ pub(super) fn check_again(
     if users.enabled() || is_exempt { Ok(()) } else { check(users.protection(), purpose) }
 }
 
-/// Whether the list does not bind a caller. Without users, the name of one proves nothing.
+/// Returns true if the caller is exempt from these restrictions. A user name is not enough, because
+/// names are not verified while authentication is disabled.
 pub(crate) const fn is_administrator(caller: &Caller) -> bool {
     matches!(caller, Caller::Administrator | Caller::Node)
 }
 
-/// Whether ZooKeeper's or Consul's API has permitted the request, and has a call of its own that needs it.
+/// Returns true if the ZooKeeper or Consul API has authorized the request, and it is one of the
+/// requests that those APIs need to make.
 pub(crate) fn is_permitted_by_api(request: &Request) -> bool {
     request.is_permitted_by_api
         && match &request.body {
             // The first client of an API creates its keyspace.
             Body::ChangeKeyspaces(KeyspaceChange::Create(new)) => new.service.has_acls(),
-            // These are `reconfig`, `force-leave` and `remove-peer`, and the check before a four-letter word.
+            // These implement `reconfig`, `force-leave`, `remove-peer`, and the permission check
+            // for four-letter words.
             other => matches!(
                 other,
                 Body::ChangeMembers(MemberChange::Reconfigure(_) | MemberChange::Remove(_))

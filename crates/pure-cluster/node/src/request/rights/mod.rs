@@ -1,8 +1,12 @@
 //! Checks requests and watches against the caller's permissions.
 //!
-//! A permission can be revoked between the check and the execution. So a successful check returns the revision of the
-//! users that it used, which a shard compares with its fence, and the metadata group checks the caller again when it
-//! applies or reads. The cache of permissions is valid for one revision only.
+//! A permission can be revoked between the time a request is checked and the time it executes. To
+//! close this gap, a successful check returns the *auth revision* that it was based on, which is
+//! the version of the users and roles. A shard compares that revision with its *fence*, the minimum
+//! auth revision that it still accepts. The metadata group stores the users itself, so it simply
+//! rechecks the caller when it applies a change or serves a read.
+//!
+//! Effective permissions are cached, and the cache is cleared whenever the auth revision changes.
 
 pub(crate) mod closed;
 
@@ -28,17 +32,18 @@ const CACHE_MAX: usize = 1024;
 /// The result of a successful check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Granted {
-    /// The auth revision of the check.
+    /// The auth revision that the check was based on.
     pub(crate) revision: u64,
-    /// Remaining checks, which depend on the keys of these sessions.
+    /// The sessions whose keys still have to be checked, and the access required for each.
     pub(crate) sessions: Vec<(i64, Access)>,
-    /// [`Request::write_rights`].
+    /// See [`Request::write_rights`].
     pub(crate) write_rights: Option<u64>,
 }
 
 impl Granted {
-    /// In a keyspace with several shards, drops the checks for renewing a session and for attaching keys to it, if it was begun
-    /// with the caller's present rights. Those checks would need all shards, and the request itself needs one or two.
+    /// Skips the checks for renewing a session or attaching keys to it, if the session was created
+    /// with the caller's current permissions. This is used in sharded keyspaces, where those checks
+    /// would involve every shard even though the request itself touches only one or two.
     pub(crate) fn skip_own_sessions(&mut self, body: &Body) {
         let Some(rights) = self.write_rights.filter(|_| !body.ends_session()) else { return };
         self.sessions.retain(|(id, access)| access.read || !has_mark(*id, rights));
@@ -48,13 +53,13 @@ impl Granted {
 /// The permitted key ranges in one keyspace.
 #[derive(Debug, Default)]
 struct PermittedSpans {
-    /// Sorted; neither overlapping nor adjacent.
+    /// The spans in sorted order. No two spans overlap or touch.
     all: Vec<(Bytes, SpanEnd)>,
-    /// The last span used. Most callers need the same one again.
+    /// The index of the most recently used span. Most callers hit the same span repeatedly.
     last: usize,
 }
 
-/// Where a span of keys ends: before a key, or never.
+/// The exclusive upper bound of a key span, which may be unbounded.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum SpanEnd {
     Before(Bytes),
@@ -64,9 +69,9 @@ enum SpanEnd {
 /// A user's effective permissions in one keyspace.
 #[derive(Debug, Default)]
 struct UserRights {
-    /// Tokens that were made earlier are void.
+    /// Tokens issued before this auth revision are invalid.
     since: u64,
-    /// Everything is allowed.
+    /// Whether the user has the root role, which allows everything.
     is_root: bool,
     read: PermittedSpans,
     write: PermittedSpans,
@@ -84,17 +89,17 @@ pub(crate) struct Rights {
 
 /// A caller, resolved to its permissions.
 enum Principal<'a> {
-    /// Everything is allowed.
+    /// The caller may do anything.
     Root,
     /// The caller is not authenticated.
     Nobody,
-    /// The data model decides which keys it may use.
+    /// The caller presented a token, and the data model decides which keys it may access.
     Token,
     User(&'a mut UserRights),
 }
 
 impl Rights {
-    /// Whether a request may be served, or why not.
+    /// Checks whether the caller is allowed to make a request.
     pub(crate) fn of_request(
         &mut self,
         users: &Users,
@@ -104,7 +109,7 @@ impl Rights {
         refuse_foreign_token(caller, request.service())?;
         self.check(users, caller, *keyspace, |need| match body {
             Body::Write(command) => {
-                // Even a write without keys takes a log entry and a sequence number.
+                // Even a write that touches no keys consumes a log entry and a sequence number.
                 if !command.precedes_login() {
                     need(Need::User);
                 }
@@ -127,7 +132,7 @@ impl Rights {
         })
     }
 
-    /// Checks whether a watch may be opened or continue.
+    /// Checks whether a watch may be opened or stay open.
     pub(crate) fn of_watch(
         &mut self,
         users: &Users,
@@ -138,11 +143,12 @@ impl Rights {
             need(Need::User);
             open.filter.each_need(need);
         })?;
-        // The keys of a session change while a watch is open, so it cannot be checked against them.
+        // A session's keys can change while a watch is open, so a watch cannot be authorized
+        // against them.
         if granted.sessions.is_empty() { Ok(granted) } else { Err(Forbidden::Denied.into()) }
     }
 
-    /// Checks one permission that does not depend on the keys of a session.
+    /// Checks a single permission that does not depend on a session's keys.
     pub(crate) fn of_need(
         &mut self,
         users: &Users,
@@ -177,7 +183,7 @@ impl Rights {
                 (Need::Keys(range, access), Principal::User(rights)) => {
                     rights.allows(&range, access)
                 }
-                // No key of the session can refuse this user, so no shard is asked for them.
+                // This user may write every key, so there is no need to fetch the session's keys.
                 (Need::Session(_, Access::WRITE), Principal::User(rights))
                     if rights.write.is_everything() =>
                 {
@@ -197,7 +203,7 @@ impl Rights {
         refused.map_or(Ok(granted), Err)
     }
 
-    /// Whether a user may do this with all of these keys.
+    /// Returns true if the caller has the given access to all of `keys`.
     pub(crate) fn allow_keys(
         &mut self,
         users: &Users,
@@ -233,7 +239,8 @@ impl Rights {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => match users.users.get(name) {
                 Some(user) => entry.insert(UserRights::of(users, user, keyspace)),
-                // A certificate may name an unknown user. A token was issued to a user that existed.
+                // A certificate can name a user that never existed, whereas a token means that the
+                // user has since been deleted.
                 None if *since == u64::MAX => return Err(Forbidden::Denied.into()),
                 None => return Err(Forbidden::TokenInvalid.into()),
             },
@@ -246,20 +253,21 @@ impl Rights {
     }
 }
 
-/// A token is good only for a data model that checks it.
+/// Rejects a token unless the target data model validates tokens itself.
 fn refuse_foreign_token(caller: &Caller, service: Option<ServiceKind>) -> Result<(), Forbidden> {
     let is_foreign =
         matches!(caller, Caller::Token { .. }) && !service.is_some_and(ServiceKind::has_tokens);
     if is_foreign { Err(Forbidden::Denied) } else { Ok(()) }
 }
 
-/// Checks the caller of a change of the metadata when it is applied. All replicas must decide alike.
+/// Checks the caller of a metadata change at apply time. The result must be the same on all
+/// replicas.
 pub(crate) fn check_change(users: &Users, caller: &Caller) -> Result<(), RequestError> {
     closed::check_again(users, caller, RequestPurpose::Administration)?;
     check_again(users, caller, |need| need(Need::Root))
 }
 
-/// Checks the caller of a read of the metadata against the state that answers it.
+/// Checks the caller of a metadata read against the same state that serves the read.
 pub(crate) fn check_read(
     users: &Users,
     caller: &Caller,
@@ -304,7 +312,8 @@ fn each_need_of_read(
     }
 }
 
-/// The permission that a query needs. Any user may query itself and its own roles.
+/// Returns the permission that a query requires. Every user may look up their own account and
+/// roles.
 fn of_query(users: &Users, caller: &Caller, query: &UsersQuery) -> Need<'static> {
     use UsersQuery::{Login, Right, Role, User};
     let of_itself = match (caller, query) {
@@ -355,7 +364,7 @@ fn span_of(scope: &Scope) -> (Bytes, SpanEnd) {
     (scope.key.clone(), end)
 }
 
-/// The smallest key greater than `key`.
+/// Returns the smallest key that is greater than `key`.
 fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
@@ -373,7 +382,7 @@ impl PermittedSpans {
         Self { all: merged, last: 0 }
     }
 
-    /// It depends only on the permitted keys, and not on the roles that permit them.
+    /// Returns a hash of the permitted key ranges. It does not depend on which roles grant them.
     fn fingerprint(&self) -> u64 {
         self.all.iter().fold(0, |sum, (start, end)| match end {
             SpanEnd::Before(end) => digest(&[sum, hash64(start), hash64(end)]),
@@ -381,12 +390,14 @@ impl PermittedSpans {
         })
     }
 
-    /// Whether it has every key. No key is empty.
+    /// Returns true if the spans cover every key. Keys are never empty, so a span may also start at
+    /// `\0`.
     fn is_everything(&self) -> bool {
         matches!(&self.all[..], [(start, SpanEnd::Never)] if matches!(start[..], [] | [0]))
     }
 
-    /// Whether one span covers the range. Spans are merged, so no range needs several.
+    /// Returns true if the range is permitted. Adjacent spans are merged, so a permitted range
+    /// always lies within a single span.
     fn covers(&mut self, range: &KeyRange) -> bool {
         let holds = |span: &(Bytes, SpanEnd)| span.0 <= *range.start() && span.1.is_behind(range);
         if self.all.get(self.last).is_some_and(holds) {
@@ -399,7 +410,7 @@ impl PermittedSpans {
 }
 
 impl SpanEnd {
-    /// Whether a range ends here or before, and begins before.
+    /// Returns true if `range` lies entirely below this bound.
     fn is_behind(&self, range: &KeyRange) -> bool {
         match (self, range) {
             (Self::Never, _) => true,
@@ -410,7 +421,8 @@ impl SpanEnd {
         }
     }
 
-    /// Whether a span that ends here touches one that begins there.
+    /// Returns true if a span with this upper bound overlaps or touches a span that begins at
+    /// `start`.
     fn reaches(&self, start: &Bytes) -> bool {
         match self {
             Self::Before(end) => start <= end,

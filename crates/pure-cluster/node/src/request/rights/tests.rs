@@ -1,4 +1,4 @@
-//! Users and what they may do, by the rules of etcd.
+//! Tests that users, roles and permissions behave as they do in etcd.
 
 use super::Rights;
 use crate::request::response::RequestError;
@@ -35,7 +35,8 @@ fn grant(user: &'static str, role: &'static str) -> UsersChange {
     UsersChange::GrantRole { user: name(user), role: name(role) }
 }
 
-/// `root`, and `ann` who may read a to f and write c; authentication is enabled.
+/// Returns a state with authentication enabled and two users: `root`, and `ann`, who may read keys
+/// `a` to `f` and write key `c`.
 fn users() -> Users {
     let mut users = Users::default();
     for change in [
@@ -124,7 +125,7 @@ fn deleting_a_keyspace_revokes_the_permissions_on_it() {
     assert!(get(&users).is_ok());
     let bytes = users.bytes;
     users.forget_keyspace(KeyspaceId(77));
-    assert_eq!(users.bytes, bytes, "nobody had a right there");
+    assert_eq!(users.bytes, bytes, "no role had permissions in that keyspace");
     users.forget_keyspace(HERE);
     assert_eq!(get(&users), Err(RequestError::Forbidden(Forbidden::Denied)));
     assert!(users.bytes < bytes && users.restricted() == users.revision());
@@ -141,7 +142,10 @@ fn a_password_change_or_user_deletion_invalidates_tokens() {
     let read = || read(KeyRange::One(name("a")));
     assert!(may(&users, &caller, read()).is_ok());
     users.apply(UsersChange::AddRole(name("other"))).unwrap();
-    assert!(may(&users, &caller, read()).is_ok(), "that was not about ann");
+    assert!(
+        may(&users, &caller, read()).is_ok(),
+        "an unrelated change must not invalidate the token"
+    );
     let password = name("another hash");
     users.apply(UsersChange::ChangePassword { name: name("ann"), password }).unwrap();
     assert_eq!(may(&users, &caller, read()), Err(RequestError::Forbidden(Forbidden::TokenInvalid)));
@@ -153,7 +157,7 @@ fn a_password_change_or_user_deletion_invalidates_tokens() {
     assert_eq!(may(&users, &caller, read()), Err(RequestError::Forbidden(Forbidden::TokenInvalid)));
 }
 
-/// The rules of etcd's service, one by one.
+/// Checks each rule of the etcd Auth service.
 #[test]
 fn user_and_role_changes_follow_the_rules_of_etcd() {
     use UsersError as Why;
@@ -200,11 +204,11 @@ fn user_and_role_changes_follow_the_rules_of_etcd() {
         let status = UsersResponse::Status { enabled: users.enabled(), revision };
         assert_eq!(users.query(&UsersQuery::Status), Ok(status), "after {change:?}");
     }
-    assert_eq!(users.bytes, 0, "nothing is left");
+    assert_eq!(users.bytes, 0, "all storage should be freed");
 }
 
 #[test]
-fn users_and_changes_are_read_back_and_truncations_refused() {
+fn users_and_changes_round_trip_and_truncated_input_is_rejected() {
     let users = users();
     let mut bytes = Vec::new();
     users.put(&mut bytes);
@@ -241,7 +245,7 @@ fn user_storage_is_bounded_and_freed_on_deletion() {
     assert_eq!(users.bytes, 0);
 }
 
-/// Merged spans against a list of permissions that is looked through key by key.
+/// Compares merged spans with a naive model that checks each key against each permission.
 #[test]
 fn merged_permissions_agree_with_a_key_by_key_check() {
     let mut prng = Prng::new(7);
@@ -271,7 +275,8 @@ fn merged_permissions_agree_with_a_key_by_key_check() {
             [0] => *scope.key <= *at,
             end => *scope.key <= *at && at < end,
         };
-        // Two keys for each letter: what ends behind one letter does not hold what follows it.
+        // Also test keys just after each letter, which a permission for only that letter must not
+        // cover.
         let all = (b'a'..=b'g').flat_map(|it| [vec![it], vec![it, 0], vec![it, 1]]);
         let wanted = match &range {
             KeyRange::Span { start, end } if start < end => all

@@ -126,7 +126,7 @@ def test(lab: Lab) -> None:
         run(*on("n1", lab.trimaran, "put", "greeting", "hello"))
     with step("a reload sets the log level, and survives a wrong configuration"):
         first.reload("log-level: info", "log-level: debug", logged='"log_level":"debug"')
-        first.reload("log-level: debug", "log-level: loud", logged="kept the level")
+        first.reload("log-level: debug", "log-level: loud", logged="failed to reload the log level")
         first.wait_for("RELOADING=1", 2)
     with step("the backup service saves a backup and deletes the oldest"):
         check_retention()

@@ -58,6 +58,6 @@ mod tests {
     fn only_the_lines_of_running_nodes_are_parsed() {
         let node = parse_node("n4  running  42  a:5  a:6  term 2").unwrap();
         assert_eq!((&*node.name, node.pid, &*node.endpoint), ("n4", 42, "a:5"));
-        assert!(parse_node("NODE STATE PID ETCD API PEER").is_none());
+        assert!(parse_node("MEMBER STATE PID ETCD API PEER").is_none());
     }
 }

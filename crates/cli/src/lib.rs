@@ -1,5 +1,5 @@
-//! The program `trimaran`: a server, a dev cluster, the commands of etcdctl, the simulator and a
-//! load generator.
+//! The `trimaran` binary: the server, the dev cluster, the etcdctl-compatible client, the simulator
+//! and a load generator.
 
 mod args;
 mod command;
@@ -24,7 +24,7 @@ use help::legacy;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// Runs the command line of this process.
+/// Parses the process arguments and runs the selected command.
 pub fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
     let program = Program::current();
@@ -54,8 +54,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// `server`, `agent`, `proxy`, `dev`, `sim` and `certs` have their own parsers, so that the client options do
-/// not mix with theirs.
+/// Dispatches a `trimaran` command. `server`, `agent`, `proxy`, `dev`, `sim` and `certs` have
+/// separate parsers, so that their options do not clash with the client options.
 fn run(words: &[OsString]) -> Result<(), Failure> {
     match words.split_first() {
         Some((first, rest)) if first == "server" => server::run(rest, dev::network::relay::start),
@@ -95,15 +95,17 @@ fn as_consul(words: &[OsString]) -> Result<(), Failure> {
         "members" | "join" | "reload" | "leave" => command::consul::control::run(words),
         "snapshot" => Err(Failure::unsupported(
             "consul snapshot",
-            "`trimaran --endpoints SERVER:8301 snapshot save FILE` on a server. `trimaran snapshot status` inspects such a \
-             file, and docs/guides/backup.md says how to restore it",
+            "run `trimaran --endpoints SERVER:8301 snapshot save FILE` on a server. Inspect the \
+             file with `trimaran snapshot status`, and see docs/guides/backup.md for how to \
+             restore it",
         )),
         "version" | "-v" | "-version" | "--version" if rest.is_empty() => {
             output::write(Program::Consul.version())
         }
         name => Err(Failure::feature(format!(
-            "this `consul` is Trimaran, and has only `agent`, `members`, `join`, `reload`, `leave`, `validate`, `keygen` and a plain `version`\n  \
-             try: `{name}` with Consul's own program, which works against this agent"
+            "this `consul` binary is Trimaran, which only supports `agent`, `members`, `join`, \
+             `reload`, `leave`, `validate`, `keygen` and `version` (without flags)\n  \
+             try: run `{name}` with the original Consul binary, which works with this agent"
         ))),
     }
 }
@@ -112,7 +114,7 @@ fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
     let args::Etcdutl { write_out, command, .. } = help::parse(words)?;
     match command {
         EtcdutlCommand::Snapshot(command) => {
-            // etcdutl reads no variables.
+            // etcdutl does not read environment variables.
             let client = args::ClientArgs { write_out, ..args::ClientArgs::default() };
             let context = ClientContext::resolve(&client, &flags::env::FixedEnv(&[]))?;
             let command = RootCommand::Ctl(CtlCommand::Snapshot(CtlSnapshotCommand::File(command)));
@@ -134,13 +136,15 @@ fn as_etcdutl(words: &[OsString]) -> Result<(), Failure> {
 
 fn client_command(words: &[OsString]) -> Result<(), Failure> {
     let mut args: args::Root = help::parse(words)?;
-    // It runs on a rescue machine, where the client's variables may name files that do not exist.
+    // This command may run on a rescue machine, where the client environment variables can point to
+    // missing files. Run it before they are resolved.
     if let RootCommand::Recover(RecoverCommand::Quorum(quorum)) = &args.command {
         let format = print::Format::parse(args.client.write_out.as_deref())?;
         format.check(&args.command)?;
         return offline::recover::run(quorum, format);
     }
-    // Before a password is asked for: only the holder needs it.
+    // Start the guard before prompting for a password, because only the child process that holds
+    // the lock needs it.
     if let RootCommand::Key(KeyCommand::Lock(lock))
     | RootCommand::Ctl(CtlCommand::Key(KeyCommand::Lock(lock))) = &args.command
         && !lock.command.is_empty()

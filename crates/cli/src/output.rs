@@ -4,8 +4,8 @@ use crate::failure::Failure;
 use std::fmt::Arguments;
 use std::io::{Write, stderr, stdout};
 
-/// Writes a line to stderr. `eprintln!` panics if stderr is closed or its disk is full, which would end a held lock, a
-/// watch or a cluster.
+/// Writes a line to stderr and ignores errors. `eprintln!` panics if stderr is closed or redirected
+/// to a full disk, which would release a held lock, or terminate a watch or a dev cluster.
 macro_rules! note {
     ($($words:tt)*) => { $crate::output::write_stderr(format_args!("{}\n", format_args!($($words)*))) };
 }

@@ -46,7 +46,7 @@ class Agent:
     def start(self) -> None:
         """Starts it, and waits until it listens."""
         self.process, self.starts = self.cluster.lab.start(self.name, self.command), self.starts + 1
-        listens = lambda: self.process.output().count(" listens on ") == self.starts
+        listens = lambda: self.process.output().count(" is listening on ") == self.starts
         wait_for(f"the agent of {self.name}", lambda: listens() or not self.is_running())
         check(self.is_running(), f"the agent of {self.name} has ended:\n{self.process.output()}")
 

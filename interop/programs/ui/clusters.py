@@ -62,7 +62,7 @@ def dev(lab: Lab, *flags: str) -> Iterator[Target]:
     # The prompt stops the cluster at the end of its input. A pipe that it has open for writing too has no end.
     script = 'rm -f "$0"; mkfifo "$0"; exec "$@" <> "$0"'
     process = lab.start("dev", ["sh", "-c", script, lab.directory / "prompt", lab.trimaran, "dev", *flags], env)
-    banner = wait_for("the dev cluster", lambda: "Loopback only" in process.output() and process.output())
+    banner = wait_for("the dev cluster", lambda: "For development only" in process.output() and process.output())
     page, endpoints = re.search(r"Dashboard +(\S+)", banner), re.search(r"ETCDCTL_ENDPOINTS=(\S+)", banner)
     check(page and endpoints, f"no addresses in:\n{banner}")
     assert page and endpoints

@@ -149,7 +149,7 @@ def cluster_views(tab: Tab, album: Album) -> None:
     album.add("cluster")
     tab.click("Pause n2")
     tab.sees("Degraded", ".top")
-    tab.sees("writes accepted again", ".runs")
+    tab.sees("writes accepted", ".runs")
     tab.wait_for_refreshes(2)
     tab.click("Resume n2")
     tab.sees("Healthy", ".top")

@@ -3,15 +3,16 @@
 use crate::failure::Failure;
 use client::Consistency;
 
-/// The levels that a read accepts.
+/// The consistency levels that are acceptable for a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Levels {
     pub(crate) consistency: Consistency,
-    /// Whether the output tells the served level. With etcdctl's `l` and `s` it is that of etcdctl.
+    /// Whether to print the level at which the read was served. This is false for `l` and `s`, so
+    /// that their output matches etcdctl's.
     pub(crate) is_reported: bool,
 }
 
-/// Reads `l`, `s`, a level or a list of levels.
+/// Parses `l`, `s`, a level name, or a comma-separated list of levels.
 pub(crate) fn parse(text: &str) -> Result<Levels, Failure> {
     let quiet = |consistency| Ok(Levels { consistency, is_reported: false });
     match text {
@@ -25,7 +26,7 @@ pub(crate) fn parse(text: &str) -> Result<Levels, Failure> {
     }
 }
 
-/// [`parse`] for clap.
+/// Wraps [`parse`] for use as a clap value parser.
 pub(super) fn parse_value(text: &str) -> Result<Consistency, String> {
     parse(text).map(|levels| levels.consistency).map_err(|failure| failure.text())
 }

@@ -1,4 +1,4 @@
-//! Defines the command trees of etcdctl and etcdutl.
+//! Defines the etcdctl and etcdutl command trees.
 
 use super::kv::{CompactionArgs, ElectArgs, KeyCommand, LeaseCommand, TxnArgs};
 use super::maintenance::{AlarmCommand, CheckCommand, DefragArgs, EndpointArgs, Ignored};
@@ -11,25 +11,26 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// `ctl`, and the `etcdctl` symlink.
+/// Subcommands of `ctl` and of the `etcdctl` symlink.
 #[derive(Subcommand, Debug)]
 pub(crate) enum CtlCommand {
     #[command(flatten)]
     Key(KeyCommand),
-    /// Run a transaction that is read from stdin
+    /// Run a transaction read from stdin
     ///
-    /// The input has three parts, each ended by an empty line: the comparisons, the requests to run if all are true,
-    /// and the requests to run otherwise.
+    /// The input has three sections, each terminated by an empty line: the comparisons, the
+    /// requests to run if all comparisons are true, and the requests to run otherwise.
     ///
-    /// A comparison looks like `value("k") = "v"` or `mod("k") > "5"`; the other targets are create, version and lease.
-    /// A request is put, get or del with its options.
+    /// A comparison looks like `value("k") = "v"` or `mod("k") > "5"`. You can also compare create,
+    /// version and lease. A request is a put, get or del command with its options.
     Txn(TxnArgs),
-    /// Manage leases, which delete their keys when they expire
+    /// Manage leases; keys attached to a lease are deleted when it expires
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Campaign in a leader election, or observe it
+    /// Campaign in a leader election, or observe one
     ///
-    /// Waits until it is elected, prints its key and PROPOSAL, and leads until interrupted.
+    /// The command waits until it is elected, prints its leader key and PROPOSAL, and remains the
+    /// leader until it is interrupted.
     Elect(ElectArgs),
     /// Discard the history before a revision
     Compaction(CompactionArgs),
@@ -62,14 +63,14 @@ pub(crate) enum CtlCommand {
     /// Check the performance of the cluster
     #[command(subcommand)]
     Check(CheckCommand),
-    /// Print the version of trimaran and of its API
+    /// Print the trimaran version and the API version
     Version(Ignored),
-    /// Print a script that completes the commands in a shell
+    /// Generate a shell completion script
     Completion(CompletionArgs),
     /// Print the client options
     #[command(hide = true)]
     Options(Ignored),
-    /// Not supported; `trimaran snapshot` copies a cluster
+    /// Not supported; use `trimaran snapshot` to copy a cluster
     #[command(hide = true)]
     MakeMirror(DelegatedArgs),
     /// Not supported; see `trimaran upgrade`
@@ -77,7 +78,7 @@ pub(crate) enum CtlCommand {
     Downgrade(DelegatedArgs),
 }
 
-/// `ctl snapshot`.
+/// Subcommands of `ctl snapshot`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum CtlSnapshotCommand {
     /// Save a backup from one endpoint
@@ -86,62 +87,63 @@ pub(crate) enum CtlSnapshotCommand {
     File(BackupFileCommand),
 }
 
-/// The subcommands of etcd's `snapshot` that need no cluster.
+/// The etcd `snapshot` subcommands that work on files and do not need a running cluster.
 #[derive(Subcommand, Debug)]
 pub(crate) enum BackupFileCommand {
-    /// Verify a backup, ours or etcd's, and show its contents
+    /// Verify a Trimaran or etcd backup and summarize its contents
     Status(FileArgs),
-    /// Create the data directory of a new cluster's member from a backup, ours or etcd's
+    /// Restore a Trimaran or etcd backup into a data directory for a member of a new cluster
     ///
-    /// As in etcd, revisions repeat unless you pass --bump-revision and --mark-compacted. `trimaran recover cluster` has a safe
-    /// default.
+    /// As in etcd, the restored cluster reuses revision numbers unless you pass --bump-revision and
+    /// --mark-compacted. `trimaran recover cluster` avoids this by default.
     Restore(Box<RestoreArgs>),
 }
 
-/// The commands of etcd's tool for files, in Trimaran
+/// Trimaran's implementation of etcdutl, the offline tool for etcd data files
 #[derive(Parser, Debug)]
 #[command(name = "etcdutl", args_override_self = true, infer_subcommands = true)]
 pub(crate) struct Etcdutl {
     /// Output format: simple, table, json or fields [default: simple]
     #[arg(short, long, global = true, value_name = "FORMAT")]
     pub(crate) write_out: Option<String>,
-    /// Accepted for etcdutl's scripts; a file that is in use is refused at once.
+    /// Accepted for compatibility with etcdutl and ignored. If a file is in use, the command fails
+    /// immediately.
     #[arg(long, global = true, hide = true, value_parser = duration::parse)]
     pub(crate) timeout: Option<Duration>,
     #[command(subcommand)]
     pub(crate) command: EtcdutlCommand,
 }
 
-/// The commands of `etcdutl`.
+/// Subcommands of `etcdutl`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum EtcdutlCommand {
     /// Inspect and restore backups
     #[command(subcommand)]
     Snapshot(BackupFileCommand),
-    /// Check that a data directory is not in use; only a running node defragments
+    /// Check that a data directory is not in use; only running members can be defragmented
     Defrag {
-        /// Data directory of a stopped node
+        /// Data directory of a stopped member
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
     /// Print the version
     Version(Ignored),
-    /// Print a script that completes the commands in a shell
+    /// Generate a shell completion script
     Completion(CompletionArgs),
-    /// Not supported; `etcdctl endpoint hashkv` compares running members
+    /// Not supported; use `etcdctl endpoint hashkv` to compare running members
     Hashkv(DelegatedArgs),
     /// Not supported; see `trimaran upgrade`
     Migrate(DelegatedArgs),
 }
 
-/// `completion`.
+/// Arguments of `completion`.
 #[derive(Args, Debug)]
 pub(crate) struct CompletionArgs {
-    /// The shell
+    /// Shell to generate the script for
     pub(crate) shell: clap_complete::Shell,
 }
 
-/// The arguments of a command that has its own parser, or is refused.
+/// Unparsed arguments, for commands that have their own parser or are not supported.
 #[derive(Args, Debug)]
 pub(crate) struct DelegatedArgs {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]

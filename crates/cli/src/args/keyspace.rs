@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 use flags::value;
 
-/// `keyspace`.
+/// Subcommands of `keyspace`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeyspaceCommand {
     /// Create a keyspace and wait until it is ready
@@ -15,19 +15,22 @@ pub(crate) enum KeyspaceCommand {
         /// Name of the keyspace
         name: String,
     },
-    /// Reshard a keyspace, or change its protocol, replicas or quota
+    /// Reshard a keyspace, or change its protocol, replica count or quota
     ///
-    /// For --shards, --partition and --protocol, the keyspace is copied into new shards. Reads go on, and writes wait or are
-    /// refused until the copy is complete. The cluster finishes it if this command is interrupted.
+    /// Changing --shards, --partition or --protocol copies the keyspace into new shards. Reads
+    /// continue during the copy, but writes are delayed or rejected until it completes. If this
+    /// command is interrupted, the cluster still finishes the copy.
     Set(KeyspaceSetArgs),
-    /// Cancel the running `keyspace set`, `recover keyspace` or `recover shards`, unless it has switched to the new shards
+    /// Cancel a `keyspace set`, `recover keyspace` or `recover shards` operation that has not yet
+    /// switched to the new shards
     Cancel {
         /// Name of the keyspace
         name: String,
     },
-    /// End the delay of locks that follows `recover keyspace` or `recover shards`
+    /// End the lock delay that follows `recover keyspace` or `recover shards`
     ///
-    /// First stop all clients that held a lock before. Otherwise two clients can hold the same lock.
+    /// First stop every client that held a lock before the recovery. Otherwise, two clients may
+    /// hold the same lock at the same time.
     AllowLocks {
         /// Name of the keyspace
         name: String,
@@ -36,29 +39,32 @@ pub(crate) enum KeyspaceCommand {
     Remove(KeyspaceRemoveArgs),
 }
 
-/// `keyspace create`.
+/// Arguments of `keyspace create`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyspaceCreateArgs {
     /// Name of the keyspace: 1 to 64 characters from a-z, 0-9, `.`, `-` and `_`
     pub(crate) name: String,
-    /// Number of shards; only a single shard has etcd's exact semantics across all keys
+    /// Number of shards; only single-shard keyspaces provide exact etcd semantics across all keys
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     pub(crate) shards: u32,
-    /// Number of replicas of each shard [default: 3, and for `zookeeper` and `consul` as many as the cluster has voters; fewer while there are fewer nodes]
+    /// Number of replicas per shard, limited by the number of members [default: 3; for `zookeeper`
+    /// and `consul`, the number of voters]
     #[arg(long, value_name = "COUNT")]
     pub(crate) replicas: Option<u32>,
-    /// Size limit for data and history, such as 1GiB, divided evenly among the shards [default: the --quota-backend-bytes of the members]
+    /// Size limit for data and history, such as 1GiB, divided evenly among the shards [default: the
+    /// members' --quota-backend-bytes]
     #[arg(long, value_name = "SIZE", value_parser = value::size::<u64>)]
     pub(crate) quota: Option<u64>,
-    /// Keep keys in one shard if they are equal up to the first CHAR, or up to its COUNT-th occurrence; a CHAR at the start of a key does not count
+    /// Shard by key prefix: keys that match up to the first (or COUNT-th) CHAR are stored in the
+    /// same shard; a leading CHAR is ignored
     #[arg(long, value_name = "CHAR[:COUNT]")]
     pub(crate) partition: Option<String>,
-    /// Consensus protocol of the shards [default: that of the cluster]
+    /// Consensus protocol for the shards [default: the cluster's protocol]
     #[arg(long, value_name = "NAME", value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
 }
 
-/// `keyspace set`.
+/// Arguments of `keyspace set`.
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true), group = ArgGroup::new("shape").multiple(true))]
 pub(crate) struct KeyspaceSetArgs {
@@ -67,34 +73,36 @@ pub(crate) struct KeyspaceSetArgs {
     /// Number of shards
     #[arg(long, value_name = "COUNT", groups = ["change", "shape"], value_parser = value_parser!(u32).range(1..))]
     pub(crate) shards: Option<u32>,
-    /// Keep keys in one shard if they are equal up to the first CHAR, or up to its COUNT-th occurrence; a CHAR at the start of a key does not count
+    /// Shard by key prefix: keys that match up to the first (or COUNT-th) CHAR are stored in the
+    /// same shard; a leading CHAR is ignored
     #[arg(long, value_name = "CHAR[:COUNT]", groups = ["change", "shape"])]
     pub(crate) partition: Option<String>,
-    /// Consensus protocol of the shards
+    /// Consensus protocol for the shards
     #[arg(long, value_name = "NAME", groups = ["change", "shape"], value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
-    /// Number of replicas of each shard
+    /// Number of replicas per shard
     #[arg(long, value_name = "COUNT", group = "change", conflicts_with = "dry_run")]
     pub(crate) replicas: Option<u32>,
-    /// Size limit for data and history, such as 1GiB, divided evenly among the shards; 0 means the --quota-backend-bytes of the members
+    /// Size limit for data and history, such as 1GiB, divided evenly among the shards; 0 uses the
+    /// members' --quota-backend-bytes
     #[arg(long, value_name = "SIZE", value_parser = value::size::<u64>, group = "change", conflicts_with = "dry_run")]
     pub(crate) quota: Option<u64>,
     #[command(flatten)]
     pub(crate) consent: ConsentArgs,
 }
 
-/// Whether a plan is carried out.
+/// Flags that confirm or preview a destructive operation.
 #[derive(Args, Debug)]
 pub(crate) struct ConsentArgs {
-    /// Confirm a change that deletes data or gives up a guarantee
+    /// Confirm an operation that deletes data or weakens a guarantee
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Show the plan, and change nothing
+    /// Show the plan without making any changes
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
-/// `keyspace remove`.
+/// Arguments of `keyspace remove`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyspaceRemoveArgs {
     /// Name of the keyspace
@@ -103,7 +111,7 @@ pub(crate) struct KeyspaceRemoveArgs {
     pub(crate) consent: ConsentArgs,
 }
 
-/// `events`.
+/// Arguments of `events`.
 #[derive(Args, Debug)]
 pub(crate) struct EventsArgs {
     /// Keep printing new events
@@ -112,42 +120,45 @@ pub(crate) struct EventsArgs {
     /// Show only events with this code, such as leader, disconnected, dead, vote, removed or assigned
     #[arg(long, value_name = "CODE")]
     pub(crate) code: Option<String>,
-    /// Number of recent events to show; 0 means all that the members have kept
+    /// Number of recent events to show; 0 shows all retained events
     #[arg(long, value_name = "COUNT", default_value_t = 50)]
     pub(crate) limit: usize,
 }
 
-/// `shard`.
+/// Subcommands of `shard`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum ShardCommand {
     /// List shards with their leaders, replicas and sizes
     ///
-    /// GROUP is the number of the shard's replication group, which the members' logs and metrics use.
+    /// The GROUP column is the ID of the shard's consensus group, which identifies the shard in
+    /// logs and metrics.
     List {
         /// List only the shards of this keyspace
         keyspace: Option<String>,
-        /// List the COUNT shards with the most requests in the last 5 to 10 s, including `default`
+        /// List the COUNT shards that served the most requests in the last 5 to 10 seconds,
+        /// including `default`
         #[arg(long, value_name = "COUNT", num_args = 0..=1, default_missing_value = "10")]
         top: Option<usize>,
     },
     /// Show the moves that the cluster would make to balance the shards
     ///
-    /// The cluster rebalances automatically. This command changes nothing.
+    /// This command makes no changes. The cluster rebalances automatically.
     Plan {
         /// Plan as if this member were drained; may be repeated
         #[arg(long, value_name = "MEMBER")]
         without: Vec<String>,
     },
-    /// Move a shard to other members and wait until they hold it
+    /// Move a shard to other members and wait for the move to complete
     ///
-    /// The placement lasts until the cluster has a reason to move the shard again, such as a member that joins, leaves
-    /// or is drained. A move that the cluster would undo at once, to even out members or zones, is refused.
+    /// The shard stays there until the cluster needs to move it again, for example when a member
+    /// joins, leaves or is drained. The move is rejected if the cluster would immediately undo it
+    /// to balance members or zones.
     Move {
         /// Name of the keyspace
         keyspace: String,
         /// Number of the shard within the keyspace
         shard: usize,
-        /// Names or IDs of the members, one for each replica
+        /// Names or IDs of the destination members, one per replica
         #[arg(required = true, value_name = "MEMBER")]
         members: Vec<String>,
     },

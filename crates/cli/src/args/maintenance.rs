@@ -5,7 +5,7 @@ use flags::value;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// `alarm`.
+/// Subcommands of `alarm`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AlarmCommand {
     /// List all active alarms
@@ -15,40 +15,43 @@ pub(crate) enum AlarmCommand {
     Disarm,
 }
 
-/// `upgrade`.
+/// Subcommands of `upgrade`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum UpgradeCommand {
     /// Show the cluster version, and the versions that each member supports
     Status,
-    /// Raise the cluster version, after all members were restarted with a new release
+    /// Raise the cluster version after all members have been restarted with a new release
     ///
-    /// This enables what the release adds. It cannot be undone: the previous release no longer starts.
+    /// This enables the new release's features. It cannot be undone: members can no longer be
+    /// started with the previous release.
     Finish,
 }
 
-/// `status`.
+/// Arguments of `status`.
 #[derive(Args, Debug)]
 pub(crate) struct ClusterStatusArgs {
-    /// Wait until the cluster is healthy, and print the remaining problems meanwhile
+    /// Wait until the cluster is healthy, printing the remaining problems while waiting
     #[arg(long)]
     pub(crate) wait: bool,
 }
 
-/// `doctor`.
+/// Arguments of `doctor`.
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
-    /// Check whether this machine and directory suit a node, instead of checking a cluster
+    /// Check whether this machine and directory are suitable for a member, instead of checking a
+    /// cluster
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Read all values, and list the keyspace and key of each that no member can read
+    /// Read all values, and list the keys whose values cannot be read from any member
     #[arg(long, conflicts_with_all = ["data_dir", "start_line"])]
     pub(crate) lost_keys: bool,
-    /// Make a dry run of this start line of Trimaran, etcd, ZooKeeper or Consul, instead of checking a cluster
-    #[arg(last = true, value_name = "START_LINE", conflicts_with = "data_dir")]
+    /// Validate a Trimaran, etcd, ZooKeeper or Consul server command line with a dry run, instead
+    /// of checking a cluster
+    #[arg(last = true, value_name = "COMMAND_LINE", conflicts_with = "data_dir")]
     pub(crate) start_line: Vec<std::ffi::OsString>,
 }
 
-/// `endpoint`.
+/// Arguments of `endpoint`.
 #[derive(Args, Debug)]
 pub(crate) struct EndpointArgs {
     /// Use all members of the cluster instead of --endpoints
@@ -58,7 +61,7 @@ pub(crate) struct EndpointArgs {
     pub(crate) command: EndpointCommand,
 }
 
-/// `endpoint …`.
+/// Subcommands of `endpoint`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum EndpointCommand {
     /// Show the version, data size, leader, term and index of each endpoint
@@ -67,9 +70,9 @@ pub(crate) enum EndpointCommand {
         #[arg(long)]
         protocol: bool,
     },
-    /// Check that each endpoint serves a linearizable read and has no alarm
+    /// Check that each endpoint can serve a linearizable read and has no active alarms
     Health,
-    /// Print a hash of the key history of each endpoint
+    /// Print a hash of each endpoint's key history
     Hashkv {
         /// Hash up to this revision; 0 means the latest
         #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_parser = value::integer::<i64>)]
@@ -77,7 +80,7 @@ pub(crate) enum EndpointCommand {
     },
 }
 
-/// `defrag`.
+/// Arguments of `defrag`.
 #[derive(Args, Debug)]
 pub(crate) struct DefragArgs {
     /// Use all members of the cluster instead of --endpoints
@@ -92,45 +95,45 @@ pub(crate) struct Ignored {
     pub(crate) words: Vec<OsString>,
 }
 
-/// `check`.
+/// Subcommands of `check`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum CheckCommand {
-    /// Check that the cluster sustains a steady rate of puts
+    /// Check that the cluster can sustain a steady rate of puts
     Perf(CheckPerfArgs),
-    /// Measure how much memory the first endpoint needs for a number of keys
+    /// Measure how much memory the first endpoint uses to store a given number of keys
     Datascale(CheckDatascaleArgs),
 }
 
-/// `check perf`.
+/// Arguments of `check perf`.
 #[derive(Args, Debug)]
 pub(crate) struct CheckPerfArgs {
     /// Puts per second: s (150), m (1,000), l (8,000) or xl (15,000)
     #[arg(long, default_value = "s")]
     pub(crate) load: String,
-    /// Prefix of the test keys, which are deleted afterwards
+    /// Prefix for the test keys, which are deleted afterwards
     #[arg(long, default_value = "/etcdctl-check-perf/")]
     pub(crate) prefix: String,
     #[command(flatten)]
     pub(crate) cleanup: CleanupArgs,
-    /// Duration of the test
+    /// Duration of the test in seconds
     #[arg(long, default_value_t = 60)]
     pub(crate) seconds: u64,
 }
 
-/// `check datascale`.
+/// Arguments of `check datascale`.
 #[derive(Args, Debug)]
 pub(crate) struct CheckDatascaleArgs {
-    /// Number of keys, of 1 KiB each with their values: s (10,000), m (100,000), l (1,000,000) or xl (3,000,000)
+    /// Number of 1 KiB key-value pairs: s (10,000), m (100,000), l (1,000,000) or xl (3,000,000)
     #[arg(long, default_value = "s")]
     pub(crate) load: String,
-    /// Prefix of the test keys, which are deleted afterwards
+    /// Prefix for the test keys, which are deleted afterwards
     #[arg(long, default_value = "/etcdctl-check-datascale/")]
     pub(crate) prefix: String,
     #[command(flatten)]
     pub(crate) cleanup: CleanupArgs,
 }
 
-/// What `check` does after it has deleted its keys.
+/// Cleanup steps that `check` runs after deleting its test keys.
 #[derive(Args, Debug)]
 pub(crate) struct CleanupArgs {
     /// Compact the history afterwards
@@ -141,39 +144,40 @@ pub(crate) struct CleanupArgs {
     pub(crate) auto_defrag: bool,
 }
 
-/// `bench`.
+/// Subcommands of `bench`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum BenchCommand {
-    /// Measure puts
+    /// Benchmark writes
     Put(BenchArgs),
-    /// Write the keys once, then measure gets
+    /// Write the keys once, then benchmark reads
     Get {
         #[command(flatten)]
         load: BenchArgs,
-        /// Consistency of the reads: linearizable, session, bounded=TIME or eventual, or a list such as
+        /// Read consistency: linearizable, session, bounded=TIME, eventual, or a list such as
         /// linearizable<20ms,eventual
         #[arg(long, value_name = "LEVELS", default_value = "linearizable", value_parser = super::consistency::parse_value)]
         consistency: client::Consistency,
-        /// The same as --consistency eventual
+        /// Same as --consistency eventual
         #[arg(long, conflicts_with = "consistency")]
         serializable: bool,
     },
 }
 
-/// The load of `bench`.
+/// Workload options for `bench`.
 #[derive(Args, Debug)]
 pub(crate) struct BenchArgs {
     /// Maximum number of concurrent requests
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = value_parser!(u64).range(1..=100_000))]
     pub(crate) clients: u64,
-    /// Requests per second; latency counts from the scheduled time [default: as fast as possible]
+    /// Requests per second; latency is measured from each request's scheduled start time [default:
+    /// as fast as possible]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
-    /// Choose a node for each request: random, round-robin, least-outstanding, two-choices or nearest [default: each
-    /// connection stays with one endpoint]
+    /// Load balancing policy: random, round-robin, least-outstanding, two-choices or nearest
+    /// [default: each connection uses a fixed endpoint]
     #[arg(long, value_name = "NAME")]
     pub(crate) policy: Option<client::Policy>,
-    /// Duration of the measurement
+    /// Duration of the benchmark in seconds
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) seconds: u64,
     /// Size of each value

@@ -3,42 +3,45 @@
 use super::maintenance::Ignored;
 use clap::{Args, Subcommand};
 
-/// `member`.
+/// Subcommands of `member`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberCommand {
     /// List the members with their role, health and mode
     ///
-    /// ROLE is the member's part in the cluster: a `voter` elects leaders, a `standby` holds shards and gets a vote when one is
-    /// free, and a `learner` only replicates until it is promoted.
+    /// ROLE is `voter` (takes part in elections), `standby` (holds shards, and is promoted when a
+    /// voter position opens up), or `learner` (only replicates data until it is promoted).
     ///
-    /// HEALTH is what can be observed: `up`, `impaired` (it responds, but has no leader or cannot vote yet), `down`, or `unknown`
-    /// (this command cannot reach it, but it may be running).
+    /// HEALTH is the observed state: `up`, `impaired` (responding, but has no leader or cannot vote
+    /// yet), `down`, or `unknown` (unreachable from here, but possibly running).
     ///
-    /// MODE is what an operator has asked for: `active`, `maintenance`, or `drained` (`draining` while shards remain).
+    /// MODE is set by the operator: `active`, `maintenance`, or `drained` (`draining` while the
+    /// member still holds shards).
     List,
     #[command(flatten)]
     Change(MemberChangeCommand),
     /// Prepare a member for downtime, so that the cluster does not replace or remove it
     ///
-    /// The member keeps its vote and its shards. Nothing is copied, so the cluster tolerates one failure less while it is down,
-    /// and shards are not rebalanced. For a long absence, use --drain.
+    /// The member keeps its vote and its shards. No data is copied and shards are not rebalanced,
+    /// so the cluster tolerates one fewer failure while the member is down. For long outages, use
+    /// --drain.
     ///
-    /// Afterwards, run `trimaran member activate MEMBER`.
+    /// When the member is back, run `trimaran member activate MEMBER`.
     Maintenance {
         /// Name or ID of the member
         member: String,
-        /// Move its shards to other members, and wait for that. Its vote and its replica of `default` move only if there is a standby
+        /// Move the member's shards to other members and wait until they have moved. Its vote and
+        /// its `default` replica are only moved if a standby is available
         #[arg(long)]
         drain: bool,
     },
-    /// End the maintenance of a member, whether or not it was drained
+    /// Return a member to service after maintenance or draining
     Activate {
         /// Name or ID of the member
         member: String,
     },
 }
 
-/// `ctl member`.
+/// Subcommands of `ctl member`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum CtlMemberCommand {
     /// List all members
@@ -48,20 +51,23 @@ pub(crate) enum CtlMemberCommand {
     Change(MemberChangeCommand),
 }
 
-/// The membership changes, which are the same under `member` and `ctl member`.
+/// Membership change commands shared by `member` and `ctl member`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberChangeCommand {
     /// Add a member to the cluster
     ///
-    /// Start the new member afterwards. It is simpler to run `trimaran server --join MEMBER_ADDRESS`, which does both steps.
+    /// After running this command, start the new member. Alternatively, run
+    /// `trimaran server --join MEMBER_ADDRESS`, which adds and starts the member in one step.
     Add(MemberAddArgs),
     /// Remove a member from the cluster permanently
     ///
-    /// MEMBER is a name or a hexadecimal ID. A member that holds shards is drained first; `trimaran member activate`
-    /// cancels the removal. A member that is down is removed at once.
+    /// MEMBER is a name or a hexadecimal ID. If the member holds shards, it is drained first, and
+    /// you can cancel the removal with `trimaran member activate`. A member that is down is removed
+    /// immediately.
     ///
-    /// To replace a member that is permanently lost, remove it, and start a new one with `trimaran server --join`. If it has only
-    /// lost its disk, start it again under its old name and address with --join, and it replaces itself.
+    /// To replace a member that has failed permanently, remove it and start a new one with
+    /// `trimaran server --join`. If only its disk was lost, restart it with --join and the same
+    /// name and address, and it takes over its old membership.
     Remove(MemberArgs),
     /// Change the peer URLs of a member
     ///
@@ -73,17 +79,17 @@ pub(crate) enum MemberChangeCommand {
     Promote(MemberArgs),
 }
 
-/// `ctl member list`.
+/// Arguments of `ctl member list`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberListArgs {
     #[command(flatten)]
     pub(crate) ignored: Ignored,
-    /// linearizable (l), or eventual (s), which needs no quorum
+    /// Consistency level: linearizable (l), or eventual (s), which does not require a quorum
     #[arg(long, default_value = "l", value_name = "LEVEL")]
     pub(crate) consistency: String,
 }
 
-/// `member add`.
+/// Arguments of `member add`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberAddArgs {
     #[arg(hide = true, value_name = "NAME")]
@@ -91,22 +97,22 @@ pub(crate) struct MemberAddArgs {
     /// Peer URLs of the new member
     #[arg(long, value_name = "URL,…", value_delimiter = ',', overrides_with = "peer_urls")]
     pub(crate) peer_urls: Vec<String>,
-    /// Add it as a learner, which replicates data but does not vote
+    /// Add the member as a learner, which replicates data but does not vote
     #[arg(long)]
     pub(crate) learner: bool,
-    /// Admit a node that has asked to join, even while a voter is down
+    /// Admit a server that is waiting to join, even if a voter is down
     #[arg(long)]
     pub(crate) waiting: bool,
 }
 
-/// `member remove`, `member promote` and `move-leader`.
+/// Arguments of `member remove`, `member promote` and `move-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
     #[arg(hide = true, value_name = "MEMBER")]
     pub(crate) words: Vec<String>,
 }
 
-/// `member update`.
+/// Arguments of `member update`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberUpdateArgs {
     #[arg(hide = true, value_name = "MEMBER")]

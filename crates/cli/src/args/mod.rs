@@ -1,8 +1,10 @@
-//! Defines the arguments of the client commands: our own tree, and etcdctl's under `ctl`. The crate `flags` parses
-//! values and environment variables. Uses `failure` and `os`.
+//! Defines the arguments of the client commands: Trimaran's own command tree, and the etcdctl tree
+//! under `ctl`. Values and environment variables are parsed by the `flags` crate. Uses `failure`
+//! and `os`.
 //!
-//! The doc comments are the help texts; `help` adds the examples. A field `words` holds positional arguments that the
-//! command counts itself, so that its errors match those of etcdctl.
+//! The doc comments in this module are the help text, and `help` adds the examples. Fields named
+//! `words` hold positional arguments that the command validates itself, so that its error messages
+//! match etcdctl's.
 
 mod client;
 pub(crate) mod consistency;
@@ -23,14 +25,15 @@ pub(crate) use self::{
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, Subcommand};
 
-/// What `--version` prints after the name. The allocator tells an installed program from a development build.
+/// The version string printed by `--version`. It includes the allocator, which distinguishes an
+/// installed binary from a development build.
 const VERSION: &str = if ingress::allocator::IS_JEMALLOC {
     concat!(env!("CARGO_PKG_VERSION"), " (jemalloc)")
 } else {
     concat!(env!("CARGO_PKG_VERSION"), " (system allocator)")
 };
 
-/// A fault-tolerant, replicated key-value store for the clients of etcd, ZooKeeper and Consul
+/// A fault-tolerant, replicated key-value store compatible with etcd, ZooKeeper and Consul clients
 #[derive(Parser, Debug)]
 #[command(name = "trimaran", args_override_self = true, version = VERSION, infer_subcommands = true)]
 pub(crate) struct Root {
@@ -40,27 +43,32 @@ pub(crate) struct Root {
     pub(crate) command: RootCommand,
 }
 
-/// The top-level commands. Each must be listed in a group of `help`.
+/// The top-level commands. Each one must also be listed under a heading in the `help` module.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RootCommand {
     #[command(flatten)]
     Key(KeyCommand),
     /// List, register and deregister services
     ///
-    /// These are the services of Consul's API, so the members need --listen-consul-urls. An instance belongs to the agent
-    /// at which it was registered. Each server has one; that of another host is usually at --endpoints 127.0.0.1:8500.
+    /// These commands use the Consul API, so the members must run with --listen-consul-urls. An
+    /// instance belongs to the agent it was registered with. Every server has a built-in agent. On
+    /// other hosts, the local agent is usually at --endpoints 127.0.0.1:8500.
     Service(ServiceArgs),
-    /// Show the health of the cluster and how many members can fail
+    /// Show cluster health and how many member failures it can tolerate
     ///
-    /// For each member, LEADS counts the shards that it leads, and BEHIND the log entries that it has yet to apply; `trimaran member
-    /// list --help` explains ROLE, HEALTH and MODE. For each keyspace, LED counts the shards that have a leader, and SPARE the
-    /// further member failures that it can tolerate.
+    /// In the member table, LEADS is the number of shards that the member leads, and BEHIND is the
+    /// number of log entries that it has not applied yet. See `trimaran member list --help` for
+    /// ROLE, HEALTH and MODE. In the keyspace table, LED is the number of shards that have a
+    /// leader, and SPARE is the number of additional member failures that the keyspace can
+    /// tolerate.
     ///
-    /// Exits with code 5 if some keys cannot be written, if that is unknown, or if more than one cluster responds.
+    /// Exits with code 5 if some keys are not writable, if their availability is unknown, or if the
+    /// endpoints belong to more than one cluster.
     Status(ClusterStatusArgs),
     /// Check the cluster or this machine for problems and suggest fixes
     ///
-    /// Changes nothing. Each finding is `critical`, a `warning` or a `notice`. Exits with code 5 if one is critical.
+    /// This command makes no changes. Each finding has the severity `critical`, `warning` or
+    /// `notice`. Exits with code 5 if any finding is critical.
     Doctor(DoctorArgs),
     /// Show recent cluster events, such as elections and shard moves
     Events(EventsArgs),
@@ -81,30 +89,31 @@ pub(crate) enum RootCommand {
     /// To restore a backup, see `trimaran recover --help`.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Get data back: undo a mistake, restore a backup, or recover from a lost quorum
+    /// Undo a mistake, restore a backup, or recover from quorum loss
     #[command(subcommand, long_about = include_str!("../help/recover.txt").trim_end())]
     Recover(RecoverCommand),
     /// Manage authentication, users and roles
     #[command(subcommand)]
     Auth(AuthCommand),
-    /// Show and rotate the keys that encrypt the members' files
+    /// Manage the keys used for encryption at rest
     #[command(subcommand)]
     Encryption(EncryptionCommand),
     /// Measure throughput and latency
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Run the commands of etcdctl, such as txn, lease, endpoint and defrag
+    /// Run etcdctl commands, such as txn, lease, endpoint and defrag
     ///
-    /// They have etcdctl's flags and output. A symlink named `etcdctl` runs them too.
+    /// These commands have the same flags and output as etcdctl. You can also run them through a
+    /// symlink named `etcdctl`.
     #[command(subcommand)]
     Ctl(CtlCommand),
-    /// Run a member of a cluster
+    /// Run a cluster member
     Server(DelegatedArgs),
-    /// Run the agent of a host, which holds its services and runs their health checks
+    /// Run an agent that registers this host's services and runs their health checks
     Agent(DelegatedArgs),
-    /// Run a proxy that balances the calls of unmodified clients
+    /// Run a load-balancing proxy for unmodified clients
     Proxy(DelegatedArgs),
-    /// Run a local cluster for development, and inject faults
+    /// Run a local development cluster and inject faults
     Dev(DelegatedArgs),
     /// Run the server code in a deterministic simulation
     Sim(DelegatedArgs),
@@ -112,7 +121,7 @@ pub(crate) enum RootCommand {
     Certs(DelegatedArgs),
 }
 
-/// Parses `--write-out` for the commands that print only text or JSON.
+/// Returns a `--write-out` parser for commands that support only text and JSON output.
 pub(crate) fn is_json() -> impl TypedValueParser<Value = bool> {
     PossibleValuesParser::new(["simple", "json"]).map(|format| format == "json")
 }

@@ -1,4 +1,4 @@
-//! Defines the arguments of `recover`, which has every command that gets data back.
+//! Defines the arguments of `recover`, which groups all data recovery commands.
 
 use super::keyspace::ConsentArgs;
 use super::kv::RevertArgs;
@@ -9,73 +9,85 @@ use offline::RevisionBump;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// `recover`.
+/// Subcommands of `recover`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RecoverCommand {
-    /// Undo a mistaken write or deletion
+    /// Undo an accidental write or deletion
     ///
-    /// Without --to-revision or --from-keyspace, lists the last revisions of the range. With them, shows what would
-    /// change, and --yes writes it. Keys that have changed after the mistake are skipped, so the command can be repeated.
+    /// Without --to-revision or --from-keyspace, lists the most recent revisions that changed the
+    /// range. With either flag, shows what would change; add --yes to apply the changes. Keys that
+    /// were modified after the mistake are skipped, so it is safe to run the command again.
     ///
-    /// Without --yes or --dry-run, it exits with code 1 if something would change. With --yes, it exits with code 0 if the range is as it was, and with 5 if only skipped keys differ or a copy could not be verified.
+    /// Without --yes or --dry-run, exits with code 1 if there are changes to apply. With --yes,
+    /// exits with code 0 if the range was fully restored, or with code 5 if some keys were skipped
+    /// or a copy could not be verified.
     Keys(RevertArgs),
     /// Restore one keyspace from a backup into the running cluster
     ///
-    /// The keyspace serves its present data until the backup is uploaded and verified. Users and other keyspaces do not change.
-    /// If this command is interrupted during the upload, run it again; later, the cluster finishes the restore.
+    /// The keyspace keeps serving its current data until the backup has been uploaded and verified.
+    /// Users and other keyspaces are not affected. If this command is interrupted during the
+    /// upload, run it again. After the upload, the cluster finishes the restore automatically.
     Keyspace(RecoverKeyspaceArgs),
-    /// Rebuild shards that have permanently lost their quorum, from their best replicas or a backup
+    /// Rebuild shards that have permanently lost quorum, from their most up-to-date replicas or a
+    /// backup
     ///
-    /// Acknowledged writes may be lost. If the missing members can be started again, do that instead. Without --yes, this shows
-    /// the plan and changes nothing.
+    /// Acknowledged writes may be lost, so restart the missing members instead if you can. Without
+    /// --yes, this command only shows the plan.
     Shards(RecoverShardsArgs),
-    /// Create a new cluster from the surviving members after most voters are lost (unsafe)
+    /// Create a new cluster from the surviving members after losing a majority of voters (unsafe)
     ///
-    /// Acknowledged writes that only the lost members had are lost, and this command cannot detect them.
+    /// Acknowledged writes that were stored only on the lost members will be missing, and this
+    /// command cannot detect them.
     ///
-    /// Stop the surviving members and copy their data directories to one machine, including damaged ones. Their data is
-    /// not modified. Without --into or --in-place, the command only shows what it would keep and lose.
+    /// Stop the surviving members and copy their data directories, including damaged ones, to one
+    /// machine. The command does not modify their data. Without --into or --in-place, it only
+    /// reports what would be kept and lost.
     Quorum(RecoverQuorumArgs),
-    /// Create a new cluster from a backup, ours or etcd's
+    /// Create a new cluster from a Trimaran or etcd backup
     ///
-    /// Stop the old members first. This command creates the data directory of one new member. Start that member with the same
-    /// --name, --data-dir and --initial-cluster.
+    /// Stop the old members first. This command creates the data directory for one new member.
+    /// Start that member with the same --name, --data-dir and --initial-cluster.
     ///
-    /// Revisions are raised above any that clients have seen, and the history is discarded. All members need the same
-    /// revision, so if --initial-cluster lists several, the command restores nothing: it prints what to run on each of them,
-    /// and exits with code 1.
+    /// Revisions are raised above any that clients have seen, and the history is discarded. All
+    /// members must start at the same revision, so if --initial-cluster lists several members, this
+    /// command does not restore anything. Instead, it prints the command to run on each member and
+    /// exits with code 1.
     Cluster(Box<RestoreArgs>),
 }
 
-/// What protects clients from the loss of acknowledged writes.
+/// Options that protect clients from the effects of losing acknowledged writes.
 #[derive(Args, Debug)]
 pub(crate) struct LossArgs {
-    /// Raise revisions by NUMBER, or to:NUMBER, so that none repeats [default: a safe value from the clock; 0 under a new name]
+    /// Raise revisions by NUMBER (or to a value, with to:NUMBER) so that none is reused [default: a
+    /// safe value based on the clock; 0 when restoring under a new name]
     #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
     pub(crate) bump_revision: Option<RevisionBump>,
-    /// Time for which no lock is granted; required if the default exceeds 10m [default: the longest TTL of a lease or session, and at least 60s if some are unknown]
+    /// How long to wait before granting locks; required if the default exceeds 10m [default: the
+    /// longest lease or session TTL, and at least 60s if some TTLs are unknown]
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) lock_delay: Option<Duration>,
 }
 
-/// `recover keyspace`.
+/// Arguments of `recover keyspace`.
 #[derive(Args, Debug)]
 pub(crate) struct RecoverKeyspaceArgs {
     /// Name of the keyspace in the backup
     pub(crate) name: String,
-    /// The backup, ours or etcd's
+    /// Trimaran or etcd backup to restore from
     #[arg(long, value_name = "FILE")]
     pub(crate) from: PathBuf,
-    /// Restore it under this name; required for `default`
+    /// Restore the keyspace under this name; required for `default`
     #[arg(long = "as", value_name = "NEW")]
     pub(crate) new_name: Option<String>,
-    /// Restore a shard of etcd's API as it was at this revision, which must be in the history of the backup
+    /// Restore an etcd API shard to this revision, which must be within the backup's history
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u64).range(1..))]
     pub(crate) to_revision: Option<u64>,
-    /// The shard that --to-revision is of, if the backup has several; the others are restored as they were saved
+    /// Shard that --to-revision applies to, if the keyspace has several; the other shards are
+    /// restored in full
     #[arg(long, value_name = "NUMBER", requires = "to_revision")]
     pub(crate) shard: Option<usize>,
-    /// Restore it even if that switches its ACLs off, or lets callers without a token read or write
+    /// Restore the keyspace even if that disables its ACLs or allows reads or writes without a
+    /// token
     #[arg(long)]
     pub(crate) allow_weaker_acls: bool,
     #[command(flatten)]
@@ -86,19 +98,20 @@ pub(crate) struct RecoverKeyspaceArgs {
     pub(crate) consent: ConsentArgs,
 }
 
-/// `recover shards`.
+/// Arguments of `recover shards`.
 #[derive(Args, Debug)]
 pub(crate) struct RecoverShardsArgs {
-    /// Name of the keyspace; all its shards without a quorum are recovered
+    /// Name of the keyspace; every shard that has lost quorum is recovered
     #[arg(id = "name", value_name = "KEYSPACE")]
     pub(crate) name: String,
-    /// Remove these members, which must be all the missing holders of those shards, and permanently stopped
+    /// Members to remove; must list every missing member that holds one of these shards, and they
+    /// must never be started again
     #[arg(long, value_name = "MEMBER,…", value_delimiter = ',')]
     pub(crate) remove: Vec<String>,
-    /// A backup, for the shards that have no surviving replica or only an older one
+    /// Backup to use for shards whose replicas are all lost or older than the backup
     #[arg(long, value_name = "FILE")]
     pub(crate) from: Option<PathBuf>,
-    /// Let a shard start empty if it has neither a replica nor a backup
+    /// Recreate a shard as empty if it has neither a replica nor a backup
     #[arg(long)]
     pub(crate) allow_missing_shards: bool,
     #[command(flatten)]
@@ -109,16 +122,17 @@ pub(crate) struct RecoverShardsArgs {
     pub(crate) consent: ConsentArgs,
 }
 
-/// `recover quorum`.
+/// Arguments of `recover quorum`.
 #[derive(Args, Debug)]
 pub(crate) struct RecoverQuorumArgs {
-    /// Data directories of the stopped survivors
+    /// Data directories of the surviving members, which must be stopped
     #[arg(required = true, value_name = "DIR")]
     pub(crate) directories: Vec<PathBuf>,
-    /// Create this data directory for the first member of the new cluster
+    /// Data directory to create for the first member of the new cluster
     #[arg(long, value_name = "DIR")]
     pub(crate) into: Option<PathBuf>,
-    /// Put the new member into the first directory, and keep the old one in its folder before-recovery
+    /// Create the new member in the first DIR, and move the old data to its before-recovery
+    /// subdirectory
     #[arg(long, conflicts_with = "into")]
     pub(crate) in_place: bool,
     /// Name of the new member
@@ -133,10 +147,12 @@ pub(crate) struct RecoverQuorumArgs {
         overrides_with = "initial_advertise_peer_urls"
     )]
     pub(crate) initial_advertise_peer_urls: Vec<String>,
-    /// Raise revisions by NUMBER, or to:NUMBER, so that none repeats [default: a safe value from the clock]
+    /// Raise revisions by NUMBER (or to a value, with to:NUMBER) so that none is reused [default: a
+    /// safe value based on the clock]
     #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
     pub(crate) bump_revision: Option<RevisionBump>,
-    /// Delete and list the keys whose large values are damaged in every directory, and leave out the writes that need them
+    /// Delete and list keys whose large values are damaged in every directory, and skip writes that
+    /// depend on those values
     #[arg(long)]
     pub(crate) drop_lost_values: bool,
     #[command(flatten)]

@@ -9,95 +9,104 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// `snapshot`.
+/// Subcommands of `snapshot`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum SnapshotCommand {
-    /// Save a backup of all keyspaces, or of the one given by --keyspace
+    /// Back up all keyspaces, or only the one selected with --keyspace
     Save(SaveArgs),
-    /// Save backups to a directory at intervals, verify each, and delete the oldest
+    /// Save and verify backups periodically, and delete the oldest ones
     ///
-    /// A backup is deleted only after a newer one has been verified. A failed one is reported and retried.
+    /// A backup is deleted only after a newer one has been verified. Failed backups are reported
+    /// and retried.
     Schedule(ScheduleArgs),
-    /// Verify a backup, ours or etcd's, and show its contents
+    /// Verify a Trimaran or etcd backup and summarize its contents
     Status(FileArgs),
-    /// Create a member's data directory from etcd's snapshot, or the directory of a stopped etcd or ZooKeeper
+    /// Create a member's data directory from an etcd snapshot or a stopped etcd or ZooKeeper server
     ///
-    /// Of etcd, history, revisions, leases, users and roles are kept. Of ZooKeeper, the znodes are kept with their ACLs and
-    /// Stats, but no sessions and ephemeral znodes. The result is read back, and FILE is not changed. Import each
-    /// member from the same source, then start it with the same flags.
+    /// An etcd import preserves history, revisions, leases, users and roles. A ZooKeeper import
+    /// preserves znodes with their ACLs and Stats, but not sessions or ephemeral znodes. The result
+    /// is verified, and FILE is not modified. Import every member from the same source, then start
+    /// each member with the flags you used for its import.
     ///
-    /// If FILE is the JSON of `consul kv export`, or `-` for stdin, its keys and their flags go into the running cluster at
-    /// --endpoints instead. They are read back, and no key is replaced without --overwrite.
+    /// If FILE contains the JSON output of `consul kv export` (use `-` for stdin), its keys and
+    /// flags are instead written to the running cluster at --endpoints and then verified. Existing
+    /// keys are only replaced with --overwrite.
     Import(Box<ImportArgs>),
-    /// Write the files from which a ZooKeeper starts, to go back to it
+    /// Export data as ZooKeeper files, to migrate back to ZooKeeper
     ///
-    /// The znodes are kept with their ACLs and Stats, but no sessions and ephemeral znodes. Zxids go on in a later epoch.
-    /// The result is read back, and SOURCE is not changed. Every member of an ensemble needs an export with the same hash.
+    /// The export preserves znodes with their ACLs and Stats, but not sessions or ephemeral znodes.
+    /// Zxids continue in a later epoch. The result is verified, and SOURCE is not modified. The
+    /// exports for all members of an ensemble must have the same hash.
     ///
-    /// The files that were imported are moved into a subdirectory. Any other files of ZooKeeper are refused.
+    /// The ZooKeeper files that were originally imported are moved to a subdirectory. The export
+    /// fails if the destination contains any other ZooKeeper files.
     Export(ExportArgs),
 }
 
-/// The format of a backup.
+/// The file format of a backup.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FileFormat {
     Trimaran,
     Etcd,
 }
 
-/// `snapshot save`.
+/// Arguments of `snapshot save`.
 #[derive(Args, Debug)]
 pub(crate) struct SaveArgs {
     #[arg(hide = true, value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
-    /// File format; etcd's holds one keyspace of one shard, and for `default` the users [default: trimaran; as `etcdctl`, etcd]
+    /// File format; the etcd format holds one single-shard keyspace, plus the users if that
+    /// keyspace is `default` [default: trimaran; etcd when run as `etcdctl`]
     #[arg(long)]
     pub(crate) format: Option<FileFormat>,
     #[command(flatten)]
     pub(crate) recipients: RecipientArgs,
 }
 
-/// Who can read a backup.
+/// Options for encrypting a backup.
 #[derive(Args, Debug)]
 pub(crate) struct RecipientArgs {
-    /// Encrypt to this public key of age or SSH, or to those in this file; may be repeated; needs the program `age`
+    /// Encrypt to this age or SSH public key, or to the keys listed in this file; may be repeated;
+    /// requires `age` to be installed
     #[arg(long, value_name = "RECIPIENT")]
     pub(crate) encrypt_to: Vec<String>,
 }
 
-/// How an encrypted backup is read.
+/// Options for decrypting a backup.
 #[derive(Args, Default, Debug)]
 pub(crate) struct IdentityArgs {
-    /// File with the private key of an encrypted backup; needs the program `age`
+    /// Private key file for decrypting the backup; requires `age` to be installed
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Option<PathBuf>,
 }
 
-/// `snapshot schedule`.
+/// Arguments of `snapshot schedule`.
 #[derive(Args, Debug)]
 pub(crate) struct ScheduleArgs {
     /// Directory for the backups; created if missing
     pub(crate) directory: PathBuf,
-    /// Time between backups; without it, one is saved, as for cron or a systemd timer
+    /// Interval between backups; if omitted, saves one backup and exits, for use with cron or a
+    /// systemd timer
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pub(crate) every: Option<Duration>,
     /// Number of backups to keep
     #[arg(long, value_name = "COUNT", default_value = "24", value_parser = value_parser!(u16).range(1..))]
     pub(crate) keep: u16,
-    /// File format; etcd's holds only `default` and the users
+    /// File format; the etcd format holds only the `default` keyspace and the users
     #[arg(long, default_value = "trimaran")]
     pub(crate) format: FileFormat,
     #[command(flatten)]
     pub(crate) recipients: RecipientArgs,
-    /// Shell command that gets each verified file as "$1"; the backup fails if it does
+    /// Shell command to run on each verified backup, with the path in "$1"; if it fails, the backup
+    /// counts as failed
     #[arg(long, value_name = "COMMAND")]
     pub(crate) upload: Option<String>,
-    /// Time after which that command is killed
+    /// Kill the --upload command if it runs longer than this
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::parse, requires = "upload")]
     pub(crate) upload_timeout: Duration,
 }
 
-/// `snapshot status`.
+/// Arguments of `snapshot status`.
 #[derive(Args, Debug)]
 pub(crate) struct FileArgs {
     #[arg(hide = true, value_name = "FILE")]
@@ -106,33 +115,35 @@ pub(crate) struct FileArgs {
     pub(crate) decryption: IdentityArgs,
 }
 
-/// `export`.
+/// Arguments of `snapshot export`.
 #[derive(Args, Debug)]
 pub(crate) struct ExportArgs {
-    /// A backup, or the data directory of a stopped node; of several directories, the newest state is used
+    /// Backup file or data directory of a stopped member; if several directories are given, the
+    /// most recent state is used
     #[arg(value_name = "SOURCE", required_unless_present = "zookeeper_config")]
     pub(crate) sources: Vec<PathBuf>,
-    /// ZooKeeper's dataDir, in which version-2 is written
+    /// ZooKeeper dataDir in which to create the version-2 directory
     #[arg(long, value_name = "DIR", required_unless_present = "zookeeper_config")]
     pub(crate) into: Option<PathBuf>,
-    /// A zoo.cfg. Without SOURCE, the data directory of its node is read; without --into, its dataDir and dataLogDir are
-    /// written
+    /// Path to a zoo.cfg; SOURCE defaults to that member's data directory, and --into to its
+    /// dataDir and dataLogDir
     #[arg(long, value_name = "FILE")]
     pub(crate) zookeeper_config: Option<String>,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
 }
 
-/// `recover cluster` and `import`.
+/// Arguments of `recover cluster` and `snapshot import`.
 #[derive(Args, Default, Debug)]
 pub(crate) struct RestoreArgs {
     #[arg(hide = true, value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
-    /// Data directory to create; must be empty or missing [default: NAME.trimaran; as `etcdutl`, NAME.etcd]
+    /// Data directory to create; must be empty or not exist [default: NAME.trimaran; NAME.etcd when
+    /// run as `etcdutl`]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
-    /// A zoo.cfg, which supplies the settings as it does for `server`. Without FILE, `import` reads its dataDir and
-    /// dataLogDir
+    /// Read settings from this zoo.cfg, as `server` does; if FILE is omitted, `import` reads its
+    /// dataDir and dataLogDir
     #[arg(long, value_name = "FILE")]
     pub(crate) zookeeper_config: Option<String>,
     /// Name of the member in the new cluster [default: default]
@@ -156,36 +167,41 @@ pub(crate) struct RestoreArgs {
     /// Restore an incomplete backup; the missing shards start empty
     #[arg(long)]
     pub(crate) allow_missing_shards: bool,
-    /// Restore the backup of an encrypted cluster without a master key
+    /// Allow restoring an encrypted cluster's backup without a master key, which stores the data
+    /// unencrypted
     #[arg(long)]
     pub(crate) allow_plaintext: bool,
-    /// Raise revisions by NUMBER, or to:NUMBER, and discard the history, so that no revision repeats; 0 keeps both [default for `recover cluster`: a safe value from the clock; otherwise 0]
+    /// Raise revisions by NUMBER (or to a value, with to:NUMBER) and discard the history, so that
+    /// no revision is reused; 0 preserves revisions and history [default: a safe value based on the
+    /// clock for `recover cluster`, otherwise 0]
     #[arg(long, value_name = "NUMBER", value_parser = revision_bump)]
     pub(crate) bump_revision: Option<RevisionBump>,
-    /// etcd's tools require this with --bump-revision, which always discards the history.
+    /// Accepted because the etcd tools require it with --bump-revision. Bumping the revision always
+    /// discards the history.
     #[arg(long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
     pub(crate) mark_compacted: Option<bool>,
-    /// Accept a file of etcd without a valid SHA-256, such as a copy of its member/snap/db; ignore ZooKeeper's digest
+    /// Accept an etcd file without a valid SHA-256 hash, such as a copy of member/snap/db; for
+    /// ZooKeeper, skip the digest check
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = value::switch)]
     pub(crate) skip_hash_check: Option<bool>,
     #[command(flatten)]
     pub(crate) keys: KeyArgs,
     #[command(flatten)]
     pub(crate) decryption: IdentityArgs,
-    /// Accepted for etcdutl's scripts; there is no memory map.
+    /// Accepted for compatibility with etcdutl and ignored. Trimaran does not use a memory map.
     #[arg(long, hide = true)]
     pub(crate) initial_memory_map_size: Option<u64>,
-    /// Refused: the log is always in the data directory.
+    /// Not supported, because the log is always stored in the data directory.
     #[arg(long, hide = true)]
     pub(crate) wal_dir: Option<String>,
 }
 
-/// `snapshot import`.
+/// Arguments of `snapshot import`.
 #[derive(Args, Debug)]
 pub(crate) struct ImportArgs {
     #[command(flatten)]
     pub(crate) restore: RestoreArgs,
-    /// For Consul's export: replace keys that exist with another value or other flags
+    /// When importing a Consul export, replace existing keys that have a different value or flags
     #[arg(long)]
     pub(crate) overwrite: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Resolves the options that all client commands share: endpoints, credentials and output format.
+//! Resolves the options shared by all client commands: endpoints, credentials and output format.
 
 use crate::args::options::ClientOptions;
 use crate::args::{ClientArgs, transport};
@@ -17,34 +17,38 @@ use std::sync::Arc;
 use tls::{Security, Stream, Target};
 use tokio::time::timeout;
 
-/// Lists the keyspaces as a leader confirms them.
+/// A linearizable request for the list of keyspaces.
 pub(crate) const CURRENT_KEYSPACES: ListKeyspacesRequest =
     ListKeyspacesRequest { serializable: false, lock_lifetimes: false };
 
-/// Lists them as the member knows them, which needs no quorum.
+/// A request for the list of keyspaces from the member's local state. It may be stale, but does not
+/// require a quorum.
 pub(crate) const KNOWN_KEYSPACES: ListKeyspacesRequest =
     ListKeyspacesRequest { serializable: true, lock_lifetimes: false };
 
-/// How a client authenticates, apart from its certificate.
+/// Client credentials other than a certificate.
 #[derive(Clone)]
 enum Credentials {
     User { name: String, password: String },
     Token(String),
 }
 
-/// Which administration sockets a command may still choose.
+/// Controls when a command may connect through a local node's administration socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SocketSearch {
     Never,
-    /// Those of the nodes at its endpoints, if no login could replace them.
+    /// Use the sockets of the nodes at the endpoints, but only if the command could not succeed by
+    /// logging in.
     IfOnlyWay,
-    /// Also if a login could.
+    /// Use the sockets of the nodes at the endpoints, even if logging in would also work.
     AtEndpoints,
-    /// Also that of the machine's only node, if its cluster is closed and nothing listens at the default endpoint.
+    /// Like `AtEndpoints`, but also fall back to the only node on this machine if its cluster is
+    /// closed and nothing is listening on the default endpoint.
     Anywhere,
 }
 
-/// `--max-request-bytes` and `--max-recv-bytes`. The errors are those of etcdctl.
+/// The limits set by `--max-request-bytes` and `--max-recv-bytes`. The error messages match
+/// etcdctl's.
 #[derive(Clone, Copy)]
 pub(crate) struct SizeLimits {
     request: usize,
@@ -70,12 +74,12 @@ fn check_size(action: &str, bytes: usize, limit: usize) -> Result<(), Failure> {
     )))
 }
 
-/// A client and its output settings.
+/// A configured client, together with the connection and output settings.
 #[derive(Clone)]
 pub(crate) struct ClientContext {
     pub(crate) client: Client,
     pub(crate) endpoints: Vec<String>,
-    /// The keyspace, if one was named.
+    /// The keyspace selected by the user, if any.
     pub(crate) keyspace: Option<String>,
     pub(crate) timeouts: Timeouts,
     pub(crate) session_file: Option<PathBuf>,
@@ -88,7 +92,8 @@ pub(crate) struct ClientContext {
 }
 
 impl ClientContext {
-    /// flag > `TRIMARAN_…` > `ETCDCTL_…` > default.
+    /// Resolves the options in order of precedence: flag, `TRIMARAN_…` variable, `ETCDCTL_…`
+    /// variable, default.
     pub(crate) fn resolve(
         args: &ClientArgs,
         environment: &dyn Environment,
@@ -111,7 +116,8 @@ impl ClientContext {
             transport.detour = Some(Arc::new(SocketRoute(named)));
         }
         let credentials = credentials(&options)?;
-        // An empty name is an error, so that an unset variable of a script does not select `default`.
+        // An empty --keyspace is an error, so that an unset variable in a script does not silently
+        // select `default`.
         let keyspace = args.keyspace.clone().or(options.given("keyspace").map(str::to_owned));
         let client = builder(&endpoints, timeouts, &transport, credentials.as_ref());
         let client = keyspace.iter().fold(client, Builder::keyspace).build()?;
@@ -131,7 +137,8 @@ impl ClientContext {
         })
     }
 
-    /// Lets [`Self::find_socket`] search, as far as the options leave that open.
+    /// Enables the socket search in [`Self::find_socket`], to the extent that the client options
+    /// permit.
     pub(crate) fn allow_search(
         &mut self,
         args: &ClientArgs,
@@ -151,34 +158,37 @@ impl ClientContext {
         };
     }
 
-    /// Goes through an administration socket from now on, if one applies. Otherwise it returns lines for an error, with the sockets that the operator may have meant.
+    /// Switches to an administration socket if one applies. Otherwise, returns hints to append to
+    /// an error message, listing the sockets that the operator may have intended.
     pub(crate) async fn find_socket(&mut self) -> Result<String, Failure> {
         let search = self.socket_search;
         if search == SocketSearch::Never || self.has_socket() || !admin_socket::may_search() {
             return Ok(String::new());
         }
-        // A socket shows no certificate, so another account must not stand in for a server that has to.
+        // A socket presents no certificate. If the endpoints use TLS, do not let another account
+        // impersonate the server through a socket.
         let has_tls = self.endpoints.iter().any(|it| self.url(it).starts_with("https://"));
         let trust = if has_tls { SocketTrust::OwnUser } else { SocketTrust::SystemAccounts };
         let mut nodes = admin_socket::search(&self.endpoints, trust, self.timeouts.dial).await;
         if nodes.iter().all(|it| it.endpoints.is_empty()) {
-            // A proxy, a tunnel or a node without a socket may have the default endpoint.
+            // The default endpoint may belong to a proxy, a tunnel, or a node that has no socket.
             if search == SocketSearch::Anywhere
                 && let [only] = Vec::from_iter(nodes.iter().filter(|it| it.is_trusted))[..]
                 && only.description.as_ref().is_some_and(|it| it.is_closed)
                 && !self.is_endpoint_taken().await
             {
-                note!("using the only node of this machine: {}", only.url());
+                note!("using the only member on this machine: {}", only.url());
                 let mut only = only.clone();
                 only.endpoints = vec![only.url()];
                 self.endpoints = vec![only.url()];
                 return self.go_through(vec![only]).map(|()| String::new());
             }
-            // A trusted node would have claimed a chosen endpoint of its own.
+            // If the user chose the endpoints, do not suggest trusted nodes. They would have
+            // matched if they served one of those endpoints.
             nodes.retain(|it| search != SocketSearch::IfOnlyWay || !it.is_trusted);
             return Ok(nodes.iter().map(LocalNode::hint).collect());
         }
-        // An open port is used as it is, so that `status` sees what clients see.
+        // Prefer the client port if it is open, so that `status` sees the same view as clients.
         nodes.retain(|node| {
             let saves_login = search != SocketSearch::IfOnlyWay
                 && !node.endpoints.is_empty()
@@ -198,7 +208,8 @@ impl ClientContext {
     }
 
     fn go_through(&mut self, nodes: Vec<LocalNode>) -> Result<(), Failure> {
-        // The local ones come first: the removal of their member would cut off a response in a tunnel.
+        // Try local nodes first. A request that is tunneled to another member would lose its
+        // response if the local member were removed.
         let mut endpoints = self.endpoints.clone();
         endpoints.sort_by_key(|it| !nodes.iter().any(|node| node.endpoints.contains(it)));
         self.transport.detour = Some(Arc::new(SocketRoute(nodes)));
@@ -207,49 +218,50 @@ impl ClientContext {
         Ok(())
     }
 
-    /// Whether it reaches the members through an administration socket.
+    /// Returns true if the client connects through an administration socket.
     pub(crate) const fn has_socket(&self) -> bool {
         self.transport.detour.is_some()
     }
 
-    /// The members, as a leader confirms them.
+    /// Returns the members, using a linearizable read.
     pub(crate) async fn members(&self) -> Result<Vec<Member>, client::Error> {
         Ok(self.client.send(MemberListRequest { linearizable: true }).await?.members)
     }
 
-    /// Sends a request whose response the command can do without, and so waits only for the dial timeout.
+    /// Sends a best-effort request. Returns `None` if it fails or takes longer than the dial
+    /// timeout.
     pub(crate) async fn try_send<C: Call>(&self, to: &Client, request: C) -> Option<C::Response> {
         timeout(self.timeouts.dial, to.send(request)).await.ok()?.ok()
     }
 
-    /// Opens a connection for plain HTTP. The caller must enforce a timeout.
+    /// Opens a raw connection for HTTP requests. The caller must enforce a timeout.
     pub(crate) async fn dial(&self, endpoint: &str) -> std::io::Result<Stream> {
         self.transport.dial(&Target::new(&self.url(endpoint))).await
     }
 
-    /// The value of the header `Host` for an endpoint.
+    /// Returns the `Host` header value for an endpoint.
     pub(crate) fn host(&self, endpoint: &str) -> String {
         let url = self.url(endpoint);
         let host = url.split('/').nth(2).filter(|_| !url.starts_with("unix"));
         host.unwrap_or("localhost").into()
     }
 
-    /// The printer for non-tabular responses. Fails if the format is `table`.
+    /// Returns the printer for non-tabular responses. Fails if the format is `table`.
     pub(crate) fn printer(&self) -> Result<Printer, Failure> {
         Ok(Printer { format: self.format.lines()?, hex: self.hex })
     }
 
-    /// The client's TLS configuration.
+    /// Returns the client's TLS configuration.
     pub(crate) fn security(&self) -> Option<Arc<Security>> {
         self.transport.security.clone()
     }
 
-    /// Whether it has a password or a token.
+    /// Returns true if the client has a password or a token.
     pub(crate) const fn has_user(&self) -> bool {
         self.credentials.is_some()
     }
 
-    /// An endpoint with its scheme.
+    /// Returns the endpoint as a URL, adding the scheme if it is missing.
     fn url(&self, endpoint: &str) -> String {
         let url = match endpoint.trim() {
             url if url.contains("://") => url.to_owned(),
@@ -259,19 +271,19 @@ impl ClientContext {
         url.replacen("://:", "://localhost:", 1)
     }
 
-    /// A client like `client`, which spreads its calls by this policy.
+    /// Creates a client with the same settings as `client` that balances requests using `policy`.
     pub(crate) fn balanced(&self, policy: Policy) -> Result<Client, Failure> {
         let builder =
             builder(&self.endpoints, self.timeouts, &self.transport, self.credentials.as_ref());
         Ok(self.keyspace.iter().fold(builder, Builder::keyspace).policy(policy).build()?)
     }
 
-    /// The same settings for this endpoint only.
+    /// Returns a copy of this context that only connects to `endpoint`.
     pub(crate) fn at(&self, endpoint: &str) -> Result<Self, Failure> {
         Ok(Self { client: self.of(endpoint)?, endpoints: vec![endpoint.into()], ..self.clone() })
     }
 
-    /// A client that connects to this endpoint only.
+    /// Creates a client that only connects to `endpoint`.
     pub(crate) fn of(&self, endpoint: &str) -> Result<Client, Failure> {
         let builder =
             builder(&[endpoint], self.timeouts, &self.transport, self.credentials.as_ref());
@@ -310,15 +322,16 @@ fn endpoints(options: &ClientOptions) -> Result<Vec<String>, Failure> {
             flags::client_urls(domain, suffix).map_err(Failure::error)
         }
         Some(_) => Err(Failure::feature(
-            "--insecure-discovery=false is not supported: a certificate is checked against the host of its endpoint, not \
-             against the domain\n  try: --endpoints with the https URLs of the members",
+            "--insecure-discovery=false is not supported, because certificates are verified \
+             against each endpoint's host name, not the discovery domain\n  \
+             try: list the members' https URLs in --endpoints",
         )),
-        // Scripts that join a list often leave a comma at its end.
+        // Tolerate a trailing comma, which scripts often leave when they build the list.
         None => Ok(options.text("endpoints").trim_matches(',').split(',').map(endpoint).collect()),
     }
 }
 
-/// etcdctl takes the path of a socket without `//` too.
+/// Normalizes an endpoint. Like etcdctl, accepts Unix socket paths without the `//`.
 fn endpoint(text: &str) -> String {
     match text.trim().split_once(':') {
         Some((scheme @ ("unix" | "unixs"), path)) if !path.starts_with("//") => {
@@ -328,7 +341,8 @@ fn endpoint(text: &str) -> String {
     }
 }
 
-/// Takes a token, `NAME:PASSWORD`, or a name and a separate password. Prompts for a missing password.
+/// Resolves the credentials: a token, `NAME:PASSWORD`, or a name with a separate password. Prompts
+/// for the password if it is missing.
 fn credentials(options: &ClientOptions) -> Result<Option<Credentials>, Failure> {
     if let Some(token) = options.given("auth-jwt-token") {
         return Ok(Some(Credentials::Token(token.to_owned())));
@@ -348,7 +362,7 @@ mod tests {
     use flags::env::FixedEnv;
 
     #[tokio::test]
-    async fn secure_discovery_is_refused_by_name() {
+    async fn secure_discovery_error_names_the_flag() {
         let made = FixedEnv(&[("ETCDCTL_DISCOVERY_SRV", "x"), ("ETCDCTL_INSECURE_DISCOVERY", "0")]);
         let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();

@@ -1,5 +1,6 @@
-//! Runs the client commands against a cluster. Uses `args`, `help`, `os` and `print`, and `server` for the configuration of a
-//! restored member, SRV records, and the start line that `doctor` checks.
+//! Runs the client commands against a cluster. Uses `args`, `help`, `os` and `print`. Also uses
+//! `server` to configure a restored member, look up SRV records, and validate the command line
+//! passed to `doctor`.
 
 pub(crate) mod cluster;
 pub(crate) mod concurrency;
@@ -24,16 +25,16 @@ use crate::output::write;
 use flags::Program;
 use snapshot::restore::Purpose;
 
-/// Whether a command may read stdin.
+/// Whether stdin is available to a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stdin {
-    /// The command may read it.
+    /// The command may read from stdin.
     Readable,
-    /// It belongs to a prompt.
+    /// Stdin is already in use, for example by the dev prompt.
     Taken,
 }
 
-/// Whether a command looks for the administration socket of a node.
+/// Returns true if the command should look for a local node's administration socket.
 pub(crate) fn is_administrative(command: &RootCommand) -> bool {
     match command {
         RootCommand::Doctor(args) => args.data_dir.is_none() && args.start_line.is_empty(),
@@ -43,7 +44,7 @@ pub(crate) fn is_administrative(command: &RootCommand) -> bool {
         RootCommand::Recover(command) => {
             matches!(command, RecoverCommand::Keyspace(_) | RecoverCommand::Shards(_))
         }
-        // `endpoint health` probes the port itself.
+        // `endpoint health` must probe the client port, not the socket.
         RootCommand::Ctl(CtlCommand::Endpoint(args)) => {
             !matches!(args.command, EndpointCommand::Health)
         }
@@ -69,7 +70,8 @@ pub(crate) fn is_administrative(command: &RootCommand) -> bool {
     }
 }
 
-/// Whether a command may guess its node. One that changes something, waits or repeats would do harm at a wrong one.
+/// Returns true for one-shot, read-only commands, which may guess which node to use. Commands that
+/// modify state, wait or repeat could do harm on the wrong node.
 pub(crate) const fn reads_once(command: &RootCommand) -> bool {
     match command {
         RootCommand::Status(args) => !args.wait,
@@ -98,7 +100,7 @@ pub(crate) async fn run(
     };
     let merged = merge_session(None)?;
     let outcome = dispatch(command, context, stdin).await;
-    // A command that has failed may have written before.
+    // Save the session even if the command failed, since it may have completed some writes.
     outcome.and(merge_session(merged.as_ref()).map(drop))
 }
 
@@ -132,7 +134,8 @@ async fn dispatch(
         | RootCommand::Dev(_)
         | RootCommand::Sim(_)
         | RootCommand::Certs(_) => Err(Failure::arguments(
-            "this command takes no client options, and its full name must be the first argument",
+            "this command does not accept client options, and its full name must be the first \
+             argument",
         )),
     }
 }
@@ -182,7 +185,7 @@ async fn ctl(command: &CtlCommand, context: &ClientContext, stdin: Stdin) -> Res
         CtlCommand::Options(_) => write(help::options::<Root>()),
         CtlCommand::MakeMirror(_) => Err(Failure::unsupported(
             "make-mirror",
-            "etcd's own etcdctl, or `trimaran snapshot save` for one copy",
+            "use the original etcdctl, or make a one-time copy with `trimaran snapshot save`",
         )),
         CtlCommand::Downgrade(_) => {
             Err(Failure::unsupported("downgrade", "trimaran upgrade --help"))

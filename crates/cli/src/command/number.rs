@@ -1,16 +1,16 @@
-//! Parses numeric arguments. Errors use Go's wording, as etcdctl's do.
+//! Parses numeric arguments. Error messages use Go's wording to match etcdctl.
 
-/// A lease, as a hexadecimal number.
+/// Parses a hexadecimal lease ID.
 pub(super) fn hex(text: &str) -> Result<i64, String> {
     i64::from_str_radix(text, 16).map_err(|error| why("Int", text, &error))
 }
 
-/// A member, as a hexadecimal number.
+/// Parses a hexadecimal member ID.
 pub(super) fn member(text: &str) -> Result<u64, String> {
     u64::from_str_radix(text, 16).map_err(|error| why("Uint", text, &error))
 }
 
-/// A revision or a number of seconds.
+/// Parses a decimal revision or number of seconds.
 pub(super) fn decimal(text: &str) -> Result<i64, String> {
     text.parse().map_err(|error| why("Int", text, &error))
 }
@@ -29,7 +29,7 @@ mod tests {
     use super::{decimal, hex};
 
     #[test]
-    fn integers_are_parsed_with_the_error_messages_of_go() {
+    fn integer_parse_errors_match_go() {
         assert_eq!(hex("0250a1fda3f35b0d"), Ok(0x0250_a1fd_a3f3_5b0d));
         assert_eq!(decimal("-1"), Ok(-1));
         let output = |text| decimal(text).err().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Implements `auth`, `user` and `role`, with etcdctl's output.
+//! Implements `auth`, `user` and `role`, with etcdctl-compatible output.
 
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::args::{
@@ -31,7 +31,8 @@ const ROOT: &str = "root";
 pub(super) async fn open(context: &ClientContext) -> Result<(), Failure> {
     context.client.send(OpenClusterRequest {}).await?;
     write(
-        "The cluster is open while authentication is disabled: anybody can then save or delete any keyspace, whatever its ACLs\n",
+        "The cluster is open while authentication is disabled. Any client can now back up or \
+         delete any keyspace, regardless of its ACLs.\n",
     )
 }
 
@@ -42,7 +43,8 @@ pub(super) async fn auth(
     let client = &context.client;
     match command {
         AuthSwitchCommand::Enable => {
-            // Afterwards this needs a user. etcd has no such status.
+            // Fetch the status first, because it requires credentials once authentication is
+            // enabled. This fails against etcd, which has no such request.
             let status = cluster_status(context).await.ok();
             loop {
                 match client.send(AuthEnableRequest {}).await {
@@ -55,11 +57,12 @@ pub(super) async fn auth(
                 }
             }
             for gap in status.iter().flat_map(ClusterStatus::gaps) {
-                note!("still open without a user: {gap}");
+                note!("still accessible without authentication: {gap}");
             }
             if status.is_some_and(|it| it.keyspace(config::ZOOKEEPER_KEYSPACE).is_some()) {
                 note!(
-                    "still open without a user: ZooKeeper's sessions and four-letter words, but no znodes"
+                    "still accessible without authentication: ZooKeeper sessions and \
+                     four-letter words (but not znodes)"
                 );
             }
             write("Authentication Enabled\n")
@@ -80,12 +83,15 @@ pub(super) async fn auth(
     }
 }
 
-/// What the member enforces without users, unless that is what etcd does.
+/// Describes the member's access policy while authentication is disabled. Returns `None` if it is
+/// open, as in etcd.
 async fn protection_line(context: &ClientContext) -> Option<&'static str> {
     match context.client.send(KNOWN_KEYSPACES).await.ok()?.exposure?.enforced() {
         Level::Open => None,
-        Level::ClosedExceptEtcd => Some("Without users: closed, except for etcd's keys\n"),
-        Level::Closed => Some("Without users: closed\n"),
+        Level::ClosedExceptEtcd => {
+            Some("Access while authentication is disabled: closed, except for etcd keys\n")
+        }
+        Level::Closed => Some("Access while authentication is disabled: closed\n"),
     }
 }
 
@@ -174,7 +180,7 @@ async fn get(args: &UserGetArgs, context: &ClientContext) -> Result<(), Failure>
     Ok(())
 }
 
-/// Reads a new password: typed twice, or as one line of stdin.
+/// Reads a new password, either by prompting twice or by reading one line from stdin.
 fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     if !interactive {
         return password::read(&std::io::stdin());
@@ -259,19 +265,20 @@ async fn revoke(args: &RevokePermissionArgs, context: &ClientContext) -> Result<
     done(context, context.client.send(request).await?.header, message)
 }
 
-/// The keys of a permission. Errors use etcdctl's wording.
+/// Parses the key range of a permission. Errors use etcdctl's wording.
 fn permission_range(keys: &[OsString], flags: RangeFlags) -> Result<KeyRange, Failure> {
     let why = match (keys.len(), flags.prefix, flags.from_key) {
         (1, true, true) => "--from-key and --prefix flags are mutually exclusive",
         (2.., true, _) => "unexpected endkey argument with --prefix flag",
         (2.., _, true) => "unexpected endkey argument with --from-key flag",
-        // Probably a variable that is not set. The range would have all keys up to its end.
+        // An empty key is probably an unset shell variable, and would grant access to every key up
+        // to the range end.
         (2.., ..) if keys.first().is_some_and(|key| key.is_empty()) => {
-            "an endkey needs a key that is not empty"
+            "the key must not be empty if an endkey is given"
         }
         _ => {
             let range = KeyRange::of(keys, flags, "role")?;
-            // No key is empty, so the least one stands for it.
+            // Keys cannot be empty, so substitute the smallest possible key.
             let key = if range.key.is_empty() { vec![0] } else { range.key };
             return Ok(KeyRange { key, end: range.end });
         }
@@ -294,7 +301,7 @@ fn two(words: &[String], why: &str) -> Result<[String; 2], Failure> {
     <[String; 2]>::try_from(words.to_vec()).map_err(|_| Failure::arguments(why))
 }
 
-/// Prints a confirmation: a sentence or the response header, depending on the format.
+/// Prints a confirmation message or the response header, depending on the output format.
 fn done(
     context: &ClientContext,
     header: Option<ResponseHeader>,

@@ -1,4 +1,5 @@
-//! Implements `list`, `kill`, `start`, `restart`, `pause` and `resume`, for the prompt and for other terminals.
+//! Implements `list`, `kill`, `start`, `restart`, `pause` and `resume`, both at the prompt and as
+//! `trimaran dev` subcommands.
 
 use super::banner;
 use super::cluster::node::{CLIENT, DevNode};
@@ -18,12 +19,13 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// The timeout of a status request.
+/// Timeout for a status request.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// How long the kernel may take to end a process.
+/// How long to wait for a process to exit after signaling it.
 const END: Duration = Duration::from_secs(30);
 
-/// Replaces `leader` with the name of the node that leads `default`.
+/// Resolves the alias `leader` to the name of the node that leads the `default` keyspace. Other
+/// names are returned unchanged.
 pub(super) async fn resolve_name(home: &ClusterDir, name: &str) -> Result<String, Failure> {
     if name != "leader" {
         return Ok(name.to_owned());
@@ -32,7 +34,7 @@ pub(super) async fn resolve_name(home: &ClusterDir, name: &str) -> Result<String
     leader.map(|it| it.name).ok_or_else(|| Failure::error("the cluster has no leader"))
 }
 
-/// Shows the nodes.
+/// Prints the table of nodes.
 pub(super) async fn list(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let leader = current_leader(&state).await;
@@ -69,12 +71,12 @@ async fn lose(home: &ClusterDir, name: &str, signal: Signal, done: &str) -> Resu
     downtime::report_recovery(Loss { at, before, left, size, state: &state }).await
 }
 
-/// A client of these nodes.
+/// Creates a client that connects to `nodes`.
 pub(super) fn connect(nodes: &[DevNode]) -> Result<ClientContext, Failure> {
     ClientContext::resolve(&client_args(nodes), &env::ProcessEnv)
 }
 
-/// The client options for these nodes.
+/// Returns the client options for connecting to `nodes`.
 pub(super) fn client_args(nodes: &[DevNode]) -> ClientArgs {
     let file = |name: &str| {
         let dir = nodes.first().and_then(|node| node.certificates.as_ref());
@@ -89,19 +91,21 @@ pub(super) fn client_args(nodes: &[DevNode]) -> ClientArgs {
     ClientArgs { endpoints: vec![plan::endpoints(nodes)], tls, ..ClientArgs::default() }
 }
 
-/// The nodes removed by `trimaran member remove`, according to a running node.
+/// Returns the nodes that were removed with `trimaran member remove`, by querying a running node
+/// for the membership.
 pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
     let Ok(context) = connect(&running(state)) else { return Vec::new() };
     let Ok(Ok(known)) = timeout(TIMEOUT, context.members()).await else {
         return Vec::new();
     };
     let is_member = |node: &DevNode| known.iter().any(|member| node.is(member));
-    // One that runs may be about to join.
+    // Skip running nodes, because a running node that is not a member may be about to join.
     let down = state.nodes.iter().filter(|member| member.alive().is_none());
     down.map(|member| member.node.clone()).filter(|node| !is_member(node)).collect()
 }
 
-/// Starts a node that is down and waits until it serves, if it can.
+/// Starts a node that is down. If the cluster has a quorum and no network faults, waits until the
+/// node is ready.
 pub(super) async fn start(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     start_node(home, name, Origin::Start).await
 }
@@ -109,21 +113,27 @@ pub(super) async fn start(home: &ClusterDir, name: &str) -> Result<(), Failure> 
 async fn start_node(home: &ClusterDir, name: &str, origin: Origin) -> Result<(), Failure> {
     let begun = Instant::now();
     let (state, member) = start_process(home, name, origin)?;
-    // Even a node that cannot serve must listen before it is called started.
+    // Even if the node cannot serve requests yet, wait until it is listening before reporting that
+    // it started.
     while member.alive().is_some() && TcpStream::connect(member.node.client()).await.is_err() {
         sleep(Duration::from_millis(2)).await;
     }
     if running(&state).len() < majority(state.nodes.len()) {
-        return write(format!("{name} started; too few nodes are running for a quorum\n"));
+        return write(format!(
+            "{name} started, but too few members are running to form a quorum\n"
+        ));
     }
     if !state.faults.is_empty() {
-        return write(format!("{name} started; it may not serve yet: {}\n", state.faults));
+        return write(format!(
+            "{name} started, but may not be ready because of network faults: {}\n",
+            state.faults
+        ));
     }
     ready::wait(home, std::slice::from_ref(&member)).await?;
-    write(format!("{} {name} serves\n", stamp(begun.elapsed())))
+    write(format!("{} {name} is ready\n", stamp(begun.elapsed())))
 }
 
-/// Stops a node gracefully if it runs, and starts it again.
+/// Gracefully stops a node if it is running, then starts it again.
 pub(super) async fn restart(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let Some(process) = home.load_existing()?.member(name)?.alive() else {
         return start(home, name).await;
@@ -131,21 +141,22 @@ pub(super) async fn restart(home: &ClusterDir, name: &str) -> Result<(), Failure
     let state = home.load_existing()?;
     let others = running(&state).iter().filter(|it| it.name != name).count();
     if others < majority(state.nodes.len()) {
-        write(format!("the cluster has no quorum until {name} is back\n"))?;
+        write(format!("the cluster will have no quorum until {name} has restarted\n"))?;
     }
     process.signal(Signal::TERM);
-    // A paused node handles the signal only once it resumes.
+    // A paused process handles SIGTERM only after it resumes.
     process.signal(Signal::CONT);
     process.wait_gone(END);
     write(format!("{name} stopped\n"))?;
     start_node(home, name, Origin::Restart).await
 }
 
-/// Why a node is started.
+/// The command that is starting a node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Start,
-    /// It has just been stopped, and may have been the last running node.
+    /// The node was just stopped. It may have been the last running node, so the cluster can appear
+    /// to be stopped.
     Restart,
 }
 
@@ -165,7 +176,7 @@ fn start_process(
     }
     if state.is_stopped() && origin == Origin::Start {
         return Err(Failure::error(format!(
-            "the cluster is stopped\n  try: `{}` starts all nodes",
+            "the cluster is stopped\n  try: `{}` to start all members",
             home.command("-d")
         )));
     }
@@ -179,7 +190,7 @@ fn start_process(
     Ok((state, started))
 }
 
-/// SIGCONT.
+/// Resumes a paused node with SIGCONT.
 pub(super) async fn resume(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let process = alive(home, &state, name)?;
@@ -197,7 +208,7 @@ fn alive(home: &ClusterDir, state: &DevState, name: &str) -> Result<Process, Fai
     })
 }
 
-/// The nodes that can answer.
+/// Returns the nodes that are running and not paused.
 pub(super) fn running(state: &DevState) -> Vec<DevNode> {
     let runs = |member: &&DevMember| {
         member.process.is_some_and(|process| process.condition() == Condition::Running)
@@ -205,7 +216,7 @@ pub(super) fn running(state: &DevState) -> Vec<DevNode> {
     state.nodes.iter().filter(runs).map(|member| member.node.clone()).collect()
 }
 
-/// The leader according to the running nodes.
+/// Queries the running nodes for the current leader.
 pub(super) async fn current_leader(state: &DevState) -> Option<LeaderInfo> {
     let probes: Vec<Probe> = running(state).iter().map(|node| Probe::new(node, TIMEOUT)).collect();
     leader(&probes).await

@@ -3,124 +3,138 @@
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
 
-/// Run a local cluster for development, and inject faults
+/// Run a local development cluster and inject faults
 ///
-/// Without a command, starts the cluster and opens a prompt. Ctrl-D stops the cluster and keeps its data.
+/// Without a command, starts the cluster and opens an interactive prompt. Press Ctrl-D to stop the
+/// cluster; its data is kept.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran dev", args_override_self = true)]
 pub(crate) struct DevArgs {
     /// Directory for data and logs [default: trimaran/dev in $XDG_STATE_HOME or ~/.local/state]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// Number of nodes [default: 3, or that of the existing cluster]
+    /// Number of members [default: 3, or the size of the existing cluster]
     #[arg(short, long, value_name = "COUNT")]
     pub(crate) nodes: Option<usize>,
-    /// Run in the background, and return once the cluster is ready
+    /// Run in the background and return once the cluster is ready
     #[arg(short, long)]
     pub(crate) detach: bool,
-    /// Enable TLS, authentication and encryption at rest, with generated certificates and keys
+    /// Enable TLS, authentication and encryption at rest, using generated certificates and keys
     #[arg(long)]
     pub(crate) secure: bool,
-    /// Run without the relays that `slow` and `partition` need, for measurements
+    /// Connect members directly instead of through relays, for benchmarking; disables `slow` and
+    /// `partition`
     #[arg(long)]
     pub(crate) direct: bool,
-    /// Consensus protocol [default: raft, or that of the existing cluster]
+    /// Consensus protocol [default: raft, or the existing cluster's protocol]
     #[arg(long, value_name = "NAME", value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
-    /// Put the nodes in these zones, in turn [default: none, or those of the existing cluster]
+    /// Assign members to these zones in round-robin order [default: none, or the existing cluster's
+    /// zones]
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) zones: Vec<String>,
-    /// Time between heartbeats, in milliseconds
+    /// Heartbeat interval in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 50)]
     pub(crate) heartbeat_interval: u64,
-    /// Longest silence of a leader before followers start an election, in milliseconds
+    /// How long followers wait without a heartbeat before starting an election, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 500)]
     pub(crate) election_timeout: u64,
-    /// Pass a flag of `trimaran server` to every node; may be repeated
+    /// Pass a `trimaran server` flag to every member; may be repeated
     #[arg(long = "with", value_name = "FLAG=VALUE")]
     pub(crate) more: Vec<String>,
-    /// `auto` for free ports, or the client and peer port of each node: C1,P1,C2,P2,…
+    /// `auto` to pick free ports, or a client and a peer port for each member: C1,P1,C2,P2,…
     #[arg(long, value_name = "PORTS")]
     pub(crate) ports: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Option<DevCommand>,
 }
 
-/// The commands for an existing dev cluster.
+/// Commands that operate on an existing dev cluster.
 #[derive(Subcommand, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum DevCommand {
-    /// List the nodes
+    /// List the members
     List,
-    /// Stop all nodes and keep their data
+    /// Stop all members and keep their data
     Stop,
     /// Delete the data and logs of a stopped cluster
     Remove,
-    /// Show the last lines of the nodes' logs
+    /// Show the most recent log lines
     Logs {
-        /// Name of a node, such as n1, or `leader` [default: all nodes]
+        /// Member name, such as n1, or `leader` [default: all members]
+        #[arg(value_name = "MEMBER")]
         node: Option<String>,
         /// Keep printing new lines
         #[arg(short, long)]
         follow: bool,
     },
-    /// Create the keyspace `demo` with 12 shards, fill it, and show where the shards are
+    /// Create a `demo` keyspace with 12 shards, fill it with sample data, and show the shard
+    /// placement
     Demo,
-    /// Kill a node (SIGKILL) and measure how long writes are unavailable
+    /// Kill a member (SIGKILL) and measure how long writes are unavailable
     Kill {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
     },
-    /// Start a node that is down; `trimaran dev` starts a stopped cluster
+    /// Start a member that is down; to start a stopped cluster, run `trimaran dev`
     Start {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
     },
-    /// Stop a node gracefully (SIGTERM), and start it again
+    /// Stop a member gracefully (SIGTERM) and start it again
     Restart {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
     },
-    /// Pause a node (SIGSTOP) and measure how long writes are unavailable
+    /// Pause a member (SIGSTOP) and measure how long writes are unavailable
     Pause {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
     },
-    /// Resume a paused node (SIGCONT)
+    /// Resume a paused member (SIGCONT)
     Resume {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
     },
-    /// Delay everything that a node receives, from clients and from other nodes
+    /// Delay all traffic to a member, from both clients and other members
     Slow {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
-        /// The delay, such as 50ms; 0ms ends it
+        /// Delay to add, such as 50ms; 0ms removes the delay
         delay: String,
     },
-    /// Cut the links between groups of nodes; clients still reach every node
+    /// Partition the network between groups of members; clients can still reach every member
     Partition {
-        /// The sides, such as n1 / n2 n3; a single side is cut off from all other nodes
-        #[arg(required = true, value_name = "NODES")]
+        /// Sides of the partition, such as n1 / n2 n3; if only one side is given, it is isolated
+        /// from all other members
+        #[arg(required = true, value_name = "MEMBERS")]
         sides: Vec<String>,
     },
-    /// End the partition and all delays
+    /// Heal the partition and remove all delays
     Heal,
-    /// Send a client command to one node only
+    /// Run a client command against a single member
     On {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
-        /// The command and its arguments
+        /// Client command and its arguments
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
-    /// Serve the dashboard with fault controls, on the socket that is standard input
+    /// Serve the dashboard with fault controls on the listening socket passed as stdin
     #[command(hide = true)]
     Page,
-    /// Add a node to the running cluster
+    /// Add a member to the running cluster
     Join,
-    /// Remove a node from the cluster and delete its data
+    /// Remove a member from the cluster and delete its data
     Leave {
-        /// Name of the node, such as n1, or `leader`
+        /// Member name, such as n1, or `leader`
+        #[arg(value_name = "MEMBER")]
         node: String,
     },
 }

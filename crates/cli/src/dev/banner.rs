@@ -1,4 +1,4 @@
-//! Formats the startup banner of a dev cluster and the table of `ps`.
+//! Formats the startup banner of a dev cluster and the table printed by `dev list`.
 
 use super::cluster::certificates::PASSWORD;
 use super::cluster::node::{CLIENT, DevNode};
@@ -10,7 +10,7 @@ use diagnosis::size::counted;
 use std::path::Path;
 use std::time::Duration;
 
-/// The startup banner.
+/// Formats the startup banner.
 pub(super) fn ready(
     home: &ClusterDir,
     state: &DevState,
@@ -21,17 +21,17 @@ pub(super) fn ready(
     let mut text = format!(
         "trimaran {}  dev cluster  {} · {}   ready in {}.{:02} s\n",
         env!("CARGO_PKG_VERSION"),
-        counted(state.nodes.len(), "node"),
+        counted(state.nodes.len(), "member"),
         state.protocol().unwrap_or("raft"),
         took.as_secs(),
         took.subsec_millis() / 10,
     );
-    text.push_str("  NODE  ETCD API         PEER             LEADS\n");
+    text.push_str("  MEMBER  ETCD API         PEER             LEADS\n");
     for DevMember { node, .. } in &state.nodes {
         let leads = leader.is_some_and(|leader| leader.name == node.name);
         let leads = if leads { "yes" } else { "" };
         let line =
-            format!("  {:<4}  {:<15}  {:<15}  {leads}", node.name, node.client(), node.peer());
+            format!("  {:<6}  {:<15}  {:<15}  {leads}", node.name, node.client(), node.peer());
         text.push_str(line.trim_end());
         text.push('\n');
     }
@@ -42,34 +42,35 @@ pub(super) fn ready(
     text.push_str(&consul(home, state));
     text.push_str(&agent(state));
     text.push_str(&format!(
-        "  Data       {}   (kept; `{}` deletes it)\n  \
+        "  Data       {}   (persistent; delete with `{}`)\n  \
          Logs       {}\n  \
-         Loopback only, {}: for development.   {}\n",
+         For development only: loopback, {}.   {}\n",
         short(&home.dir),
         home.command("remove"),
         short(&log),
-        if state.secure { "TLS, users, encrypted files" } else { "no TLS, no auth" },
+        if state.secure { "TLS, auth, encryption at rest" } else { "no TLS, no auth" },
         if detached {
-            format!("`{}` stops it", home.command("stop"))
+            format!("Stop with `{}`", home.command("stop"))
         } else {
-            format!("Ctrl-D stops · `{}` runs in background", home.command("-d"))
+            format!("Ctrl-D to stop · `{}` to run in the background", home.command("-d"))
         },
     ));
     text
 }
 
-/// The dashboard of `dev`, and that of the first node.
+/// Formats the URLs of the dev dashboard and of the first node's built-in dashboard.
 fn dashboards(state: &DevState) -> String {
     let (Some((_, port)), Some(DevMember { node, .. })) = (state.page, state.nodes.first()) else {
         return String::new();
     };
     let own = format!("{}://{}/ui", node.scheme(), node.client());
     format!(
-        "  Dashboard  http://127.0.0.1:{port}/ui   (with fault controls; without them at {own})\n"
+        "  Dashboard  http://127.0.0.1:{port}/ui   (with fault controls; standard dashboard at \
+         {own})\n"
     )
 }
 
-/// Connection instructions for other programs.
+/// Formats connection instructions for etcdctl and curl.
 fn calling(home: &ClusterDir, state: &DevState) -> String {
     let nodes = state.plan();
     let endpoints = endpoints(&nodes);
@@ -92,17 +93,18 @@ fn calling(home: &ClusterDir, state: &DevState) -> String {
     )
 }
 
-/// The command for ZooKeeper's shell.
+/// Formats the command that connects the ZooKeeper shell to the cluster.
 fn zookeeper(state: &DevState) -> String {
     let servers: Vec<String> = state.nodes.iter().filter_map(|it| it.node.zookeeper()).collect();
     if servers.is_empty() {
         return String::new();
     }
-    let note = if state.secure { "   (needs TLS and the same certificate)" } else { "" };
+    let note = if state.secure { "   (requires TLS, with the same certificate)" } else { "" };
     format!("  ZooKeeper  zkCli.sh -server {}{note}\n", servers.join(","))
 }
 
-/// The variables for Consul's clients, which take one address, and a DNS query. Both are for the first node.
+/// Formats the environment variables for Consul clients and an example DNS query. Both use the
+/// first node, because Consul clients accept only one address.
 fn consul(home: &ClusterDir, state: &DevState) -> String {
     let Some(DevMember { node, .. }) = state.nodes.first() else { return String::new() };
     let (Some(address), Some(port)) = (node.consul(), node.dns_port) else { return String::new() };
@@ -112,34 +114,35 @@ fn consul(home: &ClusterDir, state: &DevState) -> String {
         return format!(
             "  Consul     export CONSUL_HTTP_ADDR=https://{address} CONSUL_CACERT={dir}/ca.crt\n  \
              \x20          export CONSUL_CLIENT_CERT={dir}/{CLIENT}.crt CONSUL_CLIENT_KEY={dir}/{CLIENT}.key\n  \
-             DNS        127.0.0.1:{port}   (answers what the token of --dns-token-file may read)\n"
+             DNS        127.0.0.1:{port}   (only returns records that the --dns-token-file token can read)\n"
         );
     }
     let domain = state.more.iter().rev().find_map(|flag| flag.strip_prefix("consul-domain="));
     format!(
         "  Consul     export CONSUL_HTTP_ADDR={address}\n  \
-         DNS        dig @127.0.0.1 -p {port} consul.service.{} SRV   (once Consul's API has been used)\n",
+         DNS        dig @127.0.0.1 -p {port} consul.service.{} SRV   (after the first Consul API request)\n",
         domain.unwrap_or("consul")
     )
 }
 
-/// Each node has an agent of its own, so only another host needs this command.
+/// Formats the command that starts a standalone agent. Every node has a built-in agent, so this is
+/// only needed for other hosts.
 fn agent(state: &DevState) -> String {
     let first = state.nodes.first().map(|it| &it.node);
     let Some(node) = first.filter(|it| it.consul().is_some() && !state.secure) else {
         return String::new();
     };
     format!(
-        "  Agent      each node has one; for another host: trimaran agent --name h1 --join {} --data-dir h1 \\\n  \
+        "  Agent      built into each member; for another host: trimaran agent --name h1 --join {} --data-dir h1 \\\n  \
          \x20            --listen-consul-urls http://127.0.0.2:8500 --listen-dns-urls dns://127.0.0.2:8600\n",
         node.client()
     )
 }
 
-/// The table of `ps`.
+/// Formats the table printed by `dev list`.
 pub(super) fn table(state: &DevState, removed: &[DevNode], leader: Option<&LeaderInfo>) -> String {
     let mut text =
-        String::from("NODE  STATE    PID      ETCD API         PEER             LEADS\n");
+        String::from("MEMBER  STATE    PID      ETCD API         PEER             LEADS\n");
     for member in &state.nodes {
         let condition = member.process.map_or(Condition::Gone, |process| process.condition());
         let (word, pid) = match (condition, member.process) {
@@ -152,7 +155,7 @@ pub(super) fn table(state: &DevState, removed: &[DevNode], leader: Option<&Leade
         let leads = leader.filter(|leader| leader.name == node.name);
         let leads = leads.map(|leader| format!("term {}", leader.term)).unwrap_or_default();
         let line = format!(
-            "{:<4}  {word:<7}  {pid:<7}  {:<15}  {:<15}  {leads}",
+            "{:<6}  {word:<7}  {pid:<7}  {:<15}  {:<15}  {leads}",
             node.name,
             node.client(),
             node.peer()
@@ -166,7 +169,7 @@ pub(super) fn table(state: &DevState, removed: &[DevNode], leader: Option<&Leade
     text
 }
 
-/// A path with `~` for the home directory.
+/// Formats a path, abbreviating the home directory as `~`.
 fn short(path: &Path) -> String {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     match home.and_then(|home| path.strip_prefix(home).ok().map(Path::to_path_buf)) {

@@ -1,4 +1,4 @@
-//! Adds nodes to a running dev cluster and removes them.
+//! Adds and removes nodes in a running dev cluster.
 
 use super::actions::{connect, removed, running};
 use super::cluster::node::DevNode;
@@ -12,17 +12,17 @@ use crate::output::write;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// How long a removed node may take to learn of its removal and exit.
+/// How long to wait for a removed node to detect its removal and exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Adds a node, and returns once it serves.
+/// Adds a node and waits until it is ready.
 pub(super) async fn join(home: &ClusterDir) -> Result<(), Failure> {
     let begun = Instant::now();
     let member = start_another(home)?;
     let DevNode { name, .. } = &member.node;
-    write(format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
+    write(format!("{} {name} is joining\n", stamp(Duration::ZERO)))?;
     if let Err(failure) = ready::wait(home, std::slice::from_ref(&member)).await {
-        // A partly joined member would count in quorums.
+        // Roll back the join, because a partially joined member would still count toward quorums.
         let _ = remove(&home.load_existing()?, &member.node).await;
         forget(home, name)?;
         return Err(failure);
@@ -30,7 +30,10 @@ pub(super) async fn join(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let took = stamp(begun.elapsed());
     let count = state.nodes.len() - removed(&state).await.len();
-    write(format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
+    write(format!(
+        "{took} {name} is ready at {}; the cluster now has {count} members\n",
+        member.node.client()
+    ))
 }
 
 fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
@@ -38,7 +41,7 @@ fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
     let mut state = home.load_existing()?;
     if running(&state).is_empty() {
         return Err(Failure::error(format!(
-            "cannot add a node: no node is running\n  try: `{}` first",
+            "cannot add a member because the cluster is not running\n  try: run `{}` first",
             home.command("-d")
         )));
     }
@@ -62,25 +65,30 @@ pub(super) async fn leave(home: &ClusterDir, name: &str) -> Result<(), Failure> 
     check_healed(&state)?;
     remove(&state, &leaving.node).await?;
     if let Some(process) = leaving.alive() {
-        // A paused node must resume to learn of its removal.
+        // A paused node cannot detect its removal until it resumes.
         process.signal(Signal::CONT);
         process.wait_gone(EXIT_TIMEOUT);
     }
     forget(home, name)?;
     let others = removed(&state).await.into_iter().filter(|node| node.name != name).count();
     let nodes = match state.nodes.len() - 1 - others {
-        1 => "1 node remains".to_owned(),
-        count => format!("{count} nodes remain"),
+        1 => "1 member remains".to_owned(),
+        count => format!("{count} members remain"),
     };
     write(format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
 }
 
-/// Faults name their nodes, so the set of nodes must not change while there are any.
+/// Fails if any network faults are active. Faults refer to nodes by name, so the membership must
+/// not change until they are healed.
 fn check_healed(state: &DevState) -> Result<(), Failure> {
     if state.faults.is_empty() {
         return Ok(());
     }
-    Err(Failure::error(format!("the network has faults: {}\n  try: `heal` first", state.faults)))
+    Err(Failure::error(format!(
+        "cannot change the membership while network faults are active: {}\n  \
+         try: run `heal` first",
+        state.faults
+    )))
 }
 
 /// Removes the node from the membership, if it is a member.
@@ -89,7 +97,7 @@ async fn remove(state: &DevState, node: &DevNode) -> Result<(), Failure> {
     // Prefer the remaining nodes as endpoints.
     nodes.sort_by_key(|it| it == node);
     if nodes.is_empty() {
-        return Err(Failure::error("cannot remove the node: no node is running"));
+        return Err(Failure::error("cannot remove the member because the cluster is not running"));
     }
     let context = connect(&nodes)?;
     let known = context.members().await?;
@@ -99,7 +107,7 @@ async fn remove(state: &DevState, node: &DevNode) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Kills a node if it still runs, and deletes its files.
+/// Kills a node if it is still running, and deletes its files.
 fn forget(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let lock = home.lock()?;
     let mut state = home.load_existing()?;

@@ -1,5 +1,5 @@
-//! `dev`: runs a local cluster of real processes and injects faults into it. Uses `args`, `os`, `command` for its
-//! prompt, and `offline` for certificates.
+//! Implements `dev`, which runs a local cluster of real processes and injects faults into it. Uses
+//! `args`, `os`, `command` for its prompt, and `offline` for certificates.
 
 mod actions;
 pub(crate) mod args;
@@ -73,7 +73,7 @@ async fn run_command(command: &DevCommand, home: &ClusterDir) -> Result<(), Fail
     }
 }
 
-/// Prints each command before it runs it, so that a learner can repeat them.
+/// Runs the demo. Each command is printed before it runs, so that the user can repeat it.
 async fn demo(home: &ClusterDir) -> Result<(), Failure> {
     let context = actions::connect(&actions::running(&home.load_existing()?))?;
     let keyspaces = context.client.send(CURRENT_KEYSPACES).await?.keyspaces;
@@ -88,14 +88,17 @@ async fn demo(home: &ClusterDir) -> Result<(), Failure> {
         prompt::client_command(&Vec::from_iter(line.split(' ')), None, home).await?;
     }
     write(format!(
-        "Next, run `{}` or `{}`, and list the shards again.\n",
+        "Next, run `{}` or `{}`, then list the shards again.\n",
         home.command("kill leader"),
         home.command("join")
     ))
 }
 
-/// The running nodes of the default dev cluster, if the node that owns the default endpoint is down or paused. Otherwise a
-/// client command without `--endpoints` would fail although the cluster works.
+/// Returns the endpoints of the default dev cluster's running nodes, if the node at the default
+/// endpoint is down or paused.
+///
+/// Without this fallback, a client command that has no `--endpoints` would fail even though the
+/// cluster is available.
 pub(crate) fn surviving_endpoints() -> Option<String> {
     const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
     let state = ClusterDir::new(None).ok()?.load().ok()??;
@@ -104,7 +107,7 @@ pub(crate) fn surviving_endpoints() -> Option<String> {
     if running.is_empty() || running.contains(&owner.node) {
         return None;
     }
-    // Another server may have taken the port of a node that is down.
+    // If the node is down, an unrelated server may be listening on its port.
     let is_taken =
         owner.alive().is_none() && std::net::TcpStream::connect(DEFAULT_ENDPOINT).is_ok();
     (!is_taken).then(|| cluster::plan::endpoints(&running))

@@ -1,4 +1,5 @@
-//! Runs the interactive prompt of a dev cluster: client commands and fault injection.
+//! Runs the dev cluster's interactive prompt, which accepts client commands and fault injection
+//! commands.
 
 use super::args::DevCommand;
 use super::cluster::state::ClusterDir;
@@ -22,44 +23,47 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
 const HELP: &str = "\
-Nodes (NODE is a name such as n1, or `leader`):
-  list           List the nodes
-  kill NODE      Kill a node (SIGKILL) and measure how long writes are unavailable
-  start NODE     Start a node that is down
-  restart NODE   Stop a node gracefully, and start it again
-  pause NODE     Pause a node (SIGSTOP) and measure how long writes are unavailable
-  resume NODE    Resume a paused node (SIGCONT)
-  logs [NODE]    Show the last lines of the logs
-  join           Add a node
-  leave NODE     Remove a node and delete its data
-  demo           Create a keyspace with 12 shards, and fill it
-  stop           Stop all nodes and exit, like Ctrl-D and Ctrl-C; data is kept
+Members (MEMBER is a name such as n1, or `leader`):
+  list             List the members
+  kill MEMBER      Kill a member (SIGKILL) and measure how long writes are unavailable
+  start MEMBER     Start a member that is down
+  restart MEMBER   Stop a member gracefully and start it again
+  pause MEMBER     Pause a member (SIGSTOP) and measure how long writes are unavailable
+  resume MEMBER    Resume a paused member (SIGCONT)
+  logs [MEMBER]    Show the most recent log lines
+  join             Add a member
+  leave MEMBER     Remove a member and delete its data
+  demo             Create a keyspace with 12 shards and fill it with sample data
+  stop             Stop all members and exit (same as Ctrl-D or Ctrl-C); data is kept
 
 Network:
-  slow NODE 50ms         Delay everything that a node receives; 0ms ends it
-  partition n1 / n2 n3   Cut the links between the sides; clients still reach every node
-  heal                   End the partition and all delays
+  slow MEMBER 50ms       Delay all traffic to a member; 0ms removes the delay
+  partition n1 / n2 n3   Partition the network; clients can still reach every member
+  heal                   Heal the partition and remove all delays
 
-Client commands (see COMMAND --help; `on NODE COMMAND` sends one to that node only):
+Client commands (see COMMAND --help; use `on MEMBER COMMAND` to target a single member):
   put, get, del, watch, service, status, doctor, events, member, keyspace, shard,
   upgrade, recover, bench, ctl
 ";
 
-/// The client commands that the prompt accepts. Those that need stdin report an error themselves.
+/// The client commands available at the prompt. Commands that need stdin report their own error.
 const CLIENT_COMMANDS: &str = "put get del watch service status doctor events member keyspace shard upgrade recover bench ctl";
 
-const ON_USAGE: &str = "expected a node and a client command, for example: on n1 get greeting";
+const ON_USAGE: &str =
+    "expected a member name and a client command, for example: on n1 get greeting";
 
-/// Whether a client command is running. Ctrl-C then interrupts it instead of stopping the cluster.
+/// Whether a client command is running. If so, Ctrl-C interrupts the command instead of stopping
+/// the cluster.
 static WATCHING: AtomicBool = AtomicBool::new(false);
-/// Passes Ctrl-C to that command. There is one signal listener: with two, the command could end first, and the other
-/// listener would then stop the cluster.
+/// Forwards Ctrl-C to the running client command. The command cannot have its own signal listener:
+/// it might finish before the main listener saw the signal, and the main listener would then stop
+/// the cluster.
 static INTERRUPT: Notify = Notify::const_new();
 
-/// From here on Ctrl-C and SIGTERM stop every node, then this process.
+/// Installs signal handlers that stop all nodes and exit on Ctrl-C, SIGTERM or SIGHUP.
 pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     let _inside = runtime.enter();
-    // Taken now, before the prompt changes it.
+    // Save the terminal settings before the prompt changes them.
     let terminal = tcgetattr(std::io::stdin()).ok();
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let mut signals =
@@ -83,7 +87,7 @@ pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(),
     Ok(())
 }
 
-/// Executes commands until the end of the input or `stop`.
+/// Executes commands until end of input or `stop`.
 pub(super) fn run(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     match std::io::stdin().is_terminal() {
         true => from_terminal(home, runtime),
@@ -108,7 +112,7 @@ fn from_terminal(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     }
 }
 
-/// The prompt, which shows the network faults.
+/// Returns the prompt string, which includes any active network faults.
 fn prompt(home: &ClusterDir) -> String {
     match home.load() {
         Ok(Some(state)) if !state.faults.is_empty() => format!("trimaran [{}]> ", state.faults),
@@ -127,14 +131,14 @@ fn from_pipe(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Executes one line. Returns false if it ends the session.
+/// Executes one line. Returns false if the prompt should exit.
 fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
     let Some(words) = shlex::split(line) else {
-        note!("Error: the line ends inside quotes or with a backslash");
+        note!("Error: unterminated quote or trailing backslash");
         return true;
     };
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    // A line may be pasted from a shell.
+    // Strip the binary name, in case the line was pasted from a shell.
     let words = match words.as_slice() {
         ["trimaran", "dev", "--dir", dir, rest @ ..] if home.dir.as_os_str() == *dir => rest,
         ["trimaran", "dev", rest @ ..] | ["trimaran", rest @ ..] => rest,
@@ -166,18 +170,20 @@ async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
         ["join"] => DevCommand::Join,
         ["leave", node] => DevCommand::Leave { node: node.into() },
         ["kill" | "start" | "restart" | "pause" | "resume" | "logs" | "leave", ..] => {
-            return Err(Failure::arguments("expected one node name, for example: kill n1"));
+            return Err(Failure::arguments("expected one member name, for example: kill n1"));
         }
         ["slow", node, delay] => DevCommand::Slow { node: node.into(), delay: delay.into() },
         ["slow", ..] => {
             return Err(Failure::arguments(
-                "expected a node and a delay, for example: slow n1 50ms",
+                "expected a member name and a delay, for example: slow n1 50ms",
             ));
         }
         ["partition", ref sides @ ..] => DevCommand::Partition { sides: owned(sides) },
         ["heal"] => DevCommand::Heal,
         ["heal", ..] => {
-            return Err(Failure::arguments("heal takes no arguments; it ends all faults"));
+            return Err(Failure::arguments(
+                "heal takes no arguments; it removes all network faults",
+            ));
         }
         ["on", node, ref command @ ..] => {
             DevCommand::On { node: node.into(), command: owned(command) }
@@ -192,7 +198,7 @@ fn owned(words: &[&str]) -> Vec<String> {
     words.iter().map(ToString::to_string).collect()
 }
 
-/// Runs a client command against this cluster, or against the node `only`.
+/// Runs a client command against the cluster, or against a single node if `only` is set.
 pub(super) async fn client_command(
     words: &[&str],
     only: Option<&str>,
@@ -201,22 +207,24 @@ pub(super) async fn client_command(
     let words = legacy::translate(words.iter().map(OsString::from).collect());
     let name = words.first().map(|it| it.to_string_lossy()).unwrap_or_default();
     if !CLIENT_COMMANDS.split(' ').any(|it| it == name) {
-        let unknown = format!("unknown command {name:?}; `help` lists the commands");
+        let unknown = format!("unknown command {name:?}; type `help` for a list of commands");
         return Err(Failure::arguments(if only.is_some() { ON_USAGE } else { &unknown }));
     }
     let mut args = help::parse::<Root>(&words)?;
-    // Without its guard process, a command could outlive its lock.
+    // The prompt cannot start a guard process, and without one a command could keep running after
+    // its lock is lost.
     if matches!(args.command, RootCommand::Ctl(CtlCommand::Key(KeyCommand::Lock(_)))) {
         return Err(Failure::arguments(
-            "`lock` cannot run here\n  try: `trimaran lock` in another terminal",
+            "`lock` is not available at the dev prompt\n  \
+             try: run `trimaran lock` in another terminal",
         ));
     }
     let state = home.load_existing()?;
     let running = actions::running(&state);
-    // A paused node would take the connection and never answer.
+    // Avoid paused nodes, which accept connections but never respond.
     let nodes = match only {
         Some(_) if !args.client.endpoints.is_empty() => {
-            return Err(Failure::arguments("`on NODE` and --endpoints contradict each other"));
+            return Err(Failure::arguments("`on MEMBER` cannot be combined with --endpoints"));
         }
         Some(name) => vec![state.member(name)?.node.clone()],
         None if running.is_empty() => state.plan(),
@@ -229,7 +237,7 @@ pub(super) async fn client_command(
     }
     let mut context = ClientContext::resolve(&args.client, &env::ProcessEnv)?;
     if only.is_some() {
-        // It would otherwise discover the other members.
+        // Disable member discovery, so that the client only contacts this node.
         context.client = context.client.plain();
     }
     WATCHING.store(true, Ordering::Relaxed);

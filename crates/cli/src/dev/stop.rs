@@ -13,14 +13,15 @@ use std::io::{self};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long nodes may take to stop cleanly.
+/// How long to wait for a node to shut down gracefully.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the foreground may take, its nodes included.
+/// How long to wait for the foreground process to stop its nodes and exit.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Stops every node with SIGTERM, and with SIGKILL after a timeout.
+/// Stops every node with SIGTERM, falling back to SIGKILL after a timeout. Returns the number of
+/// nodes stopped.
 pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
-    // The lock keeps other terminals from starting a node meanwhile.
+    // Hold the lock so that no other terminal can start a node in the meantime.
     let lock = home.lock()?;
     let mut state = home.load_existing()?;
     page(&state);
@@ -41,7 +42,7 @@ pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
     Ok(live.len())
 }
 
-/// Ends the process of the dashboard, and with it the load and the commands that it has started.
+/// Kills the dashboard process, along with any load generator or commands that it started.
 pub(super) fn page(state: &DevState) {
     let Some((page, _)) = state.page.filter(|(page, _)| page.alive()) else { return };
     let nodes: Vec<_> = state.nodes.iter().filter_map(DevMember::alive).collect();
@@ -60,7 +61,8 @@ fn forget_processes(state: &mut DevState) {
     }
 }
 
-/// `dev stop`: the foreground stops its own nodes; without one it is done here.
+/// Implements `dev stop`. If there is a foreground process, it is signaled to stop its own nodes.
+/// Otherwise, the nodes are stopped directly.
 pub(super) fn from_elsewhere(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let running = state.nodes.iter().filter(|member| member.alive().is_some()).count();
@@ -72,22 +74,25 @@ pub(super) fn from_elsewhere(home: &ClusterDir) -> Result<(), Failure> {
     write(summary(running))
 }
 
-/// The message after stopping `count` nodes.
+/// Returns the message to print after stopping `count` nodes.
 pub(super) fn summary(count: usize) -> String {
     match count {
-        0 => "nothing was running\n".to_owned(),
-        _ => format!("stopped {}; data is kept\n", counted(count, "node")),
+        0 => "the cluster is not running\n".to_owned(),
+        _ => format!("stopped {}; data is kept\n", counted(count, "member")),
     }
 }
 
-/// `dev remove`: deletes what `dev` made in the directory, and nothing else.
+/// Implements `dev remove`. Only deletes files that `dev` created.
 pub(super) fn remove(home: &ClusterDir) -> Result<(), Failure> {
     let state = home.load_existing()?;
     if state.any_alive() {
         let stop = home.command("stop");
-        return Err(Failure::error(format!("the cluster is still running\n  try: `{stop}` first")));
+        return Err(Failure::error(format!(
+            "the cluster is still running\n  try: run `{stop}` first"
+        )));
     }
-    // Another command may have started the cluster meanwhile.
+    // Check again under the lock, since another command may have started the cluster in the
+    // meantime.
     let _up = home.lock_up()?;
     if home.load()?.is_some_and(|state| state.any_alive()) {
         return Err(home.running());
@@ -102,12 +107,12 @@ pub(super) fn remove(home: &ClusterDir) -> Result<(), Failure> {
     if state.secure {
         gone(&home.certificates().dir, certificates::delete)?;
     }
-    // The directory stays if it holds other files.
+    // This fails harmlessly if the directory contains other files.
     let _ = fs::remove_dir(&home.dir);
     write(format!("deleted the dev cluster in {}\n", home.dir.display()))
 }
 
-/// Deletes what one node wrote.
+/// Deletes a node's data directory and log file.
 pub(super) fn delete(home: &ClusterDir, node: &DevNode) -> Result<(), Failure> {
     gone(&home.data(node), data_dir::delete)?;
     gone(&home.log(node), |path| fs::remove_file(path))

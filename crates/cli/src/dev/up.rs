@@ -1,4 +1,4 @@
-//! Starts a dev cluster and, in the foreground, runs it until the user stops it.
+//! Starts a dev cluster. In foreground mode, also runs the prompt until the user stops the cluster.
 
 use super::args::DevArgs;
 use super::cluster::faults::Faults;
@@ -15,12 +15,13 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// How long nodes may take to exit after their foreground process has died.
+/// How long to wait for nodes to exit after their foreground process has died.
 const ORPHANS: Duration = Duration::from_secs(10);
 
 pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     let begun = Instant::now();
-    // One `dev` per directory; held to the end of this process.
+    // Only one `dev` process may run per directory. The lock is held until the cluster has stopped
+    // or detached.
     let up = home.lock_up()?;
     let state = planned(args, home)?;
     if !args.detach {
@@ -42,7 +43,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
     let ended = prompt::run(home, runtime);
     let count = stop::nodes(home)?;
     drop(up);
-    // The terminal may be gone; the nodes are stopped all the same.
+    // Ignore write errors, since the terminal may have been closed. The nodes have already stopped.
     let _ = write(stop::summary(count));
     ended
 }
@@ -68,7 +69,8 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let secure = known.as_ref().map_or(args.secure, |known| known.secure);
     if args.secure && !secure {
         return Err(Failure::arguments(format!(
-            "{} holds a cluster without TLS\n  try: `{}` first, or --dir with another directory",
+            "{} already contains a cluster without TLS\n  \
+             try: run `{}` first, or choose another directory with --dir",
             home.dir.display(),
             home.command("remove"),
         )));
@@ -94,7 +96,8 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let times = (args.heartbeat_interval, args.election_timeout);
     let protocol = protocol.map(|name| format!("protocol={name}"));
     let more = args.more.iter().cloned().chain(protocol).collect();
-    // A relay knows its node by the name and the ports that `dev` chose.
+    // Relays identify their node by the name and ports that `dev` assigned, so they cannot be used
+    // if those are overridden.
     let known_by = ["name=", "listen-client-urls=", "listen-peer-urls="];
     let is_own = |flag: &String| known_by.iter().any(|it| flag.starts_with(it));
     let relayed = !args.direct && !args.more.iter().any(is_own);
@@ -112,25 +115,27 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     })
 }
 
-/// Refuses an unknown protocol, and another one than an existing cluster has. The nodes would too, but only after it
-/// has been stored.
+/// Rejects a protocol that is unknown or differs from the existing cluster's. The nodes would also
+/// reject it, but only after it had been saved in the state file.
 fn check_protocol(args: &DevArgs, home: &ClusterDir, kept: Option<&str>) -> Result<(), Failure> {
     let with = args.more.iter().filter_map(|flag| flag.strip_prefix("protocol="));
     let mut asked = args.protocol.as_deref().into_iter().chain(with);
     if let Some(unknown) = asked.clone().find(|name| ProtocolKind::named(name).is_none()) {
         return Err(Failure::arguments(format!(
-            "there is no protocol {unknown:?}\n  try: raft, paxos or zab"
+            "unknown protocol {unknown:?}\n  try: raft, paxos or zab"
         )));
     }
     let Some(kept) = kept.filter(|kept| asked.any(|name| name != *kept)) else { return Ok(()) };
     Err(Failure::arguments(format!(
-        "{} holds a cluster that uses {kept}\n  try: omit the protocol; or `{}` first, or --dir with another directory",
+        "{} already contains a cluster that uses {kept}\n  \
+         try: omit the protocol, run `{}` first, or choose another directory with --dir",
         home.dir.display(),
         home.command("remove"),
     )))
 }
 
-/// Nodes whose foreground was killed are about to end by themselves.
+/// Waits for orphaned nodes to exit. Nodes exit automatically when their foreground process is
+/// killed.
 fn wait_for_orphans(known: &DevState) {
     if known.foreground.is_some() && known.foreground().is_none() {
         for process in known.nodes.iter().filter_map(DevMember::alive) {
@@ -139,16 +144,16 @@ fn wait_for_orphans(known: &DevState) {
     }
 }
 
-/// An existing cluster keeps its members and ports.
+/// Returns the nodes of an existing cluster, which keeps its members and ports across restarts.
 fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMember>, Failure> {
     let count = known.nodes.len();
     if args.nodes.is_some_and(|asked| asked != count) {
         return Err(Failure::arguments(format!(
-            "{} holds a cluster of {}\n  \
-             try: omit -n, then run `{}` for each additional node; or `{}` first, or --dir with another \
-             directory",
+            "{} already contains a cluster of {}\n  \
+             try: omit -n and run `{}` for each additional member, run `{}` first, or choose \
+             another directory with --dir",
             home.dir.display(),
-            counted(count, "node"),
+            counted(count, "member"),
             home.command("join"),
             home.command("remove"),
         )));
@@ -156,7 +161,7 @@ fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMem
     Ok(known.nodes)
 }
 
-/// Starts all nodes. The state is stored after each one, so that other terminals see it.
+/// Starts all nodes. The state is saved after each one starts, so that other terminals can see it.
 fn start_all(home: &ClusterDir, mut state: DevState) -> Result<DevState, Failure> {
     let lock: File = home.lock()?;
     ports::check_free(&state.plan())?;

@@ -1,12 +1,14 @@
-//! Translates the command lines of release 0.2 into their current spelling, with a notice.
+//! Translates release 0.2 command lines into their current form and prints a deprecation notice.
 //!
-//! These aliases last for one release. To end them, delete this file and its callers' use of [`translate`].
+//! These aliases are kept for one release. To remove them, delete this file and the calls to
+//! [`translate`].
 
 use crate::help;
 use crate::output::note;
 use std::ffi::{OsStr, OsString};
 
-/// Old commands and their replacements. The first match applies. A flag in the old spelling must be present for a match.
+/// Deprecated commands and their replacements. The first matching entry applies. If an entry
+/// includes a flag, it only matches command lines that contain that flag.
 const COMMANDS: &[(&str, &str)] = &[
     ("node ls", "member list"),
     ("node list", "member list"),
@@ -56,7 +58,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("downgrade", "ctl downgrade"),
 ];
 
-/// Old flags, by the current name of their command. An empty replacement drops the flag.
+/// Deprecated flags, as (current command name, old flag, new flag). If the new flag is empty, the
+/// old flag is dropped.
 const FLAGS: &[(&str, &str, &str)] = &[
     ("keyspace remove", "--force", "--yes"),
     ("certs", "--force", "--yes"),
@@ -68,29 +71,30 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("sim", "--json", "--write-out=json"),
 ];
 
-/// Our own commands, which `ctl` and the `etcdctl` symlink used to accept too.
+/// Trimaran-specific commands that release 0.2 also accepted under `ctl` and through the `etcdctl`
+/// symlink.
 const NOT_OF_ETCDCTL: &str = "status,doctor,events,service,keyspace,shard,node,upgrade,encryption,bench,revert,import,\
     export,server,agent,proxy,dev,sim,certs,ring,unsafe-recover,snapshot schedule,auth open";
 
-/// Returns `words`, which follow the name of the binary, in the current spelling.
+/// Rewrites deprecated commands and flags in `words`, the arguments after the binary name.
 pub(crate) fn translate(mut words: Vec<OsString>) -> Vec<OsString> {
     let changes = rewrite(&mut words);
     if !changes.is_empty() {
         note!(
-            "Deprecated: {}. The old spelling will be removed in the next release.",
+            "Deprecated: {}. The old form will be removed in the next release.",
             changes.join(", and ")
         );
     }
     words
 }
 
-/// Returns a description of each change.
+/// Rewrites `words` in place and returns a description of each change.
 fn rewrite(words: &mut Vec<OsString>) -> Vec<String> {
     let mut changes = Vec::new();
     for name in NOT_OF_ETCDCTL.split(',') {
         if let Some(positions) = find(&format!("ctl {name}"), words) {
             replace(words, &positions, name);
-            changes.push(format!("`{name}` is a command of `trimaran`, not of etcdctl"));
+            changes.push(format!("`{name}` is a `trimaran` command, not an etcdctl command"));
         }
     }
     if let Some((old, new, positions)) =
@@ -112,7 +116,8 @@ fn rewrite(words: &mut Vec<OsString>) -> Vec<String> {
     changes
 }
 
-/// The positions of the command's names in `words`, if the line runs that command.
+/// Returns the positions of the command and subcommand names in `words`, or `None` if the command
+/// line runs a different command.
 fn find(command: &str, words: &[OsString]) -> Option<Vec<usize>> {
     let mut candidates = help::positions_of_names(words).into_iter();
     let mut positions = Vec::new();
@@ -128,7 +133,8 @@ fn find(command: &str, words: &[OsString]) -> Option<Vec<usize>> {
     Some(positions)
 }
 
-/// Release 0.2 accepted any unambiguous prefix of a name. Three letters tell all old names from the current ones.
+/// Returns true if `word` is `name` or an abbreviation of it. Release 0.2 accepted any unambiguous
+/// prefix, and three letters are enough to distinguish the old names from the current ones.
 fn spells(word: &OsStr, name: &str) -> bool {
     word.to_str().is_some_and(|word| word == name || word.len() >= 3 && name.starts_with(word))
 }
@@ -139,7 +145,7 @@ fn position_of_flag(flag: &str, words: &[OsString]) -> Option<usize> {
         .position(|word| word.to_str().is_some_and(|it| it.split('=').next() == Some(flag)))
 }
 
-/// Removes the words at `positions`, which ascend, and puts `command` first.
+/// Removes the words at `positions`, which must be in ascending order, and prepends `command`.
 fn replace(words: &mut Vec<OsString>, positions: &[usize], command: &str) {
     for at in positions.iter().rev() {
         words.remove(*at);
@@ -159,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn old_lines_keep_their_arguments_wherever_the_flags_are() {
+    fn deprecated_commands_keep_their_arguments_wherever_the_flags_are() {
         for (old, new) in [
             ("node drain n2", "member maintenance --drain n2"),
             ("--endpoints lease --hex lease grant 5", "ctl lease --endpoints lease --hex grant 5"),
@@ -179,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn current_lines_and_data_are_left_alone() {
+    fn current_commands_and_data_are_not_rewritten() {
         for line in [
             "put node ls",
             "get -- lease",

@@ -1,7 +1,8 @@
-//! Parses command lines, and completes the help texts that clap derives from doc comments. Uses `args`, `failure` and `output`.
+//! Parses command lines and extends the help text that clap derives from doc comments. Uses `args`,
+//! `failure` and `output`.
 //!
-//! Each line of `examples.txt` is `ARGUMENTS # what they do`, with ` \ ` for a line break. A command's help shows the
-//! examples that begin with its name.
+//! Each line of `examples.txt` has the form `ARGUMENTS # description`, where ` \ ` marks a line
+//! break. The help for a command includes every example that starts with the command's name.
 
 pub(crate) mod legacy;
 #[cfg(test)]
@@ -17,18 +18,18 @@ use std::fmt::Write;
 
 const PROGRAM: &str = "trimaran";
 const EXAMPLES: &str = include_str!("examples.txt");
-/// The help of the link named `consul`.
+/// The help text shown when the binary is invoked as `consul`.
 pub(crate) const CONSUL: &str = include_str!("consul.txt");
 const SHORT_SERVER_HELP: &str = include_str!("server.txt");
 
-/// Replaces the client options in the help of a command.
+/// Shown in a subcommand's help instead of the full list of client options.
 const CLIENT_OPTIONS: &str =
     "`trimaran --help` lists the client options, such as --endpoints and --write-out.\n\n";
 
-/// The examples that `trimaran --help` shows.
+/// The examples shown by `trimaran --help`.
 const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "status", "server"];
 
-/// The top-level commands, by heading.
+/// The top-level commands, grouped by help heading.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run", &["dev", "server", "agent", "proxy"]),
     ("Use", &["put", "get", "del", "watch", "lock", "service"]),
@@ -37,21 +38,22 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Tools", &["bench", "sim", "ctl"]),
 ];
 
-/// `-h` shows what most people need, and `--help` shows everything. They differ only for `trimaran` and `server`.
+/// Selects between the summary (`-h`) and the full help (`--help`). The two differ only for
+/// `trimaran` and `trimaran server`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum HelpLength {
     Short,
     Full,
 }
 
-/// Parses the arguments that follow the name of a command.
+/// Parses the arguments that follow the command name.
 pub(crate) fn parse<P: Parser>(words: &[impl AsRef<OsStr>]) -> Result<P, Failure> {
     let mut matches = lenient_matches(P::command, words.iter().map(OsString::from).collect())?;
     Ok(P::from_arg_matches_mut(&mut matches)
         .map_err(|it| it.format(&mut with_help(P::command(), HelpLength::Full)))?)
 }
 
-/// Like `matches`, and also takes the flags before the name of a command.
+/// Like `matches`, but also accepts a subcommand's flags before the subcommand name.
 fn lenient_matches(
     derived: fn() -> Command,
     mut words: Vec<OsString>,
@@ -60,7 +62,8 @@ fn lenient_matches(
     let length = if wants_all { HelpLength::Full } else { HelpLength::Short };
     let mut command = with_help(derived(), length);
     let outcome = matches(&mut command, words.clone());
-    // Names move only after a failure: a flag may mean something else behind the name of a command.
+    // Only reorder the arguments if parsing failed, because a flag can have a different meaning
+    // after the subcommand name.
     if outcome.is_ok() || ![PROGRAM, "etcdutl"].contains(&command.get_name()) {
         return outcome;
     }
@@ -70,7 +73,7 @@ fn lenient_matches(
     matches(&mut command, words)
 }
 
-/// Parses the words after the name of a command, whose switches may have a value.
+/// Parses the arguments that follow the command name. Boolean flags may have an explicit value.
 fn matches(command: &mut Command, mut words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     if !command.is_no_binary_name_set() {
         words.insert(0, command.get_name().into());
@@ -83,13 +86,16 @@ fn matches(command: &mut Command, mut words: Vec<OsString>) -> Result<ArgMatches
     }
 }
 
-/// Parses a line of `txn` or `watch -i`.
+/// Parses one line of input to `txn` or `watch -i`.
 pub(crate) fn parse_line<P: Parser>(words: &[OsString]) -> Result<P, clap::Error> {
     P::from_arg_matches(&matches(&mut P::command(), words.into())?)
 }
 
-/// etcd's tools take the flags of a command before its name too: `--consistency s get k`. Moves the names of the command
-/// and its subcommands to the front, and returns the last one. Like those tools, it assumes that a flag which it does not know yet has a value.
+/// Moves the command and subcommand names to the front of `words`, and returns the innermost
+/// subcommand.
+///
+/// The etcd tools accept a command's flags before its name, as in `--consistency s get k`. Like
+/// those tools, this function assumes that an unknown flag takes a value.
 fn move_names_first<'a>(root: &'a Command, words: &mut Vec<OsString>) -> &'a Command {
     let mut command = root;
     let mut switches: Vec<&str> = switches_of(root).chain(["help"]).collect();
@@ -118,7 +124,8 @@ fn takes_next_word(flag: &str, switches: &[&str]) -> bool {
     }
 }
 
-/// The positions of the words that are neither flags nor their values. The first ones are the names of the command.
+/// Returns the positions of the arguments that are neither flags nor flag values. The command and
+/// subcommand names come first.
 pub(crate) fn positions_of_names(words: &[OsString]) -> Vec<usize> {
     const SWITCHES: [&str; 6] = [
         "help",
@@ -141,13 +148,15 @@ pub(crate) fn positions_of_names(words: &[OsString]) -> Vec<usize> {
     positions
 }
 
-/// Rewrites `-i=false` as `--interactive=false`, because clap takes it for several short flags.
+/// Rewrites `-i=false` as `--interactive=false`, because clap would parse it as several short
+/// flags.
 fn expand_short_switches(command: &Command, words: &mut [OsString]) {
     let expanded = |word: &str| {
         let (short, value) = word.strip_prefix('-')?.split_once('=')?;
         let short = short.parse().ok()?;
         let flag = command.get_arguments().find(|flag| flag.get_short() == Some(short))?;
-        // Any other word may be an argument of the command that `lock` runs.
+        // Only expand boolean flags. Anything else may be an argument to the command that `lock`
+        // runs.
         let long = flag.get_long().filter(|long| switches_of(command).any(|it| it == *long))?;
         Some(format!("--{long}={value}"))
     };
@@ -158,33 +167,33 @@ fn expand_short_switches(command: &Command, words: &mut [OsString]) {
     }
 }
 
-/// The names of the flags whose value is never the next argument.
+/// Returns the names of the flags that never consume the next argument as their value.
 fn switches_of(command: &Command) -> impl Iterator<Item = &str> {
     let is_switch = |flag: &&Arg| flag.is_require_equals_set() || !flag.get_action().takes_values();
     command.get_arguments().filter(is_switch).filter_map(Arg::get_long)
 }
 
-/// The subcommand with this name, or the only one that begins with it.
+/// Finds a subcommand by its exact name or by an unambiguous prefix.
 fn subcommand<'a>(command: &'a Command, word: &str) -> Option<&'a Command> {
     let mut begun = command.get_subcommands().filter(|it| it.get_name().starts_with(word));
     command.find_subcommand(word).or_else(|| begun.next().filter(|_| begun.next().is_none()))
 }
 
-/// The list of the client options.
+/// Renders the list of client options.
 pub(crate) fn options<P: Parser>() -> String {
     let mut command = P::command().help_template("{options}").disable_version_flag(true);
     command = command.mut_args(|option| option.help_heading(None));
     command.render_help().to_string()
 }
 
-/// A script that completes the commands of the program with this name.
+/// Generates a shell completion script for the binary called `name`.
 pub(crate) fn completion<P: Parser>(shell: clap_complete::Shell, name: &str) -> Vec<u8> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut P::command(), name, &mut script);
     script
 }
 
-/// The same for the `etcdctl` symlink, whose commands are those of `ctl`.
+/// Generates a shell completion script for the `etcdctl` symlink, which has the `ctl` subcommands.
 pub(crate) fn etcdctl_completion(shell: clap_complete::Shell) -> Vec<u8> {
     let mut command =
         CtlCommand::augment_subcommands(ClientArgs::augment_args(Command::new("etcdctl")));
@@ -193,7 +202,8 @@ pub(crate) fn etcdctl_completion(shell: clap_complete::Shell) -> Vec<u8> {
     script
 }
 
-/// etcd's programs take `--prefix=true` and `--prefix=false`. If that is the error, rewrites the argument.
+/// Handles `--prefix=true` and `--prefix=false`, which the etcd tools accept but clap rejects. If
+/// such an argument caused `error`, rewrites it and returns `Some`.
 fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<()> {
     let context = |kind| error.get(kind).filter(|_| error.kind() == ErrorKind::TooManyValues);
     let flag = context(ContextKind::InvalidArg)?.to_string();
@@ -201,7 +211,7 @@ fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<(
     let at = words.iter().position(|word| *word == *format!("{flag}={value}"))?;
     let is_on = value::boolean(&value)?;
     let after = words.split_off(at);
-    // The last value counts.
+    // The last value wins.
     words.retain(|word| *word != *flag);
     words.extend(is_on.then(|| flag.into()).into_iter().chain(after.into_iter().skip(1)));
     Some(())
@@ -221,15 +231,16 @@ fn with_help(derived: Command, length: HelpLength) -> Command {
     }
 }
 
-/// Leaves the client options out of the subcommands' help. Clap copies a global option only to subcommands that lack it.
+/// Hides the client options in the help of all subcommands. This works because clap does not
+/// propagate a global option to a subcommand that already defines it.
 fn hide_client_options(root: Command) -> Command {
     let global = root.get_arguments().filter(|option| option.is_global_set());
     let hidden: Vec<Arg> = global.map(|option| option.clone().hide(true)).collect();
     root.mut_subcommands(|command| command.args(&hidden))
 }
 
-/// Adds examples to a command and its subcommands. `path` is its full name, such as `trimaran member add`. `note`
-/// precedes the examples of each subcommand.
+/// Adds examples to the help of a command and its subcommands. `path` is the full command name,
+/// such as `trimaran member add`. `note` is printed before the examples of each subcommand.
 fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
     let mut text = String::from(if path == PROGRAM { "" } else { note });
     let own = examples().filter(|(arguments, _)| is_example_of(path, arguments));
@@ -240,12 +251,13 @@ fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
     }
     let words = command.get_arguments().find(|argument| argument.get_id() == "words");
     if let Some(words) = words {
-        // Clap would show these arguments as an optional list.
+        // By default, clap would show these arguments as an optional list.
         let names = words.get_value_names().into_iter().flatten().filter(|name| *name != "WORDS");
         let names: String = names.map(|name| format!(" {name}")).collect();
         command = command.override_usage(format!("{path} [OPTIONS]{names}"));
     }
-    // With a long description of its own, `--help` would differ from `-h` and give each option three lines.
+    // If a command has a long description, clap switches `--help` to a verbose layout with three
+    // lines per option. Avoid that by passing the description as `before_help`.
     let description = command.get_long_about().or(command.get_about()).cloned().unwrap_or_default();
     command
         .long_about(None)
@@ -258,7 +270,7 @@ fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
         })
 }
 
-/// The arguments and the comment of each example.
+/// Returns the arguments and description of each example.
 fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
     EXAMPLES.lines().filter_map(|line| line.split_once(" # "))
 }
@@ -268,7 +280,7 @@ fn is_example_of(path: &str, arguments: &str) -> bool {
     arguments.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
 }
 
-/// Lists the top-level commands under their headings, which clap cannot do.
+/// Groups the top-level commands under headings, which clap does not support.
 fn with_groups(root: Command, length: HelpLength) -> Command {
     let mut text = String::from("{before-help}{usage-heading} {usage}\n");
     let style = root.get_styles().get_header();
@@ -282,15 +294,16 @@ fn with_groups(root: Command, length: HelpLength) -> Command {
     let _ = match length {
         HelpLength::Short => write!(
             text,
-            "\nStart with `{PROGRAM} dev`. Select another cluster with --endpoints HOST:PORT.\n\
-             `{PROGRAM} --help` lists all options, and `{PROGRAM} COMMAND --help` explains a command."
+            "\nRun `{PROGRAM} dev` to start a local cluster, or connect to another with \
+             --endpoints HOST:PORT.\nRun `{PROGRAM} --help` for all options, or `{PROGRAM} \
+             COMMAND --help` for help on a command."
         ),
         HelpLength::Full => write!(
             text,
-            "\n{style}Client options:{style:#}\n{{options}}{{after-help}}\n\n\
-             Run `{PROGRAM} COMMAND --help` for the options and examples of a command.\n\
-             Client options can also be set in the environment, such as TRIMARAN_ENDPOINTS and TRIMARAN_CACERT.\n\
-             For shell completion, run `{PROGRAM} ctl completion bash`."
+            "\n{style}Client options:{style:#}\n{{options}}{{after-help}}\n\nRun `{PROGRAM} \
+             COMMAND --help` to see a command's options and examples.\nClient options can also \
+             be set with environment variables, such as TRIMARAN_ENDPOINTS and \
+             TRIMARAN_CACERT.\nFor shell completion, run `{PROGRAM} ctl completion bash`."
         ),
     };
     root.help_template(text)

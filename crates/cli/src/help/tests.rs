@@ -1,4 +1,4 @@
-//! Holds all help texts to the command reference, and all examples to the parsers.
+//! Checks that the command reference matches the help text, and that every example parses.
 
 use super::{EXAMPLES, GROUPS, HelpLength, SHORT_SERVER_HELP, examples, parse, with_help};
 use crate::args::Root;
@@ -15,8 +15,8 @@ use std::path::Path;
 const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands");
 const INTRODUCTION: &str = "# Commands
 
-Each command has a page with its help text. The client options are listed once, below. Each of them can also be set in the
-environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The options for DNS and `--max-request-bytes` have only the second form, and `--certs-dir` has neither.
+Each command has a page with its help text. The client options are listed once, below. They can also be set with environment
+variables: for `--endpoints`, use `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The DNS discovery options and `--max-request-bytes` only support the `ETCDCTL_` prefix, and `--certs-dir` only supports `TRIMARAN_CERTS_DIR`.
 
 <!-- These pages are generated. After changing a help text, run `cargo xtask fix`. -->
 
@@ -24,7 +24,7 @@ environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`. The o
 |---|---|
 ";
 
-/// The parser of a top-level command.
+/// Returns the parser for a top-level command.
 fn parser(name: &str) -> Command {
     fn built<P: Parser>() -> Command {
         let mut command = with_help(P::command(), HelpLength::Full).term_width(100);
@@ -42,7 +42,7 @@ fn parser(name: &str) -> Command {
     }
 }
 
-/// The full name and the help text of every command, as `--help` prints it.
+/// Returns the full name and `--help` output of every command.
 fn help_texts() -> Vec<(String, String)> {
     fn add(texts: &mut Vec<(String, String)>, parser: &Command, path: &str) {
         let words: Vec<&str> = path.split(' ').collect();
@@ -63,7 +63,8 @@ fn help_texts() -> Vec<(String, String)> {
     texts
 }
 
-/// The pages of the reference by file name: an overview, and one for each top-level command.
+/// Generates the reference pages, keyed by file name: an overview and one page per top-level
+/// command.
 fn pages() -> BTreeMap<String, String> {
     let mut overview = INTRODUCTION.to_owned();
     for (heading, names) in GROUPS {
@@ -93,7 +94,11 @@ fn cli_reference_matches_the_help_texts() {
         let first = page.lines().zip(stored.lines()).find(|(new, old)| new != old);
         assert!(*page == stored, "{name}: run `cargo xtask fix`; first difference: {first:?}");
     }
-    assert_eq!(folder.read_dir().unwrap().count(), pages.len(), "a page has no command");
+    assert_eq!(
+        folder.read_dir().unwrap().count(),
+        pages.len(),
+        "the reference contains a page for an unknown command"
+    );
 }
 
 #[test]
@@ -117,7 +122,7 @@ fn every_command_is_in_one_group_and_has_an_example() {
     grouped.sort_unstable();
     assert_eq!(defined, grouped);
     for (path, help) in help_texts() {
-        // Most commands of `ctl` have their examples under our own name for them.
+        // Most `ctl` commands have their examples under the equivalent top-level command.
         assert!(
             help.contains("Examples:\n  # ") || path.starts_with("trimaran ctl "),
             "{path} has no example"
@@ -135,13 +140,13 @@ fn the_short_help_fits_on_a_screen() {
     let all = parse::<ServerArgs>(&["--help"]).unwrap_err().words();
     let (options, _examples) = SHORT_SERVER_HELP.split_once("Examples:").unwrap();
     for flag in options.split_whitespace().filter(|it| it.starts_with("--")) {
-        assert!(all.contains(&format!(" {flag}")), "{flag} is not a flag of the server");
+        assert!(all.contains(&format!(" {flag}")), "{flag} is not a server flag");
     }
 }
 
 #[test]
 fn every_help_example_parses() {
-    assert_eq!(examples().count(), EXAMPLES.lines().count(), "each line has a comment");
+    assert_eq!(examples().count(), EXAMPLES.lines().count(), "every example needs a description");
     for (arguments, _) in examples() {
         let line = arguments.split(" < ").next().unwrap().replace(" \\ ", " ");
         let words = shlex::split(&line).unwrap();

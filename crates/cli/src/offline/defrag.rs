@@ -1,4 +1,5 @@
-//! `etcdutl defrag`: checks a stopped node's data directory, and changes nothing. Only a running node moves values.
+//! Implements `etcdutl defrag`, which only checks a stopped node's data directory. Defragmentation
+//! requires a running node.
 
 use crate::failure::Failure;
 use crate::output::note;
@@ -6,17 +7,16 @@ use data_dir::RealDisk;
 use data_dir::name_in;
 use std::path::Path;
 
-/// Fails where etcdutl does: scripts take its success to mean that the directory exists and is not in use.
+/// Fails in the same cases as etcdutl, because scripts interpret success to mean that the directory
+/// exists and is not in use.
 pub(crate) fn run(data_dir: &Path) -> Result<(), Failure> {
     let failed = |why: String| {
         Failure::error(format!("Failed to defragment etcd data[{}] ({why})", data_dir.display()))
     };
     data_dir.read_dir().map_err(|why| failed(why.to_string()))?;
-    // Opening would create files in any other directory.
-    name_in(data_dir).ok_or_else(|| failed("it is not a data directory of Trimaran".to_owned()))?;
+    // Check this first, because opening any other directory would create files in it.
+    name_in(data_dir).ok_or_else(|| failed("not a Trimaran data directory".to_owned()))?;
     RealDisk::open(data_dir).map_err(|why| failed(why.to_string()))?;
-    note!(
-        "Nothing to defragment while the node is stopped: run `trimaran ctl defrag` after its start."
-    );
+    note!("A stopped member cannot be defragmented. Start it, then run `trimaran ctl defrag`.");
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Runs the commands that need no running cluster: `certs`, `ring` and `recover quorum`. Uses `help`, `os` and `print`.
+//! Implements the commands that do not need a running cluster: `certs`, `sim ring` and
+//! `recover quorum`. Uses `help`, `os` and `print`.
 
 pub(crate) mod certs;
 pub(crate) mod defrag;

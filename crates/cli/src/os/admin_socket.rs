@@ -1,4 +1,5 @@
-//! Finds the administration sockets of this machine's nodes, and reaches the members of their clusters through them.
+//! Finds the administration sockets of the nodes on this machine, and connects to cluster members
+//! through them.
 
 use diagnosis::address::address_of;
 use futures_util::StreamExt;
@@ -17,36 +18,40 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The flags of a listening socket in `/proc/net/unix`.
+/// The flags value of a listening socket in `/proc/net/unix`.
 const LISTENING: &str = "00010000";
 
-/// `SYS_UID_MAX` of login.defs(5). People and `nobody` have higher ids.
+/// The highest UID of a system account (`SYS_UID_MAX` in login.defs(5)). Regular users and `nobody`
+/// have higher UIDs.
 const SYSTEM_USER_MAX: u32 = 999;
 
-/// Any user can create sockets, and each takes a descriptor while it is asked.
+/// Maximum number of sockets to query concurrently. Any user can create sockets, and each query
+/// uses a file descriptor.
 const ASKED_AT_ONCE_MAX: usize = 256;
 
-/// Separates the id of a member from its URL. Whoever dials the URL takes the rest for a path, and ignores it.
+/// Separates a member's URL from its ID. Code that dials the URL directly treats the suffix as a
+/// path and ignores it.
 const MEMBER_MARK: &str = "/member-";
 
-/// A node of this machine.
+/// A node running on this machine.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalNode {
     path: PathBuf,
-    /// The Unix user that must answer there; `None` if the operator has named the path.
+    /// The UID that must own the socket, or `None` if the operator specified the path explicitly.
     user: Option<u32>,
     pub(crate) is_trusted: bool,
-    /// Those of a command's endpoints that are its own.
+    /// The command's endpoints that belong to this node.
     pub(crate) endpoints: Vec<String>,
-    /// `None` if it is not trusted, or has not answered.
+    /// `None` if the node is untrusted or did not respond.
     pub(crate) description: Option<NodeDescription>,
 }
 
-/// Whose nodes a search believes.
+/// Determines which Unix users' sockets are trusted during a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SocketTrust {
     OwnUser,
-    /// For root, also those of system accounts, outside the folders in which everybody may write.
+    /// When running as root, also trusts system accounts, unless the socket is under a
+    /// world-writable directory.
     SystemAccounts,
 }
 
@@ -62,34 +67,37 @@ impl SocketTrust {
     }
 }
 
-/// An endpoint that leads only to this machine.
+/// An endpoint whose addresses all belong to this machine.
 struct LocalEndpoint<'a> {
     name: &'a String,
     addresses: Vec<SocketAddr>,
 }
 
-/// The nodes through which a command reaches all members.
+/// The local nodes through which a command connects to the cluster's members.
 #[derive(Debug)]
 pub(crate) struct SocketRoute(pub(crate) Vec<LocalNode>);
 
-/// Whether `TRIMARAN_SOCKET` allows a search.
+/// Returns true if `TRIMARAN_SOCKET` allows searching for sockets.
 pub(crate) fn may_search() -> bool {
     std::env::var_os("TRIMARAN_SOCKET").is_none_or(|it| it != "off")
 }
 
-/// Whether `TRIMARAN_SOCKET` allows a command to use a node that has none of its endpoints.
+/// Returns true if `TRIMARAN_SOCKET` allows using a node that does not match any of the command's
+/// endpoints.
 pub(crate) fn may_guess() -> bool {
     std::env::var_os("TRIMARAN_SOCKET").is_none_or(|it| it.is_empty())
 }
 
-/// A URL that leads to this member through a socket, even if others advertise the same one.
+/// Returns a URL that reaches this member through a socket, even if other members advertise the
+/// same URL.
 pub(crate) fn url_of_member(id: u64, advertised: &[String]) -> String {
     let url = advertised.iter().find(|it| it.starts_with("http"));
     let url = url.map_or("http://127.0.0.1:0", |it| it.trim_end_matches('/'));
     format!("{url}{MEMBER_MARK}{id:x}")
 }
 
-/// The nodes of this network namespace; none unless some endpoint is on this machine.
+/// Finds the nodes in this network namespace. Returns nothing unless at least one endpoint is on
+/// this machine.
 pub(crate) async fn search(
     endpoints: &[String],
     trust: SocketTrust,
@@ -99,7 +107,8 @@ pub(crate) async fn search(
     let local = Vec::from_iter(local.await.into_iter().flatten().flatten());
     let Some(first) = local.first() else { return Vec::new() };
     let nodes = ask_listed(&local, trust, time_limit).await;
-    // A node that loads its data listens at its ports already, and has no socket yet.
+    // A node that is still loading its data has bound its ports but has not created its socket yet.
+    // Wait for it and retry.
     if nodes.iter().all(|it| it.endpoints.is_empty())
         && let Ok(Ok(())) = timeout(time_limit, first.wait_until_served()).await
     {
@@ -108,7 +117,7 @@ pub(crate) async fn search(
     nodes
 }
 
-/// Asks the sockets that the kernel lists, until each endpoint has its node.
+/// Queries the sockets listed by the kernel until every endpoint has been matched to a node.
 async fn ask_listed(
     local: &[LocalEndpoint<'_>],
     trust: SocketTrust,
@@ -120,7 +129,8 @@ async fn ask_listed(
     let mut listed = table.lines().filter_map(ListedSocket::parse);
     let mut asked = FuturesUnordered::new();
     let mut unclaimed = local.len();
-    // A frozen node of another cluster must not delay the command.
+    // Stop as soon as all endpoints are matched, so that a hung node from another cluster does not
+    // delay the command.
     while unclaimed > 0 {
         while asked.len() < ASKED_AT_ONCE_MAX
             && let Some(socket) = listed.next()
@@ -129,7 +139,8 @@ async fn ask_listed(
         }
         let Some(answer) = asked.next().await else { break };
         let Some(mut node) = answer else { continue };
-        // The table shows names as they are, so one with a newline can list another socket again.
+        // The kernel does not escape socket names, so a name containing a newline can forge a
+        // duplicate entry.
         if nodes.iter().any(|it| it.path == node.path) {
             continue;
         }
@@ -143,7 +154,7 @@ async fn ask_listed(
         }
         nodes.push(node);
     }
-    // If two nodes claim one endpoint, one of them may lie.
+    // If two nodes claim the same endpoint, one of them may be an impostor, so trust neither.
     let claims = Vec::from_iter(nodes.iter().flat_map(|it| it.endpoints.clone()));
     for node in &mut nodes {
         node.endpoints.retain(|own| claims.iter().filter(|it| *it == own).count() == 1);
@@ -152,7 +163,7 @@ async fn ask_listed(
     nodes
 }
 
-/// A line of `/proc/net/unix` (proc_net(5)).
+/// An entry in `/proc/net/unix` (see proc_net(5)).
 struct ListedSocket {
     inode: u64,
     path: PathBuf,
@@ -169,9 +180,11 @@ impl ListedSocket {
         admin_socket::has_path(&socket.path).then_some(socket)
     }
 
-    /// `None` if the caller cannot connect, or the path leads to another socket than the listed one.
+    /// Queries the socket. Returns `None` if the connection fails, or if the path now refers to a
+    /// different socket.
     async fn ask(self, trust: SocketTrust, time_limit: Duration) -> Option<LocalNode> {
-        // A path below `/proc/PID` would not outlast the process.
+        // Resolve the path, because a path under `/proc/PID` is only valid while that process
+        // exists.
         let path = self.path.canonicalize().ok().filter(|it| admin_socket::has_path(it))?;
         let mut socket = timeout(time_limit, tls::unix::connect(&path)).await.ok()?.ok()?;
         let user = admin_socket::user_of(&socket).ok()?;
@@ -199,7 +212,8 @@ impl<'a> LocalEndpoint<'a> {
         addresses.iter().all(|it| is_own_address(it.ip())).then_some(Self { name, addresses })
     }
 
-    /// The kernel completes a connection by itself, but only a program that serves the port closes it.
+    /// Waits until a process is accepting connections on this endpoint. The kernel completes the
+    /// TCP handshake on its own, but only the serving process closes the connection.
     async fn wait_until_served(&self) -> io::Result<()> {
         let mut socket = TcpStream::connect(&self.addresses[..]).await?;
         socket.shutdown().await?;
@@ -208,7 +222,7 @@ impl<'a> LocalEndpoint<'a> {
 
     fn is_among(&self, listeners: &[SocketAddr]) -> bool {
         let serves = |listener: &SocketAddr, address: &SocketAddr| {
-            // A node's `[::]` has both families.
+            // Nodes that listen on `[::]` accept both IPv4 and IPv6.
             let has_family = listener.is_ipv6() || address.is_ipv4();
             listener == address
                 || listener.ip().is_unspecified() && has_family && listener.port() == address.port()
@@ -218,7 +232,7 @@ impl<'a> LocalEndpoint<'a> {
 }
 
 impl LocalNode {
-    /// The node whose administration socket this endpoint is.
+    /// Returns the node for `endpoint`, if it is the URL of an administration socket.
     pub(crate) fn named(endpoint: &str) -> Option<Self> {
         let path = Path::new(endpoint.strip_prefix("unix://")?);
         let endpoints = vec![endpoint.into()];
@@ -231,27 +245,29 @@ impl LocalNode {
         })
     }
 
-    /// The endpoint of its socket.
+    /// Returns the URL of the node's socket.
     pub(crate) fn url(&self) -> String {
         format!("unix://{}", self.path.display())
     }
 
-    /// A further line for an error, which says how to choose this node.
+    /// Returns a line to append to an error message, explaining how to connect to this node.
     pub(crate) fn hint(&self) -> String {
         let mut url = self.url();
-        // Any user may have chosen the path, and the operator pastes it into a shell.
+        // Quote the path, because any user may have chosen it and the operator will paste it into a
+        // shell.
         if !url.chars().all(|it| it.is_ascii_alphanumeric() || "/:._-".contains(it)) {
             url = format!("'{}'", url.replace(char::is_control, "?").replace('\'', r"'\''"));
         }
         match self.user.filter(|_| !self.is_trusted) {
-            Some(user) => format!(
-                "\n  only if your node runs as the Unix user {user}, add: --endpoints {url}"
-            ),
-            None => format!("\n  for a node of this machine, add: --endpoints {url}"),
+            Some(user) => {
+                format!("\n  only if your server runs as Unix user {user}, add: --endpoints {url}")
+            }
+            None => format!("\n  to use a member on this machine, add: --endpoints {url}"),
         }
     }
 
-    /// Whether it has one of the endpoints, and can be administered only through its socket.
+    /// Returns true if the node serves one of the endpoints and can only be administered through
+    /// its socket.
     pub(crate) fn is_only_way(&self) -> bool {
         !self.endpoints.is_empty() && self.description.as_ref().is_some_and(|it| it.is_only_way)
     }
@@ -260,7 +276,7 @@ impl LocalNode {
         let socket = tls::unix::connect(&self.path).await?;
         let user = admin_socket::user_of(&socket)?;
         if self.user.is_some_and(|it| it != user) {
-            return Err(io::Error::other("the socket now belongs to another Unix user"));
+            return Err(io::Error::other("the socket is now owned by a different Unix user"));
         }
         Ok(socket)
     }

@@ -1,4 +1,4 @@
-//! Writes key files atomically, durably, and readable only by their owner.
+//! Writes key files atomically and durably, with owner-only permissions.
 
 use crate::failure::Failure;
 use std::fs::{self, File, OpenOptions};
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 /// Creates a file. Fails if it already exists.
 pub(crate) fn create(path: &Path, text: &str) -> Result<(), Failure> {
     let part = write_beside(path, text)?;
-    // Linking fails atomically if the name exists.
+    // Creating a hard link atomically fails if the target already exists.
     let linked = fs::hard_link(&part, path);
     let _ = fs::remove_file(&part);
     match linked {
         Ok(()) => sync_parent(path),
         Err(why) if why.kind() == ErrorKind::AlreadyExists => Err(Failure::error(format!(
-            "{} already exists and was not changed\n  try: --yes to replace it",
+            "{} already exists and was not changed\n  try: add --yes to replace it",
             path.display()
         ))),
         Err(why) => Err(Failure::file("write", path, &why)),
@@ -29,7 +29,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     sync_parent(path)
 }
 
-/// Replaces the content of a file, or of the target of a link. Its owner and its mode stay.
+/// Replaces the contents of a file, following symlinks and preserving its owner and mode.
 pub(crate) fn update(path: &Path, text: &str) -> Result<(), Failure> {
     let path = path.canonicalize().map_err(|why| Failure::file("write", path, &why))?;
     let part = write_beside(&path, text)?;

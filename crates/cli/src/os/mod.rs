@@ -1,4 +1,5 @@
-//! Wraps the operating system: processes, signals, key files, nodes' sockets and the terminal. Uses only `failure`.
+//! Wraps operating system facilities: processes, signals, key files, administration sockets and the
+//! terminal. Uses only `failure`.
 
 pub(crate) mod admin_socket;
 pub(crate) mod key_file;
@@ -10,14 +11,15 @@ use crate::failure::Failure;
 use futures_util::FutureExt;
 use futures_util::future::{self, LocalBoxFuture};
 
-/// Runs a future on the calling thread. It is boxed, so that all callers share one copy of the scheduler.
+/// Runs a future to completion on the calling thread. The future is boxed, so that the scheduler is
+/// only instantiated once.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| Failure::io("start the runtime", &error))?.block_on(work.boxed_local())
 }
 
-/// Runs futures concurrently, and returns their results in order. [`future::join_all`] is compiled anew for each type of
-/// future, so it gets only one.
+/// Runs futures concurrently and returns their results in order. The futures are type-erased, so
+/// that [`future::join_all`] is only instantiated once.
 pub(crate) async fn join_all<T>(all: impl IntoIterator<Item: Future<Output = T>>) -> Vec<T> {
     let mut running = Vec::new();
     for work in all {
@@ -30,7 +32,7 @@ pub(crate) async fn join_all<T>(all: impl IntoIterator<Item: Future<Output = T>>
     future::join_all(erased).await;
     let mut results = Vec::new();
     for work in &mut running {
-        results.push(work.as_mut().take_output().expect("all have ended"));
+        results.push(work.as_mut().take_output().expect("all futures have completed"));
     }
     results
 }

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, Stdin, Write};
 
-/// Prompts for a password. Without a terminal, reads a line from stdin.
+/// Prompts for a password. If stdin is not a terminal, reads a line from it instead.
 pub(crate) fn ask(question: &str) -> Result<String, Failure> {
     let stdin = io::stdin();
     let Ok(shown) = tcgetattr(&stdin) else { return read(&stdin) };
@@ -18,7 +18,7 @@ pub(crate) fn ask(question: &str) -> Result<String, Failure> {
     line
 }
 
-/// The next line of stdin.
+/// Reads one line from stdin.
 pub(crate) fn read(stdin: &Stdin) -> Result<String, Failure> {
     let mut line = String::new();
     stdin.read_line(&mut line).map_err(|why| Failure::io("read a password", &why))?;

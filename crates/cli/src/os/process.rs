@@ -1,11 +1,12 @@
-//! Identifies and signals a process, guarding against pid reuse.
+//! Identifies and signals processes, guarding against PID reuse.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// A pid and a start time in kernel clock ticks. Together they identify a process until the next reboot.
+/// A PID and a start time in kernel clock ticks. Together, they uniquely identify a process until
+/// the next reboot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Process {
     pid: u32,
@@ -15,33 +16,34 @@ pub(crate) struct Process {
 /// The state of a process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Condition {
-    /// It runs or could.
+    /// The process is running or sleeping.
     Running,
-    /// It was stopped by SIGSTOP.
+    /// The process was stopped by SIGSTOP.
     Paused,
-    /// There is no such process any more.
+    /// The process has exited.
     Gone,
 }
 
 impl Process {
-    /// This process.
+    /// Returns the current process.
     pub(crate) fn own() -> Option<Self> {
         Self::of(std::process::id())
     }
 
-    /// The process that currently has this pid.
+    /// Returns the process that currently has this PID.
     pub(crate) fn of(pid: u32) -> Option<Self> {
         let ProcStat { started_at, .. } = read_stat(pid)?;
         Some(Self { pid, started_at })
     }
 
-    /// Reads what `Display` writes.
+    /// Parses the format produced by `Display`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (pid, started_at) = text.split_once(':')?;
         Some(Self { pid: pid.parse().ok()?, started_at: started_at.parse().ok()? })
     }
 
-    /// Its children, their children and so on, except those in `skipped` and theirs. Parents come first.
+    /// Returns all descendants of this process, parents first. Excludes the processes in `skipped`
+    /// and their descendants.
     pub(crate) fn descendants(self, skipped: &[Self]) -> Vec<Self> {
         let mut children: BTreeMap<u32, Vec<Self>> = BTreeMap::new();
         for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -68,7 +70,8 @@ impl Process {
         self.pid
     }
 
-    /// A zombie counts as gone once its other threads have exited. Until then it may still hold files and ports.
+    /// Returns the process state. A zombie only counts as gone once all its threads have exited,
+    /// because it may hold files and ports until then.
     pub(crate) fn condition(self) -> Condition {
         match read_stat(self.pid) {
             Some(seen) if seen.started_at != self.started_at => Condition::Gone,
@@ -85,7 +88,7 @@ impl Process {
         self.condition() != Condition::Gone
     }
 
-    /// Sends a signal. Returns false if the process is gone.
+    /// Sends a signal. Returns false if the process has exited.
     pub(crate) fn signal(self, signal: Signal) -> bool {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         self.alive() && pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
@@ -121,7 +124,8 @@ struct ProcStat {
 fn read_stat(pid: u32) -> Option<ProcStat> {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
     let stat = String::from_utf8_lossy(&stat);
-    // The name, field 2, may hold anything: fields are counted from where it ends.
+    // The process name in field 2 can contain any character, so count fields from its closing
+    // parenthesis.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_ascii_whitespace();
     let state = fields.next()?.chars().next()?;
@@ -146,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_identifiers_are_refused() {
+    fn malformed_identifiers_are_rejected() {
         for text in ["", "1", "1:", ":1", "x:1", "-1:2"] {
             assert_eq!(Process::parse(text), None, "{text:?}");
         }

@@ -5,7 +5,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Receives termination signals, which then no longer end the process.
+/// A listener for termination signals. Once it exists, those signals no longer terminate the
+/// process.
 #[derive(Debug)]
 pub(crate) struct Stop {
     signals: Vec<Listener>,
@@ -18,12 +19,13 @@ struct Listener {
 }
 
 impl Stop {
-    /// Listens to SIGTERM and SIGINT.
+    /// Listens for SIGTERM and SIGINT.
     pub(crate) fn listen() -> Result<Self, Failure> {
         Self::listen_to([])
     }
 
-    /// Also listens to SIGHUP and SIGQUIT, unless they are ignored, as under `nohup`.
+    /// Also listens for SIGHUP and SIGQUIT, unless they are being ignored, as they are under
+    /// `nohup`.
     pub(crate) fn listen_with_terminal() -> Result<Self, Failure> {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -48,7 +50,7 @@ impl Stop {
         self.next().await;
     }
 
-    /// Waits for the next signal, and returns which it is.
+    /// Waits for the next signal and returns its kind.
     pub(crate) async fn next(&mut self) -> SignalKind {
         poll_fn(|context| {
             for Listener { kind, signal } in &mut self.signals {

@@ -1,4 +1,4 @@
-//! Formats the report of `doctor`.
+//! Formats the `doctor` report.
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
@@ -11,7 +11,7 @@ const TITLES: [&str; 5] = ["Severity", "Check", "Problem", "Impact", "Remedy"];
 const LISTENER_TITLES: [&str; 7] =
     ["Listener", "TLS", "Read", "Write", "Administer", "Node", "Address"];
 
-/// Two lines for each finding, the listeners, then a summary line.
+/// Formats the report: two lines per finding, followed by the listeners and a summary line.
 pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     let row = |(check, finding): &(&str, Finding)| {
         let Finding { severity, problem, impact, remedy } = finding.clone();
@@ -51,7 +51,7 @@ fn listener_row(listener: &ExposedListener) -> [String; 7] {
     ]
 }
 
-/// Listeners that differ only in their member and address share a row.
+/// Formats the listener table. Listeners that differ only in their member and address share a row.
 fn exposure(format: Format, exposure: &ClusterExposure) -> String {
     const ALIKE: usize = 5;
     let mut merged: Vec<[String; 7]> = Vec::new();
@@ -68,24 +68,21 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
     }
     let mut out = exposure.summary().join("\n");
     if out.is_empty() {
-        out.push_str("it is unknown whether the cluster is open or closed");
+        out.push_str("cannot determine whether the cluster is open or closed");
     }
     out.push('\n');
     if !merged.is_empty() {
-        out.push_str("what a caller without credentials can do:\n");
+        out.push_str("access without credentials:\n");
         out.push_str(&String::from_utf8_lossy(&Table::new(LISTENER_TITLES, merged).print(format)));
     }
     if !exposure.unlisted.is_empty() {
         let names = exposure.unlisted.join(", ");
-        let _ = writeln!(
-            out,
-            "the listeners of {names} are unknown, because they have not reported them"
-        );
+        let _ = writeln!(out, "no listener information was reported by {names}");
     }
     out + "\n"
 }
 
-/// What unauthenticated clients can do in each API, for scripts.
+/// Returns the unauthenticated access level for each API, as JSON.
 pub(super) fn apis(exposure: &ClusterExposure) -> Json {
     let mut object = Object::default();
     for (api, access) in exposure.apis() {
@@ -94,7 +91,8 @@ pub(super) fn apis(exposure: &ClusterExposure) -> Json {
     Json::Object(object)
 }
 
-/// Empty lists are included, so that scripts need not test for them.
+/// Formats the report as JSON. Empty lists are included, so that scripts do not have to check for
+/// missing fields.
 fn json(report: &DoctorReport, findings: &Table) -> Object {
     let object = Object::default()
         .with("checks", report.checks)
@@ -127,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_shows_its_problem_impact_and_remedy() {
+    fn a_finding_shows_its_problem_impact_and_hint() {
         assert_eq!(output(Lines::Simple, Vec::new()), "9 checks, no problems found\n");
         let expected = "\
 critical n3 is silent: it \"hurts\"

@@ -5,7 +5,7 @@ use super::object::Object;
 use super::table::Table;
 use std::fmt::Write;
 
-/// An event that a member has recorded.
+/// An event recorded by a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberEvent {
     pub(crate) at_ms: u64,
@@ -52,7 +52,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// The time of day in UTC. Events are recent, so the date is omitted.
+/// Formats a timestamp as the time of day in UTC. The date is omitted because events are recent.
 fn time(at_ms: u64) -> String {
     let seconds = at_ms / 1000 % 86_400;
     let ms = at_ms % 1000;

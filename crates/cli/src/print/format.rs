@@ -10,22 +10,23 @@ use crate::failure::Failure;
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// A format that prints each response by itself.
+    /// A format that prints each response independently.
     Lines(Lines),
-    /// A table, which only tabular responses support.
+    /// A table. Only supported for tabular responses.
     Table,
 }
 
-/// The formats other than the table.
+/// The non-table output formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lines {
-    /// Keys and values, a line each.
+    /// Keys and values, each on its own line.
     Simple,
     /// One line of JSON per response.
     Json,
-    /// Every field, a line each.
+    /// Every field on its own line.
     Fields,
-    /// The message of etcd's API. [`Format::check`] refuses it for commands that print none.
+    /// The etcd API's protobuf message. [`Format::check`] rejects this format for commands that
+    /// have no such message.
     Protobuf,
 }
 
@@ -35,12 +36,12 @@ const ALL: [Format; 5] =
     [Format::Lines(Lines::Simple), Format::Lines(Lines::Json), FIELDS, PROTOBUF, Format::Table];
 
 impl Format {
-    /// `None` is the default.
+    /// Parses a format name. `None` selects the default format.
     pub(crate) fn parse(name: Option<&str>) -> Result<Self, Failure> {
         let name = name.unwrap_or("simple");
         ALL.into_iter().find(|format| format.name() == name).ok_or_else(|| {
             Failure::feature(format!(
-                "{name:?} is not an output format; expected simple, table, json, fields or protobuf"
+                "unknown output format {name:?}; expected simple, table, json, fields or protobuf"
             ))
         })
     }
@@ -55,7 +56,8 @@ impl Format {
         }
     }
 
-    /// Refuses a format that the command lacks, as etcdctl does, but before the command changes anything.
+    /// Rejects a format that the command does not support. etcdctl does the same, but this check
+    /// runs before the command makes any changes.
     pub(crate) fn check(self, command: &RootCommand) -> Result<(), Failure> {
         if unsupported_by(command).contains(&self) { Err(self.unsupported()) } else { Ok(()) }
     }
@@ -64,7 +66,7 @@ impl Format {
         Failure::feature(format!("{} not supported as output format", self.name()))
     }
 
-    /// Refuses `table`.
+    /// Returns the non-table format, or fails for `table`.
     pub(crate) fn lines(self) -> Result<Lines, Failure> {
         match self {
             Self::Lines(lines) => Ok(lines),
@@ -102,7 +104,7 @@ fn unsupported_by(command: &RootCommand) -> &'static [Format] {
             Ctl::Endpoint(_)
             | Ctl::Snapshot(CtlSnapshotCommand::File(BackupFileCommand::Status(_))),
         ) => &[PROTOBUF],
-        // These have all formats, or print the same in each.
+        // These commands either support every format or print the same output in all of them.
         Root::Member(MemberCommand::List)
         | Root::Auth(_)
         | Root::Snapshot(SnapshotCommand::Save(_))
@@ -112,7 +114,7 @@ fn unsupported_by(command: &RootCommand) -> &'static [Format] {
     }
 }
 
-/// Formats the responses that are not tabular.
+/// Formats non-tabular responses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Printer {
     pub(crate) format: Lines,

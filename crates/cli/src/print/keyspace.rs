@@ -37,7 +37,7 @@ const BUSIEST_TITLES: [&str; 8] =
     ["Keyspace", "Shard", "Leader", "Reads/s", "Writes/s", "Written/s", "Keys", "Size"];
 const DELETION_TITLES: [&str; 3] = ["Shard", "Deleted", "Error"];
 
-/// One line for each keyspace.
+/// Formats a table with one row per keyspace.
 pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
     let row = |keyspace: &Keyspace| {
         let replicas = keyspace.shards.iter().map(|shard| shard.nodes.len()).min();
@@ -57,7 +57,7 @@ pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u
     Table::new(KEYSPACE_TITLES, cluster_status.keyspaces.iter().map(row)).print(format)
 }
 
-/// One line for each shard.
+/// Formats a table with one row per shard.
 pub(crate) fn shards(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
     let row = |keyspace: &Keyspace, number: usize, shard: &Shard| {
         let held = cluster_status.of(shard.group).cloned().unwrap_or_default();
@@ -81,7 +81,7 @@ pub(crate) fn shards(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> 
     Table::new(SHARD_TITLES, all).print(format)
 }
 
-/// One line for each of the `count` shards with the most requests.
+/// Formats a table of the `count` shards with the most requests.
 pub(crate) fn busiest(
     format: Format,
     cluster_status: &ClusterStatus,
@@ -112,7 +112,7 @@ pub(crate) fn busiest(
     Table::new(BUSIEST_TITLES, all.into_iter().take(count).map(row)).print(format)
 }
 
-/// One line for each shard of a deletion.
+/// Formats the per-shard results of a deletion.
 pub(crate) fn deletions(format: Format, done: &ShardDeletions) -> Vec<u8> {
     let rows = done.shards.iter().enumerate().map(|(number, result)| {
         let (deleted, error) = match result {
@@ -125,7 +125,7 @@ pub(crate) fn deletions(format: Format, done: &ShardDeletions) -> Vec<u8> {
     Table::new(DELETION_TITLES, rows).print(format)
 }
 
-/// One line for each shard, with its newest surviving replica, if any.
+/// Formats a table of shards and their most recent surviving replicas.
 pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
     let row = |it: &Chosen| {
         let keyspace = it.keyspace.clone();
@@ -155,7 +155,7 @@ pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
     Table::new(SURVIVOR_TITLES, chosen.iter().map(row)).print(format)
 }
 
-/// The part of a key that is hashed, such as `whole key` or `up to /`.
+/// Describes which part of a key is hashed, such as `whole key` or `up to /`.
 pub(crate) fn partition(partition: Option<&Partition>) -> String {
     let Some(Partition { delimiter, depth: depth @ 1.., skips_leading_delimiter }) = partition
     else {

@@ -1,4 +1,5 @@
-//! Formats responses and reports in the five output formats. Does no I/O. Uses `args` and `failure`.
+//! Formats responses and reports in the five output formats. Performs no I/O. Uses `args` and
+//! `failure`.
 
 mod doctor;
 pub(crate) mod etcdctl;
@@ -39,7 +40,7 @@ impl Printer {
         }
     }
 
-    /// The simple format leaves `served` out: see [`served::note`].
+    /// Formats a range response. The simple format omits `served`; see [`served::note`].
     pub(crate) fn range(
         self,
         response: &RangeResponse,
@@ -77,7 +78,7 @@ impl Printer {
             Lines::Simple => simple::watch(response, self.hex),
             Lines::Json => json::watch(response).line(),
             Lines::Fields => fields::watch(response, self.hex),
-            // The id belongs to the stream, which the output does not show.
+            // Clear the watch ID, which is only meaningful within the stream.
             Lines::Protobuf => WatchResponse { watch_id: 0, ..response.clone() }.encode_to_vec(),
         }
     }

@@ -1,11 +1,12 @@
-//! Builds JSON as Go does: fields keep their order, bytes are in base64, and `omitempty` fields are left out.
+//! Builds JSON the way Go does: fields keep their order, bytes are base64-encoded, and empty
+//! `omitempty` fields are omitted.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// A JSON value whose objects keep their order, which those of `serde_json` do not.
+/// A JSON value that, unlike `serde_json::Value`, preserves the order of object fields.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum Json {
@@ -14,7 +15,7 @@ pub(super) enum Json {
     Object(Object),
 }
 
-/// The fields of a JSON object.
+/// A JSON object with ordered fields.
 #[derive(Default)]
 pub(super) struct Object(Vec<(String, Json)>);
 
@@ -50,7 +51,8 @@ impl Json {
         Self::List(values.into_iter().map(Into::into).collect())
     }
 
-    /// One line of output. Like Go, it escapes the characters that are special in HTML and JavaScript.
+    /// Serializes the value as a single line. Like Go, escapes characters that are special in HTML
+    /// and JavaScript.
     pub(super) fn line(&self) -> Vec<u8> {
         let mut text = serde_json::to_string(self).expect("all keys are strings");
         for special in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
@@ -94,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_object_is_encoded_as_by_go() {
+    fn json_object_encoding_matches_go() {
         let object = Object::default()
             .with("z", "a\"b\\\n<\u{1}ü")
             .omit_empty("zero", 0)

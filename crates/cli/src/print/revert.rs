@@ -1,4 +1,4 @@
-//! Formats the output of `recover keys`, line by line, because there may be millions of keys.
+//! Formats the output of `recover keys` one line at a time, because there may be millions of keys.
 
 use super::etcdctl::fields::quoted;
 use super::etcdctl::simple;
@@ -9,7 +9,7 @@ use client::wire::PutRequest;
 use client_core::KeyOutcome;
 use diagnosis::size::counted;
 
-/// What one revision did to a range.
+/// A summary of the changes that one revision made to a range.
 #[derive(Default)]
 pub(crate) struct RevisionSummary {
     pub(crate) revision: i64,
@@ -19,7 +19,7 @@ pub(crate) struct RevisionSummary {
     pub(crate) first_key: Bytes,
 }
 
-/// The keys that a revert has reported.
+/// The number of keys processed by a revert, by outcome.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RevertCounts {
     pub(crate) reverted: u64,
@@ -41,13 +41,14 @@ impl RevertCounts {
         }
     }
 
-    /// The keys that do not become as they were.
+    /// Returns the number of keys that were skipped.
     pub(crate) const fn left(self) -> u64 {
         self.changed_later + self.leased + self.other
     }
 }
 
-/// The column has room for a revision that was raised to the clock.
+/// Returns the width of the undo column, which fits the large revisions produced by a clock-based
+/// revision bump.
 const fn undo_width(has_shards: bool) -> usize {
     if has_shards { 41 } else { 29 }
 }

@@ -1,22 +1,22 @@
-//! Adds to the output of a read which consistency level it got, and how old its data may be.
+//! Annotates the output of a read with its consistency level and maximum staleness.
 
 use super::etcdctl::fields::field;
 use super::object::Object;
 use client::Served;
 
-/// The line for stderr in the simple format.
+/// Formats the note that is printed to stderr in the simple format.
 pub(crate) fn note(served: &Served) -> String {
     let age = age_ms(served).map_or("of unknown age".into(), |ms| format!("at most {ms} ms old"));
     format!("served as {} by {}, {age}", served.level, served.endpoint)
 }
 
-/// An unknown age is `null`.
+/// Adds the level and age to a JSON object. An unknown age is `null`.
 pub(super) fn json(object: Object, served: Option<&Served>) -> Object {
     let Some(served) = served else { return object };
     object.with("consistency", served.level.to_string()).with("age_ms", age_ms(served))
 }
 
-/// An unknown age is left out.
+/// Appends the level and age in the fields format. An unknown age is omitted.
 pub(super) fn fields(mut out: Vec<u8>, served: Option<&Served>) -> Vec<u8> {
     let mut more = String::new();
     if let Some(served) = served {

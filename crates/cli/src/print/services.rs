@@ -6,13 +6,13 @@ use super::table::Table;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From the best to the worst.
+/// Health check statuses, from best to worst.
 const STATUSES: [&str; 3] = ["passing", "warning", "critical"];
 
-/// The part of a check's output that a row has room for.
+/// Maximum number of characters of check output to show in a table row.
 const OUTPUT_CHARS_MAX: usize = 80;
 
-/// An element of the response of Consul's `health/service`.
+/// An entry in a response from Consul's `health/service` endpoint.
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Instance {
@@ -49,7 +49,7 @@ struct Check {
 }
 
 impl Instance {
-    /// Its worst check, unless all pass.
+    /// Returns the instance's worst failing check, or `None` if all checks pass.
     fn problem(&self) -> Option<&Check> {
         let with = |status: &str| self.checks.iter().find(|it| it.status == status);
         with("critical").or_else(|| with("warning"))
@@ -101,7 +101,7 @@ impl Instance {
     }
 }
 
-/// `service list`.
+/// Formats the output of `service list`.
 pub(crate) fn summary(format: Format, services: &BTreeMap<String, Vec<Instance>>) -> Vec<u8> {
     let summaries = services.iter().map(|(name, instances)| {
         let count = |status| instances.iter().filter(|it| it.status() == status).count();
@@ -124,7 +124,7 @@ pub(crate) fn summary(format: Format, services: &BTreeMap<String, Vec<Instance>>
     Table::new(["Service", "Passing", "Warning", "Critical", "Tags"], rows).print(format)
 }
 
-/// `service show`.
+/// Formats the output of `service show`.
 pub(crate) fn instances(format: Format, instances: &[Instance]) -> Vec<u8> {
     if format == Format::Lines(Lines::Json) {
         return Json::list(instances.iter().map(Instance::json)).line();
@@ -136,7 +136,7 @@ pub(crate) fn instances(format: Format, instances: &[Instance]) -> Vec<u8> {
     .print(format)
 }
 
-/// `service register` and `deregister`.
+/// Formats the output of `service register` and `service deregister`.
 pub(crate) fn changed(format: Lines, verb: &str, id: &str) -> Vec<u8> {
     match format {
         Lines::Simple => format!("{verb} {id}\n").into_bytes(),
@@ -145,7 +145,8 @@ pub(crate) fn changed(format: Lines, verb: &str, id: &str) -> Vec<u8> {
     }
 }
 
-/// Other hosts choose these texts, and must not control the terminal.
+/// Replaces control characters. The text comes from other hosts, which must not be able to send
+/// escape sequences to the terminal.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }

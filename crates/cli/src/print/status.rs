@@ -22,7 +22,7 @@ const ENCRYPTION_TITLES: [&str; 5] = ["Member", "State", "Master key", "Data key
 const KEYSPACE_TITLES: [&str; 7] =
     ["Keyspace", "Protocol", "Shards", "Led", "Moving", "Spare", "Data"];
 
-/// A one-line summary, then one line per problem.
+/// Formats a one-line summary, followed by one line per problem.
 pub(crate) fn headline(health: &ClusterHealth) -> String {
     let mut out = format!("{}\n", health.sentence());
     for problem in &health.problems {
@@ -44,8 +44,8 @@ pub(crate) fn headline(health: &ClusterHealth) -> String {
     out
 }
 
-/// The cluster version and what holds it back, then a line for each member. Those that were not `reached` show what
-/// they last reported.
+/// Formats the cluster version and anything blocking an upgrade, followed by one row per member.
+/// Members that are not in `reached` show the versions that they last reported.
 pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse, reached: &[u64]) -> Vec<u8> {
     let cell = |version: u32| if version == 0 { "-".to_owned() } else { version.to_string() };
     let responds = |id| if reached.contains(&id) { "yes" } else { "no" }.to_owned();
@@ -74,7 +74,8 @@ pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse, reached: &
     out
 }
 
-/// The state of the cluster, then a line for each member, by name. One that has not answered has no state.
+/// Formats the cluster's encryption state, followed by one row per member. The state is `None` for
+/// members that did not respond.
 pub(crate) fn encryption(format: Format, members: &[(String, Option<EncryptionState>)]) -> Vec<u8> {
     let key = |id: u64| if id == 0 { "-".to_owned() } else { format!("{id:016x}") };
     let row = |(name, state): &(String, Option<EncryptionState>)| {
@@ -114,7 +115,7 @@ fn upgrade_headline(upgrade: &Upgrade) -> String {
     }
 }
 
-/// The headline, then a line for each member and keyspace.
+/// Formats the headline, followed by the member and keyspace tables.
 pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> {
     let nodes = Table::new(STATUS_TITLES, health.nodes.iter().map(|node| node_row(node, health)));
     let keyspaces = Table::new(KEYSPACE_TITLES, health.keyspaces.iter().map(keyspace_row));
@@ -150,7 +151,8 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
     out
 }
 
-/// One line for each member. JSON has etcd's fields as well, which scripts for `etcdctl member list` read.
+/// Formats one row per member. JSON output also includes etcd's fields, for scripts written for
+/// `etcdctl member list`.
 pub(crate) fn member_list(
     format: Format,
     hex: bool,
@@ -195,7 +197,7 @@ pub(crate) fn member_list(
     }
 }
 
-/// What is not known is `-`.
+/// Formats an optional value, using `-` if it is unknown.
 fn cell(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -265,7 +267,7 @@ mod tests {
         assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{status}");
     }
 
-    /// It was called drained from the first moment on.
+    /// Regression test: a member used to be shown as drained as soon as draining began.
     #[test]
     fn a_member_is_drained_when_it_holds_no_shards() {
         for (nodes, state) in [(vec![2, 3], "draining"), (vec![1, 3], "drained")] {

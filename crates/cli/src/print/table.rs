@@ -1,10 +1,10 @@
-//! Formats rows with column titles in any output format.
+//! Formats tabular data in any output format.
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use std::fmt::Write;
 
-/// Rows that have as many cells as there are titles.
+/// A table in which every row has one cell per column title.
 pub(super) struct Table {
     titles: Vec<&'static str>,
     rows: Vec<Vec<String>>,
@@ -29,7 +29,7 @@ impl Table {
         }
     }
 
-    /// The output of Trimaran's own commands.
+    /// Formats the table for Trimaran's own commands.
     pub(super) fn print(&self, format: Format) -> Vec<u8> {
         match format {
             Format::Table => self.boxed().into_bytes(),
@@ -48,7 +48,8 @@ impl Table {
         }
     }
 
-    /// etcdctl's format `table`, or else its `simple`.
+    /// Formats the table like etcdctl, using its `table` format if requested and `simple`
+    /// otherwise.
     pub(super) fn print_as_etcdctl(&self, format: Format) -> Vec<u8> {
         if format == Format::Table {
             return self.print(format);
@@ -56,7 +57,7 @@ impl Table {
         self.rows.iter().map(|row| row.join(", ") + "\n").collect::<String>().into_bytes()
     }
 
-    /// A list with one object per row. Empty cells are omitted.
+    /// Converts the table to a JSON array with one object per row. Empty cells are omitted.
     pub(super) fn json(&self) -> Json {
         Json::list(self.rows.iter().map(|row| {
             let cells = self.titles.iter().map(|title| title.to_lowercase()).zip(row);
@@ -89,7 +90,8 @@ impl Table {
         out
     }
 
-    /// Draws it as etcdctl does: box-drawing characters, centred titles, right-aligned cells.
+    /// Draws the table like etcdctl, with box-drawing characters, centered titles and right-aligned
+    /// cells.
     fn boxed(&self) -> String {
         let widths = self.widths();
         let mut out = rule(&widths, ["┌", "┬", "┐"]);
@@ -104,7 +106,7 @@ impl Table {
     }
 }
 
-/// Aligns rows as Consul's commands do, whose titles keep their case.
+/// Aligns rows like the Consul CLI, which does not uppercase its titles.
 pub(crate) fn as_consul(titles: Vec<&'static str>, rows: Vec<Vec<String>>) -> String {
     let head = Vec::from_iter(titles.iter().map(ToString::to_string));
     Table { titles, rows }.columns(&head)
@@ -120,7 +122,7 @@ fn rule(widths: &[usize], joints: [&str; 3]) -> String {
     format!("{left}{}{right}\n", dashes.join(inner))
 }
 
-/// `left` returns the part of the padding that precedes the text.
+/// Formats one row. `left` returns how much of a cell's padding goes before the text.
 fn line(cells: &[String], widths: &[usize], left: fn(usize) -> usize) -> String {
     let padded = cells.iter().zip(widths).map(|(cell, widest)| {
         let padding = widest.saturating_sub(width(cell));

@@ -1,4 +1,5 @@
-//! Opens the files and the listeners of an agent, and runs it until a signal or a request ends it.
+//! Opens an agent's files and listeners, and runs it until it is stopped by a signal or an API
+//! request.
 
 use crate::failure::Failure;
 use crate::server::log;
@@ -28,43 +29,43 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
-/// For how long an answer of a server serves further DNS queries for the same name.
+/// How long a server's response is reused for DNS queries for the same name.
 const DNS_REUSE: Duration = Duration::from_millis(100);
 
-/// An agent whose start has had no effect yet.
+/// An agent that has passed its startup checks but has not yet made any changes.
 pub(super) struct PreparedAgent {
     pub(super) options: Options,
-    /// Its addresses on which another process listens now.
+    /// The agent's listen addresses that are currently in use by another process.
     pub(super) occupied: Vec<Address>,
     keys: Option<MasterKeys>,
     store: Store,
     tokens: Tokens,
 }
 
-/// An agent that has opened its directory.
+/// A running agent with an open data directory.
 struct Process {
     options: Options,
     runtime: Arc<Runtime>,
     agent: Arc<HostAgent>,
     orders: mpsc::Receiver<Order>,
     metrics: Metrics,
-    /// Those of the flags and the files.
+    /// The tokens set by flags and configuration files.
     tokens: Tokens,
     _identity: Identity,
 }
 
-/// The signals that an agent acts on.
+/// The signals that an agent handles.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
 }
 
-/// The file of `pid_file`. It is removed on drop.
+/// The file configured by `pid_file`. It is deleted on drop.
 pub(super) struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Fails as [`Self::write`] would.
+    /// Checks that [`Self::write`] would succeed, without writing anything.
     pub(super) fn check(config: &Config) -> Result<(), Failure> {
         let Some(path) = &config.pid_file else { return Ok(()) };
         let checked = match missing_folder(path) {
@@ -74,7 +75,8 @@ impl PidFile {
         checked.map_err(|why| Failure::io(&format!("write {}", path.display()), &why))
     }
 
-    /// Creates the file's folder too, which often is the data directory.
+    /// Writes the PID file. Also creates its parent directory, which is often the data directory
+    /// and may not exist yet.
     pub(super) fn write(config: &Config) -> Result<Option<Self>, Failure> {
         let Some(path) = &config.pid_file else { return Ok(None) };
         let created = missing_folder(path).map_or(Ok(()), std::fs::create_dir_all);
@@ -100,7 +102,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     prepare(args).and_then(serve).inspect_err(|why| log::report_failure(&sources, why))
 }
 
-/// Does all of the start of `trimaran agent` that has no effect.
+/// Runs the side-effect-free part of `trimaran agent` startup.
 pub(super) fn prepare(args: AgentArgs) -> Result<PreparedAgent, Failure> {
     let sources = Sources::from_paths(&args.config_dir);
     PreparedAgent::new(Options::resolve(args, sources).map_err(Failure::arguments)?)
@@ -111,7 +113,8 @@ fn cannot_start(why: impl std::fmt::Display) -> Failure {
 }
 
 impl PreparedAgent {
-    /// A port or a directory that is in use is no error, because a dry run is made beside the running agent.
+    /// Validates the options. A port or directory that is already in use is not an error, because a
+    /// dry run may happen while the agent is running.
     pub(super) fn new(options: Options) -> Result<Self, Failure> {
         let Options { config, data_dir, upstream, .. } = &options;
         let format = log_format(config, options.args.is_consul);
@@ -126,7 +129,7 @@ impl PreparedAgent {
         let tokens = options.tokens(config).map_err(cannot_start)?;
 
         let http = options.http.iter().map(|it| it.address);
-        // The addresses of the servers must be valid also if there is no listener.
+        // Validate the server addresses even if there are no HTTP listeners.
         for address in http.clone().chain([(Ipv4Addr::LOCALHOST, 0).into()]) {
             Proxy::check(upstream, address).map_err(cannot_start)?;
         }
@@ -143,7 +146,7 @@ pub(super) fn serve(prepared: PreparedAgent) -> Result<(), Failure> {
     let _log = log::start(options.log_level(), &log_outputs(&options.config), format)?;
     options.config.notices.log();
     for address in options.open_listeners() {
-        warn!(%address, "other machines can reach this listener; only ACLs limit what they may do");
+        warn!(%address, "this listener is reachable from other machines and is protected only by ACLs");
     }
     os::block_on(async {
         let signals =
@@ -194,7 +197,7 @@ impl Process {
         if options.upstream.endpoints.is_empty() {
             let joined = runtime.learned(|it| it.join.clone());
             if joined.is_empty() {
-                warn!("the agent knows no server; set retry_join, or run `consul join SERVER`");
+                warn!("no servers are configured; set retry_join, or run `consul join SERVER`");
             }
             options.upstream.endpoints = joined.iter().map(|it| options.server_url(it)).collect();
         }
@@ -210,7 +213,8 @@ impl Process {
         Ok(Self { options, runtime, agent, orders, metrics, tokens, _identity: identity })
     }
 
-    /// Returns the tasks of the HTTP listeners, which end after `closing`.
+    /// Starts the HTTP and DNS listeners. Returns the HTTP listener tasks, which finish once
+    /// `closing` is set.
     async fn listen(
         &self,
         closing: &watch::Sender<bool>,
@@ -256,11 +260,16 @@ impl Process {
             task::spawn(dns::tcp::accept(tcp, Arc::clone(&resolver)));
         }
         // A closed stdout must not stop the agent.
-        _ = writeln!(std::io::stdout(), "agent {name} at {address} listens on {}", urls.join(" "));
+        _ = writeln!(
+            std::io::stdout(),
+            "agent {name} at {address} is listening on {}",
+            urls.join(" ")
+        );
         Ok(listeners)
     }
 
-    /// A stop without a leave keeps the host's sessions, if the agent is back in time.
+    /// Handles signals and API requests until the agent is told to stop. If it stops without
+    /// leaving the cluster, the host's sessions survive as long as it restarts in time.
     async fn supervise(&mut self, mut signals: Signals) -> Result<(), Failure> {
         let on_terminate = self.options.leaves_on_terminate();
         let on_interrupt = self.options.leaves_on_interrupt();
@@ -280,14 +289,16 @@ impl Process {
         let outcome = if leaves { self.agent.leave().await } else { Ok(()) };
         let outcome = outcome.map_err(|why| {
             format!(
-                "the servers have not confirmed the leave, and will find the agent failed: {why}"
+                "the servers did not acknowledge the leave request, and will mark this agent as \
+                 failed: {why}"
             )
         });
         if let Some(done) = asker {
             _ = done.send(outcome.clone().err());
             return outcome.map_err(Failure::connection);
         }
-        // A service manager would take another exit code for a failed stop.
+        // Exit successfully anyway, because a service manager would treat any other exit code as a
+        // failed stop.
         if let Err(why) = outcome {
             warn!("{why}");
         }
@@ -296,14 +307,19 @@ impl Process {
 
     async fn join(&self, address: &str) -> Result<(), String> {
         let joined = self.agent.join(self.options.server_url(address)).await;
-        joined.map_err(|why| format!("{why}. Name a server: clients cannot be joined"))
+        joined.map_err(|why| {
+            format!("{why}. The address must belong to a server, not a client agent")
+        })
     }
 
-    /// A token that was set through the API stays until the files change theirs.
+    /// Reloads the configuration files. A token that was set through the API is kept unless its
+    /// value in the files has changed.
     async fn reload(&mut self) -> Result<(), String> {
         let config = self.runtime.reload().await?;
-        let new =
-            self.options.tokens(&config).inspect_err(|why| warn!(why, "keeping the old tokens"))?;
+        let new = self
+            .options
+            .tokens(&config)
+            .inspect_err(|why| warn!(why, "failed to reload tokens; keeping the previous ones"))?;
         let old = std::mem::replace(&mut self.tokens, new.clone());
         self.agent.set_tokens(|tokens| {
             for (own, old, new) in [

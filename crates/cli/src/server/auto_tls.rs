@@ -1,4 +1,5 @@
-//! `--auto-tls` and `--peer-auto-tls`: creates certificates at startup, or renews those that expire soon.
+//! Implements `--auto-tls` and `--peer-auto-tls`, which create certificates at startup and renew
+//! those that are about to expire.
 
 use crate::failure::Failure;
 use crate::os::key_file;
@@ -10,10 +11,10 @@ use std::path::{Path, absolute};
 use tls::issue::{self, Days};
 use tls::{Certificate, KeyPair, Options, Role, Security, Target};
 
-/// A certificate that expires sooner is replaced.
+/// Certificates that expire within this many days are renewed.
 const DAYS_LEFT_MIN: i64 = 30;
 
-/// Creates the certificates that the configuration expects in the data directory.
+/// Creates any missing or expiring certificates in the data directory.
 pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> {
     for (tls, hosts) in [&config.client_tls, &config.peer_tls].into_iter().zip(hosts_of(config)) {
         if let Some(own) = tls.as_ref().and_then(|it| pending(config, it, &hosts)) {
@@ -23,8 +24,10 @@ pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> 
     Ok(())
 }
 
-/// The configuration without the TLS settings whose certificates [`prepare`] would create. Their other files must load.
-/// Unix sockets in the folders that it would create are left out too.
+/// Returns a copy of the configuration that can be validated before [`prepare`] has run.
+///
+/// It omits TLS settings whose certificates do not exist yet, after checking that their other files
+/// can be loaded. It also omits Unix sockets in directories that [`prepare`] would create.
 pub(super) fn without_pending(config: &ServerConfig) -> Result<ServerConfig, Failure> {
     let mut rest = config.clone();
     for (tls, hosts) in [&mut rest.client_tls, &mut rest.peer_tls].into_iter().zip(hosts_of(config))
@@ -50,7 +53,8 @@ pub(super) fn without_pending(config: &ServerConfig) -> Result<ServerConfig, Fai
     Ok(rest)
 }
 
-/// Whether this is a Unix socket whose folder comes with the data directory.
+/// Returns true if `address` is a Unix socket in a directory that will be created along with the
+/// data directory.
 fn awaits_folder(address: &Address, data_dir: &Path) -> bool {
     let Address::Unix(socket) = address else { return false };
     let Ok(socket) = absolute(socket) else { return false };
@@ -58,14 +62,14 @@ fn awaits_folder(address: &Address, data_dir: &Path) -> bool {
     socket.parent().is_some_and(|folder| !folder.exists() && data_dir.starts_with(folder))
 }
 
-/// The files that must be created for these settings.
+/// Returns the certificate and key paths if they need to be created or renewed.
 fn pending<'a>(config: &ServerConfig, tls: &'a Options, hosts: &[String]) -> Option<&'a KeyPair> {
     let own = tls.files.own.as_ref()?;
     (own.certificate.starts_with(config.data_dir.join(AUTO_DIR)) && !lasts(own, hosts))
         .then_some(own)
 }
 
-/// The hosts for the clients' certificate, and those for the peers'.
+/// Returns the hosts for the client-facing certificate and for the peer certificate.
 fn hosts_of(config: &ServerConfig) -> [Vec<String>; 2] {
     let of_keyspaces = config.advertise_keyspace_urls.iter().map(|(_, url)| url);
     [
@@ -92,7 +96,7 @@ fn create(
     key_file::replace(&own.certificate, &issued.certificate)
 }
 
-/// Whether a certificate exists that covers the hosts and does not expire soon.
+/// Returns true if the certificate exists, covers all `hosts`, and is not about to expire.
 fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
     let text = fs::read(&own.certificate).unwrap_or_default();
     let known = Certificate::read_pem(&text).into_iter().next();
@@ -103,7 +107,7 @@ fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
         })
 }
 
-/// The hosts of advertised URLs and of listeners.
+/// Returns the hosts in the advertised URLs and listen addresses.
 fn hosts<'a>(advertised: impl Iterator<Item = &'a String>, listeners: &[Listen]) -> Vec<String> {
     let advertised =
         advertised.map(|url| Target::new(url).host().trim_matches(['[', ']']).to_owned());

@@ -1,14 +1,16 @@
-//! Formats the startup banner of a node.
+//! Formats a node's startup banner.
 
 use config::ServerConfig;
 
-/// The banner, for stdout.
+/// Formats the banner to print on stdout.
 pub(crate) fn of(config: &ServerConfig) -> String {
     let members = match config.initial_cluster.len() {
-        _ if data_dir::has_node(&config.data_dir) => "restarts from its data".to_owned(),
-        0 => "joins or founds a cluster".to_owned(),
-        _ if config.policy.permission != startup::MayFound::Listed => "joins a cluster".to_owned(),
-        1 => "one durable node".to_owned(),
+        _ if data_dir::has_node(&config.data_dir) => "restarting from existing data".to_owned(),
+        0 => "joining or bootstrapping a cluster".to_owned(),
+        _ if config.policy.permission != startup::MayFound::Listed => {
+            "joining a cluster".to_owned()
+        }
+        1 => "single-member cluster".to_owned(),
         several => format!("one of {several} members"),
     };
     let endpoints: Vec<&str> =
@@ -23,15 +25,15 @@ pub(crate) fn of(config: &ServerConfig) -> String {
     let dashboard =
         config.advertise_client_urls.iter().find(|url| is_beside_grpc && url.starts_with("http"));
     let dashboard = dashboard.map_or_else(String::new, |url| format!("Dashboard  {url}/ui\n  "));
-    // Without the flag the protocol comes from the data directory, which is not open yet.
+    // Without the flag, the protocol is read from the data directory, which is not open yet.
     let spoken = config.protocol.map_or_else(String::new, |kind| format!(" · {}", kind.name()));
     format!(
-        "trimaran {}  node {:?}  {members}{spoken}\n  \
+        "trimaran {}  member {:?}  {members}{spoken}\n  \
          Clients    {}\n  \
          {keyspaces}{zookeeper}{consul}Peers      {}\n  \
          {dashboard}Data       {}\n  \
          etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={}\n  \
-         {secured}   Ctrl-C stops\n",
+         {secured}   Ctrl-C to stop\n",
         env!("CARGO_PKG_VERSION"),
         config.name,
         config.advertise_client_urls.join(", "),
@@ -41,7 +43,7 @@ pub(crate) fn of(config: &ServerConfig) -> String {
     )
 }
 
-/// One line for each listener for ZooKeeper's clients.
+/// Formats one line per ZooKeeper listener.
 fn zookeeper(config: &ServerConfig) -> String {
     let local = config.zookeeper.listen.iter().map(|it| (it, ""));
     let linearizable =
@@ -54,7 +56,7 @@ fn zookeeper(config: &ServerConfig) -> String {
     lines
 }
 
-/// One line for each listener for Consul's clients and for DNS.
+/// Formats one line per Consul HTTP or DNS listener.
 fn consul(config: &ServerConfig) -> String {
     let mut lines = String::new();
     for listen in &config.consul.listen {
@@ -71,21 +73,23 @@ fn consul(config: &ServerConfig) -> String {
     lines
 }
 
-/// A summary of the TLS settings.
+/// Summarizes the TLS settings.
 fn secured(config: &ServerConfig) -> &'static str {
     let peers = config.listen_peer.iter().all(|listen| listen.secure);
     let zookeeper = &config.zookeeper;
     let clients = [&config.listen_client, &zookeeper.listen, &zookeeper.listen_linearizable];
-    // Consul's clients on the same host commonly use no TLS.
+    // Ignore local Consul listeners, since clients on the same host commonly connect without TLS.
     let consul = config.consul.listen.iter().filter(|it| !it.address.is_local());
     let clients = clients.into_iter().flatten().chain(consul).all(|it| it.secure);
     let asks = config.verifies_clients() && config.verifies_consul_clients();
     match (clients && peers, asks) {
-        (false, _) if clients => "TLS for clients, none between nodes.",
+        (false, _) if clients => "TLS for clients, but not between members.",
         (true, true) => "TLS with client and peer certificates.",
-        // Whether authentication is enabled is known only after contact with the cluster.
+        // The node cannot tell whether authentication is enabled until it has contacted the
+        // cluster.
         (true, false) => {
-            "TLS without client certificates. `trimaran auth status` shows whether clients must log in."
+            "TLS without client certificates. Run `trimaran auth status` to see if \
+             authentication is enabled."
         }
         (false, _) => "No TLS: use only on a trusted network.",
     }

@@ -1,4 +1,4 @@
-//! `consul agent`: runs the agent of a host, or a server.
+//! Implements `consul agent`, which runs either a client agent or a server.
 
 use super::agent::{self, PidFile, PreparedAgent};
 use super::{banner, log, serve};
@@ -19,10 +19,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::warn;
 use treatment::Objection;
 
-/// A start that has had no effect yet.
+/// An agent or server that has passed its startup checks but has not yet made any changes.
 pub(super) enum PreparedConsul {
     Agent(Box<PreparedAgent>),
-    /// `home` is Consul's `data_dir`, or the temporary one of `-dev`.
+    /// A server. `home` is Consul's `data_dir`, or a temporary directory with `-dev`.
     Server {
         server: Box<ConsulServer>,
         home: PathBuf,
@@ -40,7 +40,7 @@ struct ValidateArgs {
     paths: Vec<OsString>,
 }
 
-/// `words` follow `consul agent`.
+/// Runs `consul agent` with the arguments in `words`.
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     start(words).inspect_err(|why| log::report_failure(&Sources::from_valid_args(words), why))
 }
@@ -52,7 +52,7 @@ fn start(words: &[OsString]) -> Result<(), Failure> {
     }
 }
 
-/// Does all of a start that has no effect. A dry run ends after this.
+/// Runs the side-effect-free part of startup. A dry run stops here.
 pub(super) fn prepare(words: &[OsString]) -> Result<PreparedConsul, Failure> {
     let sources = Sources::from_args(words).map_err(|why| Failure::error(why.to_string()))?;
     let files = sources.load().map_err(|why| Failure::error(why.to_string()))?;
@@ -60,10 +60,12 @@ pub(super) fn prepare(words: &[OsString]) -> Result<PreparedConsul, Failure> {
     let home =
         if is_server && files.is_dev { Some(Temporary::path()) } else { files.data_dir.clone() };
     let Some(home) = home else {
-        // If only a file of services is validated, its own mistakes matter more.
+        // Check the files first. When validating a single service definition, its own errors are
+        // more useful than the missing `data_dir`.
         Files::default().check(&files, flags::raise_file_limit()).map_err(Failure::error)?;
         return Err(Failure::error(
-            "data_dir cannot be empty\n  try: set it in a file, or give `consul agent` -data-dir DIR",
+            "data_dir cannot be empty\n  \
+             try: set it in a configuration file, or pass -data-dir DIR to `consul agent`",
         ));
     };
     if !is_server {
@@ -85,15 +87,17 @@ fn run_server(server: ConsulServer, home: PathBuf) -> Result<(), Failure> {
     let _temporary = files.is_dev.then(|| Temporary::create(home)).transpose()?;
     config.notices.log();
     warn_of_exposure(&config);
-    // From here on SIGHUP does not end the process.
+    // Install a handler now, so that SIGHUP no longer terminates the process.
     _ = os::block_on(async { Ok(signal(SignalKind::hangup()).is_ok()) });
     if config.key_source.is_some()
         && let Some(removed) = &config.removed_dir
         && removed.exists()
     {
-        warn!(directory = %removed.display(), "the data of the removed member is not converted; delete it once this server has joined");
+        warn!(directory = %removed.display(), "the removed member's data is not re-encrypted; delete it once this server has \
+             joined");
     }
-    // A second start will fail, and must leave the file of the first.
+    // If a server is already running, this one will fail to start, and must not touch the running
+    // server's PID file.
     let is_second = data_dir::holder(&config.data_dir).is_some();
     let _pid_file = if is_second { None } else { PidFile::write(files)? };
     let banner = banner::of(&config);
@@ -115,14 +119,14 @@ fn warn_of_exposure(config: &ServerConfig) {
     for address in
         clients.chain(config.consul.listen_dns.iter().copied()).filter(|it| !it.ip().is_loopback())
     {
-        warn!(%address, "other machines can reach this listener; only ACLs limit what they may do");
+        warn!(%address, "this listener is reachable from other machines and is protected only by ACLs");
     }
     for listen in config.listen_peer.iter().filter(|it| !it.secure && !it.address.is_local()) {
-        warn!(address = %listen.address, "anyone who reaches this port can act as a server; only TLS prevents that");
+        warn!(address = %listen.address, "the peer port does not use TLS, so anyone who can reach it can impersonate a server");
     }
 }
 
-/// The data directory of `-dev`. It is removed on drop.
+/// The temporary data directory for `-dev`. It is deleted on drop.
 struct Temporary(PathBuf);
 
 impl Temporary {
@@ -143,7 +147,8 @@ impl Drop for Temporary {
     }
 }
 
-/// `consul validate`: the dry run of `consul agent` with these files and directories. As in Consul, each failure has the code 1.
+/// Implements `consul validate` as a dry run of `consul agent` with the given files and
+/// directories. As in Consul, all failures exit with code 1.
 pub(crate) fn validate(words: &[OsString]) -> Result<(), Failure> {
     let args = ValidateArgs::try_parse_from(flags::with_two_dashes(words))?;
     let mut line = vec![OsString::from("-config-format"), args.config_format.into()];
@@ -163,7 +168,8 @@ pub(crate) fn validate(words: &[OsString]) -> Result<(), Failure> {
     output::write("Configuration is valid!\n")
 }
 
-/// `consul keygen`. Installers call it, although there is no gossip that the key could encrypt.
+/// Implements `consul keygen`. Trimaran has no gossip traffic to encrypt, but installation scripts
+/// call this command.
 pub(crate) fn keygen() -> Result<(), Failure> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|why| Failure::error(why.to_string()))?;

@@ -1,22 +1,24 @@
-//! Stops a node when the foreground process of its dev cluster exits for any reason.
+//! Stops a dev cluster node when the cluster's foreground process exits for any reason.
 
 use crate::failure::Failure;
 use crate::os::process::Process;
 use rustix::process::{Signal, getpid, kill_process};
 use std::time::Duration;
 
-/// The polling interval.
+/// How often to check that the watched process is still alive.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long a node may take to stop cleanly.
+/// How long to wait for the node to shut down gracefully.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Watches a process and stops this one after it.
+/// Watches the process `guardian`, and stops this process when it exits.
 ///
-/// The kernel's parent-death signal does not work here: it follows the spawning thread, and a node that another
-/// terminal has started is not a child of the foreground process.
+/// The kernel's parent-death signal is not suitable, because it tracks the spawning thread, and
+/// because a node started from another terminal is not a child of the foreground process.
 pub(super) fn die_with(guardian: &str) -> Result<(), Failure> {
     let process = Process::parse(guardian).ok_or_else(|| {
-        Failure::arguments("--die-with takes PID:START_TIME; it is for `dev` only")
+        Failure::arguments(
+            "--die-with expects PID:START_TIME, and is only intended for use by `dev`",
+        )
     })?;
     std::thread::Builder::new()
         .name("guard".into())

@@ -1,4 +1,5 @@
-//! Makes the calls with which a node joins a cluster through the client address of a member.
+//! Sends the requests that a node uses to join a cluster through an existing member's client
+//! address.
 
 use crate::args::transport;
 use crate::failure::Failure;
@@ -19,17 +20,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tls::{Files, Options, Role};
 
-/// How long a server may take to show that it runs.
+/// Timeout for checking whether a server is running.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a node that ends tries to remove the member that it has added.
+/// How long an exiting node spends trying to roll back its own member addition.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The client of a node that joins.
+/// The client that a joining node uses to contact the cluster.
 #[derive(Debug)]
 pub(super) struct JoinClient {
     addresses: JoinAddresses,
     config: ServerConfig,
-    /// Where the node has asked to be added, until it runs.
+    /// The endpoint to which the node sent its member add request. Cleared once the node is
+    /// running.
     added_at: Mutex<Option<String>>,
 }
 
@@ -71,7 +73,8 @@ impl JoinClient {
         Self { addresses, config, added_at: Mutex::default() }
     }
 
-    /// The peer URL that a server at this client address has if its settings are like this node's.
+    /// Guesses the peer URL of the server at this client address, assuming that it uses the same
+    /// scheme and peer port as this node.
     fn peer_url_at(&self, endpoint: &str) -> String {
         let own = self.config.initial_advertise_peer_urls.first().map_or("", String::as_str);
         let scheme = own.split("://").next().unwrap_or_default();
@@ -106,7 +109,7 @@ impl JoinClient {
     }
 
     async fn try_list(&self, endpoint: &str) -> Result<ClusterListing, SeedOutcome> {
-        // A login may need a quorum, and this list does not.
+        // First list the members without logging in, because a login may require a quorum.
         let known = match self
             .client(endpoint, false)
             .await?
@@ -122,7 +125,7 @@ impl JoinClient {
         let list = client.send(MemberListRequest { linearizable: true }).await.map_err(failed)?;
         let status = client.send(StatusRequest {}).await.map_err(failed)?;
         let Some(protocol) = status.protocol.as_deref().and_then(ProtocolKind::named) else {
-            return Err(SeedOutcome::Denied("the endpoint is not a trimaran cluster".into()));
+            return Err(SeedOutcome::Denied("the endpoint is not a Trimaran cluster".into()));
         };
         let version = client.send(UpgradeStatusRequest {}).await.map_err(failed)?.cluster_version;
         Ok(ClusterListing {
@@ -155,23 +158,24 @@ impl JoinClient {
         if !why.is_denied() {
             return SeedOutcome::Unavailable { why: why.to_string(), members };
         }
-        // A closed cluster has no users, so no password would help.
+        // A closed cluster has no users, so suggesting a password would not help.
         SeedOutcome::Denied(if self.addresses.own.is_some() || why.has_cause(Cause::Closed) {
             let remedy = startup::admission_remedy(&self.config.initial_advertise_peer_urls);
-            format!("{why}\n  try: {remedy}; then start this node again")
+            format!("{why}\n  try: {remedy}; then restart this server")
         } else {
             format!(
-                "{why}\n  try: --root-password-file, with the current password of the cluster's root user"
+                "{why}\n  try: pass the cluster's current root password with --root-password-file"
             )
         })
     }
 
-    /// Returns the earlier value.
+    /// Sets `added_at` and returns its previous value.
     pub(super) fn set_added_at(&self, endpoint: Option<String>) -> Option<String> {
         std::mem::replace(&mut self.added_at.lock(), endpoint)
     }
 
-    /// Removes the member that this node has added, if it ends without a data directory for it.
+    /// Removes the member that this node added, if the node is exiting before it has initialized
+    /// its data directory.
     pub(super) async fn undo(&self) {
         let endpoint =
             self.set_added_at(None).filter(|_| !data_dir::has_node(&self.config.data_dir));
@@ -187,13 +191,15 @@ impl JoinClient {
         };
         if !matches!(tokio::time::timeout(UNDO_TIMEOUT, remove).await, Ok(Ok(()))) {
             tracing::warn!(
-                "the cluster may still list a member for this node; start it again, or see `trimaran member list`"
+                "failed to remove this server's membership entry; start the server again, or \
+                 check `trimaran member list`"
             );
         }
     }
 }
 
-/// The servers that an address of Consul's stands for. Of a name only the addresses of this server's family count.
+/// Resolves a Consul join address to server addresses. Only uses DNS results in the same address
+/// family as this server.
 fn resolve(address: &str, own: SocketAddr) -> Vec<String> {
     if let Ok(server) = address.parse::<SocketAddr>() {
         return vec![server.to_string()];
@@ -203,7 +209,8 @@ fn resolve(address: &str, own: SocketAddr) -> Vec<String> {
     found.map(|it| as_others_see(it, own).to_string()).collect()
 }
 
-/// Debian gives the name of the host itself a loopback address.
+/// Replaces a loopback address with this server's own address. Debian maps the machine's host name
+/// to a loopback address.
 fn as_others_see(found: SocketAddr, own: SocketAddr) -> SocketAddr {
     match found.ip().is_loopback() && !own.ip().is_loopback() {
         true => SocketAddr::new(own.ip(), found.port()),
@@ -211,8 +218,8 @@ fn as_others_see(found: SocketAddr, own: SocketAddr) -> SocketAddr {
     }
 }
 
-/// The transport to a member, with this node's own certificates. An address without a scheme is taken to be served like
-/// this node's client port.
+/// Builds a transport to a member, using this node's own certificates. An endpoint without a scheme
+/// is assumed to use TLS if this node's client port does.
 fn transport(config: &ServerConfig, endpoint: &str) -> Result<Transport, Failure> {
     let all = [&config.client_tls, &config.peer_tls].into_iter().flatten();
     let rules = all.clone().next().map(|it| it.rules.clone()).unwrap_or_default();
@@ -225,12 +232,13 @@ fn transport(config: &ServerConfig, endpoint: &str) -> Result<Transport, Failure
         chosen.authorities.clone_from(&trusting.authorities);
         chosen.passwords.authorities.clone_from(&trusting.passwords.authorities);
     }
-    // The list for peers comes last, and is the one that names nodes.
+    // Prefer the peer revocation list, which comes last, because it is the one that covers node
+    // certificates.
     chosen.revoked = files.iter().rev().find_map(|files| files.revoked.clone());
     let secure = config.listen_client.iter().any(|listen| listen.secure);
     if rules.requires_alias && endpoint.trim().starts_with("http://") {
         return Err(Failure::error(format!(
-            "verify_server_hostname is on, but {endpoint} has no TLS"
+            "verify_server_hostname is enabled, but {endpoint} does not use TLS"
         )));
     }
     let options = Options { files: chosen, rules, role: Role::Client { verify: true } };
@@ -250,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_a_loopback_address_is_the_server_itself() {
+    fn loopback_address_resolves_to_own_address() {
         let at = |host: u8| SocketAddr::from(([10, 0, 0, host], 8301));
         let local = |host: u8| SocketAddr::from(([127, 0, 1, host], 8301));
         assert_eq!(as_others_see(local(1), at(1)), at(1));

@@ -1,5 +1,6 @@
-//! Runs the processes of `server`, `agent`, `proxy` and `consul agent`: their log, their signals and their banner. The crate
-//! `flags` resolves their settings. Uses `args`, `help` and `os`.
+//! Runs the `server`, `agent`, `proxy` and `consul agent` processes, including their logging,
+//! signal handling and startup banner. Their settings are resolved by the `flags` crate. Uses
+//! `args`, `help` and `os`.
 
 pub(crate) mod agent;
 mod auto_tls;
@@ -23,15 +24,16 @@ use serve::check_node;
 use std::ffi::OsString;
 use std::path::Path;
 
-/// A node whose start has had no effect yet.
+/// A node whose settings have been resolved and checked, but that has not yet made any changes.
 struct PreparedNode {
     resolved: Resolved,
     log: LogSettings,
-    /// Whether its files and addresses can be used. A start reports a failure here only once it has a log.
+    /// The result of checking the node's files and addresses. Errors are deferred until logging has
+    /// started.
     verdict: Result<(), Failure>,
 }
 
-/// Does all of a start that has no effect. A dry run ends after this.
+/// Runs the side-effect-free part of startup. A dry run stops here.
 fn prepare(program: Program, args: &ServerArgs) -> Result<PreparedNode, Failure> {
     let settings = Settings::for_program(program, args, &env::ProcessEnv);
     let mut settings = settings.map_err(Failure::arguments)?;
@@ -52,10 +54,12 @@ fn prepare(program: Program, args: &ServerArgs) -> Result<PreparedNode, Failure>
     Ok(PreparedNode { resolved, log, verdict })
 }
 
-/// The error for a symlink that replaces one of ZooKeeper's start scripts.
+/// Returns the error shown when the binary is invoked through a symlink that replaces a ZooKeeper
+/// start script.
 pub(crate) fn replaced_zookeeper_script() -> Failure {
     Failure::feature(format!(
-        "Trimaran no longer replaces ZooKeeper's start scripts, because only a shell can compute their options\n  \
+        "Trimaran can no longer replace the ZooKeeper start scripts, because their options must \
+         be evaluated by a shell\n  \
          try: if the script is a symlink to Trimaran, restore the original. Then {}",
         flags::USE_JAVA_WRAPPER
     ))
@@ -66,7 +70,8 @@ fn parse(words: &[OsString]) -> Result<ServerArgs, Failure> {
     help::parse(&flags::with_two_dashes(&flags::with_jvm_options(words)))
 }
 
-/// `start_relay` gets the value of `--dev-relay` and the node's name. Its result is dropped when the node has stopped.
+/// Runs a node. `start_relay` is called with the `--dev-relay` directory and the node's name, and
+/// its result is dropped after the node has stopped.
 pub(crate) fn run<R>(
     words: &[OsString],
     start_relay: impl FnOnce(&Path, &str) -> Result<R, Failure>,
@@ -77,14 +82,15 @@ pub(crate) fn run<R>(
         prepare(program, &args).inspect_err(|why| log_refusal(program, &args, why))?;
     let Resolved { config, join, validity } = resolved;
     if args.own_session {
-        // It fails only if the process already leads a session, which is fine.
+        // This only fails if the process is already a session leader, which is fine.
         let _ = rustix::process::setsid();
     }
     if let Some(guardian) = &args.die_with {
         guard::die_with(guardian)?;
     }
     let _relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &config.name)).transpose()?;
-    // Those who run etcd parse every line of its output.
+    // Omit the banner when running as etcd or logging to stdout, because log collectors parse every
+    // line.
     let has_banner = program == Program::Trimaran && !log.outputs.contains(&LogOutput::Stdout);
     let banner = if has_banner { banner::of(&config) } else { String::new() };
     let has_log_file = log.outputs.iter().any(|it| matches!(it, LogOutput::File { .. }));
@@ -99,54 +105,61 @@ pub(crate) fn run<R>(
     start().inspect_err(|failure| log_fatal(failure, has_log_file))
 }
 
-/// Writes to the log files of a node with a `zoo.cfg`, because Debian's init script discards standard error.
+/// Writes a startup error to the log files of a node configured by `zoo.cfg`, because Debian's init
+/// script discards stderr.
 fn log_refusal(program: Program, args: &ServerArgs, failure: &Failure) {
     if let Some(settings) = Settings::for_zookeeper_log(program, args, &env::ProcessEnv)
         && let Ok(mut log) = LogSettings::resolve(&settings, &mut treatment::Notices::default())
     {
         log.outputs.retain(|it| matches!(it, LogOutput::File { .. }));
-        log::write_failure(log.outputs, log.format.as_deref(), failure, "node");
+        log::write_failure(log.outputs, log.format.as_deref(), failure, "server");
     }
 }
 
-/// Start scripts for etcd wait for a fatal line. Some then delete the data directory, so a refused flag and a
-/// directory of another store, which are found before the log starts, get none.
+/// Logs a fatal error, which etcd start scripts wait for.
+///
+/// Some of those scripts respond by deleting the data directory. Errors that are detected before
+/// logging starts, such as an unsupported flag or a directory that belongs to another system,
+/// therefore produce no fatal line.
 fn log_fatal(failure: &Failure, has_log_file: bool) {
-    // Init scripts that name a log file discard standard error.
+    // Init scripts that configure a log file discard stderr.
     if has_log_file || Program::current() == Program::Etcd {
         let words = failure.words();
         let error = words.trim_start_matches("Error: ");
-        tracing::error!(name: log::FATAL, error, "the node has failed");
+        tracing::error!(name: log::FATAL, error, "the server failed");
     }
 }
 
 fn check_data_dir(data_dir: &Path, is_default: bool) -> Result<(), Failure> {
     let check = |dir: &Path| data_dir::check(dir).map_err(|why| Failure::error(why.to_string()));
-    // With the same flags etcd has its data here, so this is etcd's command line with the program replaced.
+    // etcd would store its data here given the same flags. Finding it means that the binary was
+    // swapped on an existing etcd command line.
     if is_default && !data_dir::has_node(data_dir) {
         check(&data_dir.with_extension("etcd"))?;
     }
     check(data_dir)
 }
 
-/// Handles SIGHUP. Certificates and the logs need none: they follow their files.
+/// Reloads the log level on SIGHUP. Certificates and log files are reloaded automatically when they
+/// change.
 fn reload(args: &ServerArgs, log: &log::Log) {
     let level = Settings::new(args, &env::ProcessEnv).map(|it| it.text("log-level", "info"));
     match level.and_then(|level| log.set_level(&level).map(|()| level)) {
-        Ok(log_level) => tracing::info!(
-            log_level,
-            "read the level of the log again; other settings need a restart"
-        ),
-        Err(why) => tracing::warn!(why, "kept the level of the log"),
+        Ok(log_level) => {
+            tracing::info!(log_level, "reloaded the log level; other settings require a restart")
+        }
+        Err(why) => tracing::warn!(why, "failed to reload the log level"),
     }
 }
 
-/// The configuration of the node for which a restore makes a data directory. `listed_urls` is the default of its peer URLs.
+/// Builds the configuration of the node that a restore creates a data directory for. `listed_urls`
+/// is the default for its peer URLs.
 pub(crate) fn restored(
     args: &RestoreArgs,
     listed_urls: Option<String>,
 ) -> Result<ServerConfig, Failure> {
-    // Even etcdutl takes the keys from the variables: a script must not write plaintext beside a server that has them.
+    // Read the encryption keys from the environment even when running as etcdutl. Otherwise, a
+    // script could write plaintext data for a server that is configured to encrypt it.
     let mut server = ServerArgs::insecure(args.keys.or_variables(&env::ProcessEnv));
     server.set("name", args.name.clone());
     server.set("data-dir", args.data_dir.clone());

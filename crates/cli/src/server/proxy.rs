@@ -1,4 +1,4 @@
-//! `proxy`: runs a proxy in front of a cluster.
+//! Implements `proxy`, which runs a proxy in front of a cluster.
 
 use super::log;
 use crate::failure::Failure;
@@ -14,21 +14,22 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// A proxy whose start has had no effect yet.
+/// A proxy that has passed its startup checks but has not yet made any changes.
 pub(super) struct PreparedProxy {
     config: proxy::Config,
     pub(super) address: SocketAddr,
-    /// Whether another process listens there now.
+    /// Whether the address is currently in use by another process.
     pub(super) is_occupied: bool,
 }
 
-/// Does all of a start that has no effect. It needs a runtime.
+/// Runs the side-effect-free part of startup. Must be called within a Tokio runtime.
 pub(super) fn prepare(args: &ProxyArgs) -> Result<PreparedProxy, Failure> {
     log::check(&args.log_level, &[], None)?;
     let config = args.config().map_err(Failure::arguments)?;
     let cannot_listen = |why| Failure::io(&format!("listen on {}", args.listen), &why);
     let mut error = io::ErrorKind::AddrNotAvailable.into();
-    // A name may also have addresses of a family that this machine lacks.
+    // Try each address, since a name may resolve to an address family that this machine does not
+    // support.
     for address in args.listen.to_socket_addrs().map_err(cannot_listen)? {
         match server::is_occupied(&Address::Tcp(address)) {
             Ok(is_occupied) => {
@@ -59,7 +60,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         }
         let scheme = if config.client_tls.is_some() { "https" } else { "http" };
         // A closed stdout must not stop the proxy.
-        let _ = writeln!(io::stdout(), "proxy listens on {scheme}://{address}");
+        let _ = writeln!(io::stdout(), "proxy is listening on {scheme}://{address}");
         proxy.serve(Box::pin(stop.asked())).await;
         Ok(())
     })

@@ -1,4 +1,5 @@
-//! Makes the dry run of a start line for `doctor`: the preparation of the real start, and then handshakes in memory.
+//! Performs a dry run of a server command line for `doctor`. It runs the same checks as a real
+//! startup, followed by in-memory TLS handshakes.
 
 use super::agent::PreparedAgent;
 use super::consul::PreparedConsul;
@@ -16,10 +17,12 @@ use std::ffi::OsString;
 use tls::{Refused, Security, Target};
 use treatment::Notices;
 
-const NO_START_LINE: &str = "this line starts no server\n  try: begin it with `trimaran server`, `trimaran agent`, \
-    `trimaran proxy`, `etcd`, `java` or `consul agent`; put variables before `trimaran doctor`";
+const NO_START_LINE: &str = "this command line does not start a server\n  \
+     try: start it with `trimaran server`, `trimaran agent`, `trimaran proxy`, `etcd`, `java` \
+     or `consul agent`, and set any environment variables before `trimaran doctor`";
 
-/// `words` may leave out `trimaran` or `trimaran server`. `client` has the certificates of a client to try.
+/// Dry-runs the command line `words`, which may omit the leading `trimaran` or `trimaran server`.
+/// If `client` is set, its certificates are also tested against the server's.
 pub(crate) fn collect_facts(
     words: &[OsString],
     client: Option<&Security>,
@@ -61,7 +64,8 @@ fn passed(notices: Notices) -> StartLineFacts {
     StartLineFacts { notices: Some(notices), ..StartLineFacts::default() }
 }
 
-/// A usage error and a help text are printed as the start prints them.
+/// Records a startup failure. Usage errors and help text are passed through, so that they print as
+/// in a real startup.
 fn failed(failure: Failure) -> Result<StartLineFacts, Failure> {
     match failure.text {
         FailureText::Plain(failure) => Ok(StartLineFacts { failure, ..StartLineFacts::default() }),
@@ -100,7 +104,7 @@ fn of_agent(agent: PreparedAgent) -> StartLineFacts {
     StartLineFacts { occupied, ..passed(agent.options.config.notices) }
 }
 
-/// The facts of a node that would start.
+/// Collects the results for a node that would start successfully.
 fn of_node(config: &ServerConfig, client: Option<&Security>) -> StartLineFacts {
     let mut facts = passed(config.notices.clone());
     facts.occupied.extend(Listeners::occupied(config).iter().flatten().map(ToString::to_string));
@@ -111,7 +115,8 @@ fn of_node(config: &ServerConfig, client: Option<&Security>) -> StartLineFacts {
     facts
 }
 
-/// A refused flag or an open listener must not hide that certificates need to be issued anew, which takes longer to mend.
+/// Resolves the configuration while ignoring unsupported flags and insecure listeners. Those errors
+/// must not hide the need to reissue certificates, which takes longer to fix.
 fn despite_refusals(program: Program, words: &[OsString]) -> Option<ServerConfig> {
     let mut args = parse(words).ok()?;
     args.set("insecure", Some("true".into()));
@@ -126,7 +131,8 @@ fn add_handshakes(facts: &mut StartLineFacts, config: &ServerConfig, client: Opt
     }
 }
 
-/// Why the client would not get through at each secure client URL. `None` if that needs a client and there is none.
+/// Returns the TLS handshake errors that the client would get at the secure client URLs. Returns
+/// `None` if TLS is enabled but there is no client to test with.
 fn try_client(config: &ServerConfig, client: Option<&Security>) -> Option<Vec<String>> {
     let Some(options) = &config.client_tls else { return Some(Vec::new()) };
     let client = client?;
@@ -136,7 +142,7 @@ fn try_client(config: &ServerConfig, client: Option<&Security>) -> Option<Vec<St
     let refusals = urls.filter(Target::is_secure).filter_map(|url| {
         Some(match tls::rehearse(client, &server, url.host()).err()? {
             Refused::Server(why) => format!("{file}: {why}"),
-            Refused::Client(why) => format!("the client of --cert: {why}"),
+            Refused::Client(why) => format!("the --cert client certificate: {why}"),
         })
     });
     let mut refusals: Vec<String> = refusals.collect();

@@ -1,4 +1,5 @@
-//! Runs the server until a termination signal arrives, and reports its state to systemd (`sd_notify(3)`).
+//! Runs the server until it receives a termination signal, and reports its state to systemd
+//! (`sd_notify(3)`).
 
 use super::auto_tls;
 use super::join::JoinClient;
@@ -19,20 +20,23 @@ use tokio::time::timeout;
 
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// How often the progress of a copy is looked at.
+/// How often to check the progress of the initial data transfer.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-/// How long systemd is asked to wait for the next progress. It is systemd's default for a whole start.
+/// How far to extend systemd's start timeout whenever there is progress. This equals systemd's
+/// default start timeout.
 const PROGRESS_TIMEOUT_USEC: u32 = 90_000_000;
 
-/// Reads the master keys, and fails if the node would not start. It has no effect.
+/// Loads the master keys and checks that the node could start. Has no side effects.
 pub(super) fn check_node(config: &mut ServerConfig) -> Result<(), Failure> {
     config.notices.check().map_err(Failure::feature)?;
     config.loaded_keys = config.master_keys().map_err(|why| Failure::error(why.to_string()))?;
     server::check(&auto_tls::without_pending(config)?).map_err(failure)
 }
 
-/// Runs the node, and prints `banner` once it has its ports and its data. SIGTERM and SIGINT stop it cleanly, and
-/// SIGHUP calls `reload`. At the signals in `leaves_at` it first leaves the cluster, if it may.
+/// Runs the node, and prints `banner` once its ports and data directory are open.
+///
+/// SIGTERM and SIGINT shut it down gracefully, and SIGHUP calls `reload`. For the signals in
+/// `leaves_at`, the node first leaves the cluster if that is allowed.
 pub(super) fn serve(
     config: ServerConfig,
     join: JoinAddresses,
@@ -41,7 +45,7 @@ pub(super) fn serve(
     reload: impl Fn(),
 ) -> Result<(), Failure> {
     crate::os::block_on(async {
-        // Before anything runs, so that no signal is missed.
+        // Install the handlers first, so that no signal is missed.
         let mut stop = Stop::listen()?;
         let mut hangups = signal(SignalKind::hangup())
             .map_err(|why| Failure::io("install signal handlers", &why))?;
@@ -50,7 +54,7 @@ pub(super) fn serve(
         let seeds = Arc::new(JoinClient::new(join, &config));
         let supervise = async |server: Option<&Server>| {
             let Some(server) = server else {
-                notify(&[NotifyState::Status("looking for its cluster")]);
+                notify(&[NotifyState::Status("discovering the cluster")]);
                 return tokio::select! {
                     () = stop.asked() => {}
                     ((), never) = async { tokio::join!(feed_watchdog(async || true), std::future::pending::<Infallible>()) } => match never {},
@@ -67,10 +71,10 @@ pub(super) fn serve(
                         leave(server, kept, &mut stop).await;
                     }
                 }
-                () = server.leave_asked() => tracing::info!("stopping at a client's request; the node stays a member"),
+                () = server.leave_asked() => tracing::info!("stopping at a client's request; this server remains a member"),
                 (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(async || server.responds().await), extend_start(server), explain_wait(server, &data_dir)) } => match never {},
             }
-            notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
+            notify(&[NotifyState::Stopping, NotifyState::Status("transferring leadership")]);
         };
         let outcome = server::run(config, Some(seeds.clone()), read_servers, supervise).await;
         seeds.undo().await;
@@ -83,7 +87,7 @@ pub(super) fn serve(
     })
 }
 
-/// A second signal ends the wait.
+/// Leaves the cluster. A second signal aborts the wait.
 async fn leave(server: &Server, kept: usize, stop: &mut Stop) {
     notify(&[NotifyState::Stopping, NotifyState::Status("leaving the cluster")]);
     tokio::select! {
@@ -92,7 +96,7 @@ async fn leave(server: &Server, kept: usize, stop: &mut Stop) {
     }
 }
 
-/// Says that the node is ready once it is, and again after each reload.
+/// Notifies systemd when the node becomes ready, and again after each reload.
 async fn report(server: &Server, hangups: &mut Signal, reload: impl Fn()) -> Infallible {
     let mut is_ready = false;
     loop {
@@ -112,41 +116,47 @@ async fn report(server: &Server, hangups: &mut Signal, reload: impl Fn()) -> Inf
     }
 }
 
-/// A member is ready only once it has the data, which may take longer than a unit allows for its start.
+/// Extends systemd's start timeout while the node is receiving data. A member is not ready until it
+/// has the data, which can take longer than the unit allows.
 async fn extend_start(server: &Server) {
     let mut reported = 0;
     while timeout(PROGRESS_INTERVAL, server.ready()).await.is_err() {
         let progress = server.copy_progress();
         if progress != reported {
-            let status = NotifyState::Status("copying the data of the cluster");
+            let status = NotifyState::Status("receiving data from the cluster");
             notify(&[NotifyState::ExtendTimeoutUsec(PROGRESS_TIMEOUT_USEC), status]);
         }
         reported = progress;
     }
 }
 
-/// Says again and again why a new or restored member does not serve, because no other line does.
+/// Periodically logs why a new or restored member is not ready, since nothing else in the log
+/// explains it.
 async fn explain_wait(server: &Server, data_dir: &Path) {
     while timeout(EXPLAIN_AFTER, server.ready()).await.is_err() && data_dir::awaits_peers(data_dir)
     {
         if server.knows_of_cluster() {
             tracing::warn!(
-                "this member has a new data directory, and does not vote yet. It needs a quorum of the other members to \
-                 register its disk: see `trimaran status` and `trimaran events`. If the cluster has never formed, because most of \
-                 its members were started with --initial-cluster-state=existing, empty their directories and start them with `new`"
+                "this member has a new data directory and cannot vote until a quorum of the \
+                 other members registers its disk; see `trimaran status` and `trimaran events`. \
+                 If the cluster never formed because most members were started with \
+                 --initial-cluster-state=existing, wipe their data directories and restart them \
+                 with `new`"
             );
         } else {
             tracing::warn!(
-                "this member has a new data directory, and does not vote yet. A new or restored cluster needs all its initial \
-                 members once: if one is lost, begin again without it. A member that has lost its disk needs a quorum of the \
-                 others: see `trimaran events`. If this member should join a running cluster, empty its directory and use \
-                 --initial-cluster-state=existing"
+                "this member has a new data directory and cannot vote yet. A new or restored \
+                 cluster needs all of its initial members for the first start; if one is lost, \
+                 start over without it. A member that lost its disk needs a quorum of the other \
+                 members; see `trimaran events`. To join a running cluster instead, wipe this \
+                 member's data directory and use --initial-cluster-state=existing"
             );
         }
     }
 }
 
-/// The watchdog restarts a node whose event loop hangs. A restart cannot bring back a quorum, so none is needed.
+/// Pings the systemd watchdog as long as the event loop is responsive, so that a hung node is
+/// restarted. This does not depend on having a quorum, which a restart could not restore.
 async fn feed_watchdog(responds: impl AsyncFn() -> bool) {
     let Some(limit) = sd_notify::watchdog_enabled() else { return };
     while responds().await {
@@ -155,20 +165,21 @@ async fn feed_watchdog(responds: impl AsyncFn() -> bool) {
     }
 }
 
-/// Does nothing unless systemd has asked for notifications.
+/// Sends a notification to systemd. Does nothing unless systemd has requested notifications.
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(why) = sd_notify::notify(states) {
-        tracing::warn!(%why, "cannot notify systemd");
+        tracing::warn!(%why, "failed to notify systemd");
     }
 }
 
 fn failure(error: ServerError) -> Failure {
     let help = match &error {
         ServerError::Listen { why, .. } if why.kind() == ErrorKind::AddrNotAvailable => {
-            "\n  try: an address of this machine (see `ip address`)".to_owned()
+            "\n  try: use one of this machine's addresses (see `ip address`)".to_owned()
         }
         ServerError::Listen { port: Some(port), why, .. } if why.kind() == ErrorKind::AddrInUse => {
-            // A node with a zoo.cfg has these two ports although its owner has never named them.
+            // Name the flags, because a node configured by zoo.cfg uses these ports even though the
+            // operator never set them.
             let setting = match port {
                 2379 => {
                     " with --listen-client-urls or TRIMARAN_LISTEN_CLIENT_URLS=http://localhost:PORT"
@@ -179,12 +190,13 @@ fn failure(error: ServerError) -> Failure {
                 _ => "",
             };
             format!(
-                "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or give this node \
-                 another port{setting}"
+                "\n  \
+                 try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), \
+                 or choose another port{setting}"
             )
         }
         ServerError::Directory(data_dir::DirectoryError::InUse(_)) => {
-            "\n  try: another --data-dir".to_owned()
+            "\n  try: use a different --data-dir".to_owned()
         }
         _ => String::new(),
     };

@@ -382,7 +382,7 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     let status = run(&["snapshot", "status", text(&incomplete)]);
     assert_eq!((status.code, status.out.lines().count()), (Some(5), 3), "{status:?}");
     let lost = (0..3).find(|it| !status.out.contains(&format!("orders, {it}, "))).expect("one");
-    let lacks = format!("lacks shard {lost} of orders");
+    let lacks = format!("is missing shard {lost} of orders");
     assert!(saved.err.contains(&lacks) && status.err.contains(&lacks), "{saved:?} {status:?}");
     drop(cluster);
 
@@ -471,5 +471,5 @@ fn a_frozen_member_is_named_and_then_skipped() {
     let saved = run(&["--endpoints", &at, "snapshot", "save", text(&file)]);
     send(frozen, Signal::CONT);
     assert_eq!(saved.code, Some(5), "{saved:?}");
-    assert_eq!(saved.err.matches("no copy from").count(), 2, "{saved:?}");
+    assert_eq!(saved.err.matches("failed to fetch from").count(), 2, "{saved:?}");
 }

@@ -84,7 +84,7 @@ fn with_verify_server_hostname_a_server_joins_only_at_the_servers_name() {
          --peer-cert-allowed-cn n1"
     );
     join_logs("names-join", &line, "is not for server.dc1.consul");
-    join_logs("names-plain", &format!("{line} --join http://127.0.0.1:1"), "has no TLS");
+    join_logs("names-plain", &format!("{line} --join http://127.0.0.1:1"), "does not use TLS");
 }
 
 /// A ZooKeeper client with the certificate `NAME.crt`, which a relay on `runtime` shows for it.

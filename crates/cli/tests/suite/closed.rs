@@ -158,7 +158,9 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
     machine.as_administrator("auth disable").ok();
     machine.assert_refuses("put key value");
     machine.assert_refuses("ctl role add app");
-    assert!(machine.as_stranger("auth status").ok().contains("Without users: closed\n"));
+    assert!(
+        machine.as_stranger("auth status").ok().contains("authentication is disabled: closed\n")
+    );
     assert!(machine.as_administrator("auth open").err.contains("restart with --open"));
     drop(node);
 

@@ -97,7 +97,7 @@ fn services_are_registered_listed_and_deregistered() {
     );
     assert!(service("show web -w json").ok().contains(r#""meta":{"k":"v=w"}"#));
 
-    assert!(failure(service("deregister db")).contains("no instance with the ID"));
+    assert!(failure(service("deregister db")).contains("no instance with ID"));
     service("deregister web/2?").ok();
     service(&format!("deregister web --node {name}")).ok();
     assert!(failure(service("show web")).contains("has no instance"));

@@ -148,7 +148,7 @@ fn the_reason_of_a_failed_start_is_in_the_log_file() {
         let failure = consul(&dir, &format!("agent {flags} -config-file a.hcl"));
         let log = fs::read_to_string(dir.join("a.log")).unwrap();
         let last = log.lines().last().unwrap();
-        assert!(last.contains("has failed") && last.contains(reason), "{log} {failure:?}");
+        assert!(last.contains("agent failed") && last.contains(reason), "{log} {failure:?}");
         fs::remove_file(dir.join("a.log")).unwrap();
     }
     let refusal = consul(&dir, "agent -dev -bind 127.57.5.1 -log-file a.hcl/log");

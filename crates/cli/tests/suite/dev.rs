@@ -21,12 +21,12 @@ fn background_cluster_supports_kill_start_pause_resume_and_stop() {
         output.starts_with(&format!("+0 ms     {leader} killed (SIGKILL); it was the leader\n")),
         "{output}"
     );
-    assert!(output.contains("leads (term "), "{output}");
+    assert!(output.contains("is the leader (term "), "{output}");
     assert!(output.contains("writes accepted again"), "{output}");
     assert_eq!(cluster.node(&leader).state, "down");
 
     let output = cluster.dev(&["start", &leader]).ok();
-    assert!(output.contains(&format!("{leader} serves")), "{output}");
+    assert!(output.contains(&format!("{leader} is ready")), "{output}");
     assert_eq!(cluster.node(&leader).state, "running");
 
     let leader = cluster.leader().name;
@@ -37,7 +37,7 @@ fn background_cluster_supports_kill_start_pause_resume_and_stop() {
     assert_eq!(cluster.node(&leader).state, "running");
 
     let pids = cluster.pids();
-    assert_eq!(cluster.dev(&["stop"]).ok(), "stopped 3 nodes; data is kept\n");
+    assert_eq!(cluster.dev(&["stop"]).ok(), "stopped 3 members; data is kept\n");
     assert!(pids.into_iter().chain(all).all(|pid| !lives(pid)), "something was left running");
 }
 
@@ -54,7 +54,10 @@ fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
     let closed = || log().matches("a connection from a peer closed").count();
     let closed_before = closed();
     let output = cluster.dev(&["partition", &cut]).ok();
-    assert!(output.contains("leads (term ") && output.contains("accepted again"), "{output}");
+    assert!(
+        output.contains("is the leader (term ") && output.contains("accepted again"),
+        "{output}"
+    );
     on(other, &["put", "k", "new"]).ok();
     assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
     assert_eq!(closed(), closed_before, "a partition is silent");
@@ -63,7 +66,10 @@ fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
 
     // The partition outlasts a restart, which opens new connections.
     let output = cluster.dev(&["kill", other]).ok();
-    assert!(output.contains("1 of 3 nodes are connected and 2 are needed; `heal`"), "{output}");
+    assert!(
+        output.contains("1 of 3 members are connected, but a quorum requires 2; try `heal`"),
+        "{output}"
+    );
     cluster.dev(&["start", other]).ok();
     wait_until("the majority serves", || on(other, &["get", "k"]).out == "k\nnew\n");
     assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
@@ -108,7 +114,7 @@ fn a_refused_protocol_leaves_the_cluster_startable() {
     cluster.dev(&["stop"]).ok();
     for flag in ["--protocol=zab", "--with=protocol=paxos"] {
         let refused = cluster.dev(&["-d", flag]);
-        assert!(refused.err.contains("holds a cluster that uses raft"), "{refused:?}");
+        assert!(refused.err.contains("contains a cluster that uses raft"), "{refused:?}");
     }
     assert!(cluster.dev(&["-d"]).ok().contains("raft"));
 }
@@ -128,12 +134,12 @@ fn invalid_dev_commands_fail_with_an_explanation() {
     for (words, part) in [
         (&["-d"][..], "is already running"),
         (&["remove"], "is still running"),
-        (&["kill", "n9"], "the nodes are n1"),
+        (&["kill", "n9"], "the members are n1"),
         (&["start", "n1"], "is already running"),
         (&["resume", "n1"], "is not paused"),
-        (&["slow", "n9", "5ms"], "the nodes are n1"),
+        (&["slow", "n9", "5ms"], "the members are n1"),
         (&["slow", "n1", "5"], "is not a duration"),
-        (&["slow", "n1", "2m"], "the longest delay is 60s"),
+        (&["slow", "n1", "2m"], "the maximum delay is 60s"),
         (&["slow", "n1", "5ms"], "without --direct"),
         (&["partition", "n1"], "two or more sides"),
         (&["on", "n1", "kill", "n1"], "a client command"),
@@ -144,7 +150,9 @@ fn invalid_dev_commands_fail_with_an_explanation() {
     }
     let output = cluster.dev(&["kill", "n1"]).ok();
     assert!(
-        output.contains("writes are unavailable: 0 of 1 nodes are running and 1 are needed"),
+        output.contains(
+            "writes are unavailable: 0 of 1 members are running, but a quorum requires 1"
+        ),
         "{output}"
     );
     let output = cluster.dev(&["kill", "n1"]);
@@ -152,7 +160,7 @@ fn invalid_dev_commands_fail_with_an_explanation() {
     cluster.dev(&["start", "n1"]).ok();
     cluster.dev(&["stop"]).ok();
     let output = cluster.dev(&["-d", "-n", "3"]);
-    assert!(output.err.contains("holds a cluster of 1 node"), "{output:?}");
+    assert!(output.err.contains("contains a cluster of 1 member"), "{output:?}");
 }
 
 #[test]
@@ -220,7 +228,7 @@ fn foreground(name: &str) -> (Running, Cluster) {
     command.args(["dev", "--ports", "auto", "--dir", text(&cluster.dir)]);
     command.stdin(Stdio::piped());
     let mut dev = Running::start(command);
-    let block = dev.until("Loopback only");
+    let block = dev.until("For development only");
     assert!(block.len() <= 25, "the block can be read: {block:?}");
     assert!(block.iter().any(|line| line.contains("export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=")));
     (dev, cluster)
@@ -234,9 +242,9 @@ fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
         ("put greeting 'hello world'", "OK"),
         ("get greeting", "hello world"),
         ("list", "n3"),
-        ("kill n1", "writes accepted again"),
-        ("start n1", "n1 serves"),
-        ("slow n2 1ms", "1 ms late"),
+        ("kill n1", "writes accepted"),
+        ("start n1", "n1 is ready"),
+        ("slow n2 1ms", "delayed by 1 ms"),
         ("on n2 get greeting", "hello world"),
         ("heal", "healed"),
         ("del greeting", "1"),
@@ -247,7 +255,7 @@ fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
     }
     let pids: Vec<i32> = pids.into_iter().chain(cluster.pids()).collect();
     drop(dev.child.stdin.take());
-    assert_eq!(dev.line(), "stopped 3 nodes; data is kept");
+    assert_eq!(dev.line(), "stopped 3 members; data is kept");
     assert_eq!(dev.wait(), Some(0));
     assert!(pids.into_iter().all(|pid| !lives(pid)), "something was left running");
 }
@@ -267,7 +275,7 @@ fn ctrl_c_ends_a_watch_and_not_the_cluster() {
         dev.until("OK");
     }
     drop(dev.child.stdin.take());
-    dev.until("stopped 3 nodes");
+    dev.until("stopped 3 members");
     assert_eq!(dev.wait(), Some(0));
 }
 
@@ -306,7 +314,7 @@ fn nodes_exit_when_foreground_dev_is_killed() {
 fn dev_stop_ends_a_foreground_too() {
     let (mut dev, cluster) = foreground("dev-stop");
     let pids = cluster.pids();
-    assert_eq!(cluster.dev(&["stop"]).ok(), "stopped 3 nodes; data is kept\n");
+    assert_eq!(cluster.dev(&["stop"]).ok(), "stopped 3 members; data is kept\n");
     assert_eq!(dev.wait(), Some(0));
     assert!(pids.into_iter().all(|pid| !lives(pid)), "something was left running");
 }

@@ -1,4 +1,4 @@
-//! `doctor -- START_LINE` and the start agree, and both report the settings that are warned of.
+//! `doctor -- COMMAND_LINE` and the start agree, and both report the settings that are warned of.
 
 use crate::as_etcd::{called, etcd, words};
 use crate::certificates::authority;
@@ -34,7 +34,7 @@ fn start(dir: &Path, line: &str) -> Result<(), String> {
     command.args(&words[1..]).stdout(log.try_clone().unwrap()).stderr(log);
     let mut child = spawn(&mut command);
     let printed = || fs::read_to_string(dir.join("start.log")).unwrap();
-    let serves = || printed().contains(READY) || printed().contains("proxy listens on");
+    let serves = || printed().contains(READY) || printed().contains("proxy is listening on");
     wait_until(line, || serves() || !lives(child.id().cast_signed()));
     child.kill().unwrap();
     child.wait().unwrap();
@@ -187,7 +187,7 @@ fn a_line_that_starts_no_server_does_not_pass() {
     let dir = directory("dry-run-other");
     for line in ["./start.sh zoo.cfg", "trimaran dev", "consul members", "A=/bin/etcd"] {
         let found = doctor(&dir, &format!("-- {line}"));
-        assert!(found.err.contains("starts no server"), "{line}: {found:?}");
+        assert!(found.err.contains("does not start a server"), "{line}: {found:?}");
     }
 }
 

@@ -109,7 +109,10 @@ fn each_shard_delete_reports_the_failed_shards() {
     wait_until("the others have a leader", || call(&all[..2], "put k v").code == Some(0));
     let line = "--keyspace orders del --prefix k --each-shard";
     let partial = call(&all[..2], &format!("{line} --command-timeout=3s"));
-    assert!(partial.code == Some(1) && partial.err.contains("2 of 6 shards may"), "{partial:?}");
+    assert!(
+        partial.code == Some(1) && partial.err.contains("failed in 2 of 6 shards"),
+        "{partial:?}"
+    );
     cluster.dev(&["start", "n3"]).ok();
     let rest = call(&all, line).ok();
     let column = |table: &str, at| -> Vec<String> {

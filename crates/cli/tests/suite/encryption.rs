@@ -140,7 +140,7 @@ fn no_file_shows_what_any_api_has_written_before_or_after_a_conversion() {
     assert_eq!(files_with(&data, MARKER), "");
 
     let rotate = || at(&cluster, &["encryption", "rotate", "--master-only"]);
-    assert!(rotate().err.contains("its first key is still"));
+    assert!(rotate().err.contains("key file or command is still"));
     let old = key.current();
     key.prepend();
     key.drop_former();

@@ -155,7 +155,7 @@ fn doctor_and_dashboard_tell_spared_hosts_from_failed_ones() {
     assert_eq!(worst["worst_check"]["id"], "serfHealth");
 
     let removed = site.run("service deregister web --node h1");
-    assert!(removed.code == Some(0) && removed.err.contains("if it returns"), "{removed:?}");
+    assert!(removed.code == Some(0) && removed.err.contains("if it recovers"), "{removed:?}");
 }
 
 #[test]

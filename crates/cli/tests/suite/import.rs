@@ -41,7 +41,7 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
     for (name, next) in [("first", "second"), ("second", "third")] {
         let restored =
             utl(&format!("--data-dir {name}.etcd snapshot restore {name}.db --name {name}"));
-        assert!(restored.err.contains("try: `trimaran recover cluster`"), "{restored:?}");
+        assert!(restored.err.contains("try: run `trimaran recover cluster`"), "{restored:?}");
         let printed = restored.ok();
         let (_, cluster) = printed.split_once("of the new cluster ").expect("it names the cluster");
         clusters.push(cluster.to_owned());
@@ -61,7 +61,9 @@ fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
         ctl(&format!("snapshot save {next}.db")).ok();
     }
     assert_ne!(clusters[0], clusters[1]);
-    assert!(utl("snapshot restore third.db --bump-revision 1000").err.contains("need each other"));
+    assert!(
+        utl("snapshot restore third.db --bump-revision 1000").err.contains("must be used together")
+    );
     utl("snapshot restore third.db --name third --bump-revision 1000 --mark-compacted").ok();
     let (_server, ctl) = start(&dir, "third");
     assert!(ctl("put b 1 -w json").ok().contains(r#""revision":1007"#));
@@ -128,7 +130,7 @@ fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
     let empty = Cluster::up("import-emptied", 1);
     let after = run(&[&schedule[..], &["--keep=1", "--endpoints", &empty.endpoints()[0]]].concat());
     assert!(
-        after.err.contains("has fallen") && newest.with_extension("snap.kept").exists(),
+        after.err.contains("has decreased") && newest.with_extension("snap.kept").exists(),
         "{after:?}"
     );
     fs::remove_dir_all(dir).expect("it goes");

@@ -77,10 +77,10 @@ fn session_file_prevents_a_session_read_from_a_stale_node() {
     assert!(fresh.err.starts_with("served as session"), "a new session needs nothing: {fresh:?}");
     for level in ["session<50ms", "session"] {
         let only = ["get", "k", "--consistency", level, "--command-timeout", "4s"];
-        fails(&with_file(&stale.endpoint, &only), 1, "try: a longer limit");
+        fails(&with_file(&stale.endpoint, &only), 1, "try: raise the time limit");
     }
 
     fs::write(&file, "notes").expect("it is written");
-    fails(&with_file(&stale.endpoint, &["put", "k", "v"]), 3, "holds no session token");
+    fails(&with_file(&stale.endpoint, &["put", "k", "v"]), 3, "does not contain a session token");
     assert_eq!(fs::read_to_string(&file).expect("it is there"), "notes");
 }

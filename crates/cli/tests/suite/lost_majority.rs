@@ -138,7 +138,7 @@ fn shard_recover_uses_the_quarantined_logs_of_two_damaged_nodes_out_of_five() {
     wait_until("the plan uses a quarantined log", || {
         let output = cli(&at, "recover shards orders --dry-run");
         plan = output.out + &output.err;
-        plan.contains("in its quarantined log") && !plan.contains("To be removed")
+        plan.contains("in its quarantined log") && !plan.contains("will be removed permanently")
     });
     cli(&at, "recover shards orders --yes").ok();
     assert_eq!(cli(&at, "--keyspace orders get a z").ok(), "kept\nnew\n");

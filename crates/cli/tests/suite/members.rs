@@ -28,13 +28,13 @@ fn replacing_every_initial_member_loses_no_acknowledged_write() {
         let enough = count() + 20;
         wait_until("clients write", || count() >= enough);
         let output = cluster.dev(&["join"]).ok();
-        assert!(output.contains(&format!("{new} serves at")), "{output}");
+        assert!(output.contains(&format!("{new} is ready at")), "{output}");
         if old == "n2" {
             // One that is dead for good is let go like any other.
             send(cluster.node(old).pid.expect("it runs"), Signal::KILL);
         }
         let output = cluster.dev(&["leave", old]).ok();
-        assert!(output.contains(&format!("{old} left; 3 nodes remain")), "{output}");
+        assert!(output.contains(&format!("{old} left; 3 members remain")), "{output}");
         endpoints = cluster.endpoints();
     }
     stop.store(true, Ordering::Relaxed);

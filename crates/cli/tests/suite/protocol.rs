@@ -41,7 +41,7 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
     cluster.dev(&["stop"]).ok();
 
     let output = cluster.dev(&["-d"]).ok();
-    assert!(output.contains(&format!("3 nodes · {protocol}")), "{output}");
+    assert!(output.contains(&format!("3 members · {protocol}")), "{output}");
     assert!(put("again"));
     for endpoint in cluster.endpoints() {
         assert_eq!(all(&endpoint), ["again", "before", "without"]);

@@ -142,10 +142,13 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     }
     cli(&at, &format!("snapshot save {}", text(&file))).ok();
     cli(&at, "--keyspace orders put b later").ok();
-    fails(cli(&at, "keyspace set default --shards 2"), "default has one shard");
+    fails(cli(&at, "keyspace set default --shards 2"), "always has one shard");
     cli(&at, "keyspace set orders --shards 1").ok();
     fails(cli(&at, "keyspace set orders --shards 3"), "--yes");
-    fails(cli(&at, "keyspace set orders --shards 4096 --dry-run"), "beside the present ones");
+    fails(
+        cli(&at, "keyspace set orders --shards 4096 --dry-run"),
+        "in addition to the existing ones",
+    );
 
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&short, &bytes[..bytes.len() - 1]).unwrap();
@@ -155,7 +158,7 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
     );
     fails(restore("orders"), "--yes");
     fails(restore("carts"), "only of: default, orders");
-    fails(restore("orders --as consul"), "another API");
+    fails(restore("orders --as consul"), "different APIs");
     fails(restore("default"), "--as NEW");
     fails(restore("default --as past --to-revision 99"), "before revision 99");
     assert_eq!(cli(&at, "--keyspace orders get b").ok(), "b\nlater\n");
@@ -274,7 +277,7 @@ fn shards_without_a_quorum_are_recovered_from_a_survivor_or_a_backup() {
     cli(&at, "keyspace set orders --quota 100").ok();
     fails(
         cli(&at, &format!("recover shards orders --remove {stopped} --yes")),
-        "its part of the quota is",
+        "its share of the quota is",
     );
     cli(&at, "keyspace set orders --quota 100000000").ok();
     cli(&at, &format!("recover shards orders --remove {stopped} --yes")).ok();

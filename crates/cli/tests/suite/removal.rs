@@ -70,7 +70,7 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
         });
         for name in ["n4", "n5"] {
             let output = at(staying, &["member", "remove", name]).ok();
-            assert!(output.contains(&format!("draining the shards of {name} first")), "{output}");
+            assert!(output.contains(&format!("draining {name} before removing it")), "{output}");
             assert!(output.contains("removed from cluster"), "{output}");
         }
         // What a removal takes away is missing when the process has ended, not when the command has.
@@ -89,11 +89,11 @@ fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
     );
     // Who was removed counts no more: two of three are enough, and another one is the fourth.
     let output = cluster.dev(&["join"]).ok();
-    assert!(output.contains("; 4 nodes now"), "{output}");
+    assert!(output.contains("now has 4 members"), "{output}");
     let output = cluster.dev(&["leave", "n6"]).ok();
-    assert!(output.contains("; 3 nodes remain"), "{output}");
+    assert!(output.contains("; 3 members remain"), "{output}");
     let output = cluster.dev(&["kill", "n2"]).ok();
-    assert!(output.contains("writes accepted again"), "{output}");
+    assert!(output.contains("writes accepted"), "{output}");
 }
 
 #[test]

@@ -80,7 +80,11 @@ fn keeps_later_changes(store: &Store) {
     }
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 1 kd 1");
     store.expect("recover keys k --prefix --to-revision 99", 128, "in the future");
-    store.expect("recover keys k --prefix --to-revision 5 --through 99", 128, "at most the newest");
+    store.expect(
+        "recover keys k --prefix --to-revision 5 --through 99",
+        128,
+        "no greater than the latest",
+    );
     store.expect("recover keys k --prefix --yes", 1, "--to-revision");
     store.script("ctl compaction 7");
     for revision in [5, 6] {
@@ -121,7 +125,7 @@ fn a_key_gets_its_lease_again_or_is_named() {
     store.script(&format!(
         "put ka 1 --lease {live}; put kb 1 --lease {gone}; del k --prefix; ctl lease revoke {gone}"
     ));
-    store.expect("recover keys k --prefix --to-revision 4", 0, "nothing has changed this range");
+    store.expect("recover keys k --prefix --to-revision 4", 0, "this range has not changed");
     store.expect("recover keys k --prefix --to-revision 3", 1, "skip:lease-gone \"kb\"");
     store.expect("recover keys k --prefix --to-revision 3 --yes", 5, "1 key reverted, 1 skipped");
     store.expect(&format!("ctl lease timetolive {live} --keys"), 0, "[ka]");
@@ -189,15 +193,23 @@ fn compacted_keys_come_from_a_restored_keyspace() {
     store.expect(
         "recover keys k --prefix --from-keyspace before --to-revision 2",
         1,
-        "in place of",
+        "recover from a backup instead",
     );
-    store.expect("recover keys k --prefix --from-keyspace before --yes", 5, "on purpose come back");
+    store.expect(
+        "recover keys k --prefix --from-keyspace before --yes",
+        5,
+        "intentionally deleted keys will also be restored",
+    );
     assert_eq!(store.pairs(), "ka 1 kb bad kc 2");
     store.expect("recover keys k --prefix --from-keyspace before --through 6 --yes", 5, "replace");
     assert_eq!(store.pairs(), "ka 1 kb 1 kc 2");
     store.script("keyspace create other --shards 2");
-    store.expect("recover keys k --prefix --from-keyspace other", 1, "divided differently");
-    store.expect("recover keys k --prefix --from-keyspace default", 128, "is to be changed");
+    store.expect("recover keys k --prefix --from-keyspace other", 1, "sharded differently");
+    store.expect(
+        "recover keys k --prefix --from-keyspace default",
+        128,
+        "cannot also be the source",
+    );
     store.expect("recover keys k --prefix --from-keyspace missing", 1, "keyspace list");
 }
 
@@ -287,7 +299,7 @@ fn a_copy_that_no_longer_has_the_backup_is_rejected() {
     store.script(&format!("--keyspace before compaction {revision} --physical"));
     for source in ["before", "empty"] {
         let revert = format!("recover keys k --prefix --from-keyspace {source} --through 5 --yes");
-        store.expect(&revert, 1, "does not have the state of a backup");
+        store.expect(&revert, 1, "was not restored from a backup");
     }
     assert_eq!(store.pairs(), "ka bad kb 1");
 }
@@ -333,7 +345,7 @@ fn a_copy_that_is_older_than_the_last_good_revision_is_no_complete_success() {
             "recover keys k --prefix --from-keyspace before --to-revision 6 --through 9 --yes";
         if is_compacted {
             store.script("ctl compaction 9");
-            store.expect(revert, 5, "changes between the backup and the mistake are lost");
+            store.expect(revert, 5, "lose any changes made between the backup and the mistake");
         } else {
             store.expect(revert, 0, "3 keys reverted");
             assert_eq!(store.pairs(), "ka good kc good");

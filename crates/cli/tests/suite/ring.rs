@@ -17,7 +17,7 @@ fn ring_prints_shard_placement_and_the_moves_for_a_join() {
 #[test]
 fn ring_reports_zone_imbalance_and_lists_new_replicas_as_json() {
     let output = run(&["sim", "ring", "n1@a", "n2@a", "n3@a", "n4@b", "--replicas", "2"]).ok();
-    assert!(output.contains("n4 has 2.0 times its share of replicas"), "{output}");
+    assert!(output.contains("n4 has 2.0 times its fair share of replicas"), "{output}");
     let output =
         run(&["sim", "ring", "n1", "n2:2", "n3", "n4", "n5", "--shards", "60", "-w=json"]).ok();
     let copies = output.matches("\"instead_of\":null").count();

@@ -157,7 +157,7 @@ fn a_keyspace_that_may_have_keys_is_deleted_only_by_force() {
     let holder = holders(&cluster).pop_first().expect("a member holds the shard");
     cluster.dev(&["kill", &holder]).ok();
     let removal = at(&cluster, &["keyspace", "remove", "orders"]);
-    assert!(removal.err.contains("orders may have keys"), "{removal:?}");
+    assert!(removal.err.contains("orders may contain keys"), "{removal:?}");
     at(&cluster, &["keyspace", "remove", "orders", "--yes"]).ok();
 }
 

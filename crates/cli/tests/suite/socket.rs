@@ -317,7 +317,7 @@ fn a_command_finds_only_the_node_that_it_means_and_trusts() {
         person.flags.clear();
         let _person = person.serve_as(by(PERSON));
         let guessed = call_as(by(PERSON), "member list");
-        assert!(guessed.code == Some(0) && guessed.err.contains("only node"), "{guessed:?}");
+        assert!(guessed.code == Some(0) && guessed.err.contains("only member"), "{guessed:?}");
         assert_hints(0, "member list", &format!("user {PERSON}, add: {named}"));
         call_as(by(0), &format!("{named} ctl role list")).ok();
         for line in ["get key", "--endpoints=127.0.0.1:2379 member list", "--user=a:b member list"]

@@ -297,7 +297,7 @@ fn a_recovery_that_does_not_fit_removes_no_member() {
     holders[..2].iter().for_each(|it| drop(disks.cluster.dev(&["kill", it]).ok()));
     let recover = format!("recover shards o --remove {} --yes", holders[..2].join(","));
     wait_until("the loss is seen", || {
-        disks.cli("recover shards o --dry-run").out.contains("To be removed")
+        disks.cli("recover shards o --dry-run").out.contains("will be removed permanently")
     });
     assert_refused_with_figures(&disks.cli(&recover), "disk");
     assert_eq!(disks.cli("ctl member list").ok().lines().count(), 5);

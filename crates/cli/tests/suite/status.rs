@@ -129,7 +129,7 @@ fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
         // Nobody has reported the link between n2 and n3.
         cluster.never_alarms(&["status"], "degraded: it is unknown whether a node can be lost\n");
         for verb in ["status", "doctor"] {
-            cluster.never_alarms(&[verb], "n3 cannot be queried, but other members hear it");
+            cluster.never_alarms(&[verb], "n3 cannot be queried, but other members can reach it");
         }
     }
 }
@@ -146,7 +146,8 @@ fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
     let creating = Running::start(create);
     wait_until("it exists", || cluster.call(&["keyspace", "list"]).out.contains("orders"));
     drop(creating);
-    cluster.never_alarms(&["recover", "shards", "orders", "--dry-run"], "other members hear it");
+    cluster
+        .never_alarms(&["recover", "shards", "orders", "--dry-run"], "other members can reach it");
     cluster.never_alarms(&["status"], "orders: it is unknown whether a quorum is reachable");
     cluster.never_alarms(&["doctor"], "shards of orders is unknown");
 }

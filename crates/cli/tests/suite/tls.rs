@@ -50,7 +50,7 @@ pub(crate) fn logged(log: &Path, part: &str) {
 #[test]
 fn generated_keys_have_mode_0600_and_are_overwritten_only_with_force() {
     let dir = directory("tls-certs");
-    assert!(certs(&dir, &["node", "n1", "a"]).err.contains("try: `trimaran certs init`"));
+    assert!(certs(&dir, &["node", "n1", "a"]).err.contains("with `trimaran certs init`"));
     certs(&dir, &["init"]).ok();
     certs(&dir, &["node", "n1", "10.0.0.1", "n1.example"]).ok();
     certs(&dir, &["client", "app", "--days", "7"]).ok();
@@ -103,7 +103,7 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     let untrusted = output(command(), &[&at[..], &["get", "k"]].concat());
     assert!(untrusted.err.contains("not signed by an authority that is trusted"), "{untrusted:?}");
     for refused in [nobody, untrusted] {
-        assert!(refused.err.contains("try: --cacert FILE"), "{refused:?}");
+        assert!(refused.err.contains("try: pass --cacert FILE"), "{refused:?}");
     }
     let without = output(command(), &["--endpoints", &plain, "get", "k"]);
     assert!(without.err.contains("https://"), "{without:?}");
@@ -130,7 +130,7 @@ fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     assert!(killed.contains("writes accepted again"), "{killed}");
     cluster.dev(&["start", &leader]).ok();
     let joined = cluster.dev(&["join"]).ok();
-    assert!(joined.contains("4 nodes now"), "{joined}");
+    assert!(joined.contains("now has 4 members"), "{joined}");
     let got = output(showing(command(), &dir, "root"), &[&at[..], &["get", "k"]].concat());
     assert_eq!(got.ok(), "k\nv\n");
 }

@@ -216,7 +216,7 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
     let paths = ["/", "/later", "/new/queue", "/new/null"];
     let before = paths.map(|path| client.get(path));
     machine.run(&format!("--endpoints 127.0.0.1:{} snapshot save backup.snap", machine.etcd));
-    machine.refuses(EXPORT, "the node still runs");
+    machine.refuses(EXPORT, "the member is still running");
     drop(node);
 
     machine.run("snapshot export backup.snap --into fresh");

@@ -243,7 +243,7 @@ fn the_log_file_says_why_the_node_has_failed() {
     let site = Installation::new("wrapper-fatal");
     let _taken = std::net::TcpListener::bind(("127.0.0.1", site.port)).expect("a free port");
     let log = log_of_failed_start(&site, "logs");
-    assert!(log.contains("the node has failed"), "{log}");
+    assert!(log.contains("the server failed"), "{log}");
 }
 
 #[test]

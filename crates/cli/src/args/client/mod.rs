@@ -1,4 +1,5 @@
-//! Defines the options that all client commands share, as in etcdctl, and resolves them. Uses `env` and `value`.
+//! Defines and resolves the options shared by all client commands, which follow etcdctl's. Uses
+//! `env` and `value`.
 
 pub(crate) mod options;
 pub(crate) mod transport;
@@ -7,42 +8,42 @@ use clap::Args;
 use flags::env::{Environment, resolve_option};
 use std::path::PathBuf;
 
-/// The endpoints, credentials and output format. Repeated `--endpoints` add up, as in etcdctl; for every other option
-/// the last value counts.
+/// Endpoint, credential and output options. As in etcdctl, repeated `--endpoints` flags accumulate,
+/// and the last value wins for every other option.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Client options")]
 pub(crate) struct ClientArgs {
-    /// Client addresses of members [default: 127.0.0.1:2379]
+    /// Client addresses of cluster members [default: 127.0.0.1:2379]
     #[arg(long, global = true, value_name = "HOST:PORT,…")]
     pub(crate) endpoints: Vec<String>,
-    /// Domain whose SRV records list the endpoints, in place of --endpoints
+    /// Discover endpoints from this domain's SRV records instead of using --endpoints
     #[arg(short, long, global = true, value_name = "DOMAIN")]
     pub(crate) discovery_srv: Option<String>,
-    /// Suffix of the service name in the records of --discovery-srv
+    /// Suffix of the SRV service name to look up with --discovery-srv
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) discovery_srv_name: Option<String>,
-    /// `false` is refused together with --discovery-srv.
+    /// Setting this to `false` is not supported with --discovery-srv.
     #[arg(long, global = true, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_discovery: Option<String>,
     /// Keyspace to use [default: default]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) keyspace: Option<String>,
-    /// User to authenticate as; prompts for a missing password
+    /// User to authenticate as; prompts for the password if none is given
     #[arg(long, global = true, value_name = "NAME[:PASSWORD]", allow_hyphen_values = true)]
     pub(crate) user: Option<String>,
-    /// Password of --user
+    /// Password for --user
     #[arg(long, global = true, value_name = "PASSWORD", allow_hyphen_values = true)]
     pub(crate) password: Option<String>,
-    /// Token to authenticate with, in place of --user
+    /// Token to authenticate with instead of --user
     #[arg(long, global = true, value_name = "TOKEN", allow_hyphen_values = true)]
     pub(crate) auth_jwt_token: Option<String>,
-    /// Timeout for a connection; 0 means that of the command [default: 2s]
+    /// Timeout for establishing a connection; 0 uses the command timeout [default: 2s]
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) dial_timeout: Option<String>,
-    /// Timeout for a short-running command [default: 5s]
+    /// Timeout for short-running commands [default: 5s]
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) command_timeout: Option<String>,
-    /// File that carries a session from one command to the next, for --consistency session
+    /// File that stores session state between commands, for --consistency session
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) session_file: Option<String>,
     /// Output format: simple, table, json, fields or protobuf [default: simple]
@@ -51,19 +52,20 @@ pub(crate) struct ClientArgs {
     /// Print keys and values in hexadecimal, or IDs with -w fields and -w json
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) hex: Option<String>,
-    /// Print the client options on stderr
+    /// Print the resolved client options to stderr
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) debug: Option<String>,
-    /// Size limit for the request of put, get, del and txn [default: that of the server]
+    /// Maximum request size for put, get, del and txn [default: the server's limit]
     #[arg(long, global = true, value_name = "BYTES")]
     pub(crate) max_request_bytes: Option<String>,
-    /// Size limit for the response to put, get, del and txn [default: 2 GiB]
+    /// Maximum response size for put, get, del and txn [default: 2 GiB]
     #[arg(long, global = true, value_name = "BYTES")]
     pub(crate) max_recv_bytes: Option<String>,
-    /// Accepted for etcdctl's scripts; the client chooses its own pings.
+    /// Accepted for compatibility with etcdctl and ignored. The client manages its own keepalive
+    /// pings.
     #[arg(long, global = true, hide = true)]
     pub(crate) keepalive_time: Option<String>,
-    /// As --keepalive-time.
+    /// Accepted for compatibility with etcdctl and ignored.
     #[arg(long, global = true, hide = true)]
     pub(crate) keepalive_timeout: Option<String>,
     #[command(flatten)]
@@ -71,7 +73,7 @@ pub(crate) struct ClientArgs {
 }
 
 impl ClientArgs {
-    /// Whether a flag or a variable says where the cluster is.
+    /// Returns true if a flag or an environment variable specifies the cluster's endpoints.
     pub(crate) fn has_endpoints(&self, environment: &dyn Environment) -> bool {
         !self.endpoints.is_empty()
             || resolve_option(None, "endpoints", "ETCDCTL_", environment).is_some()
@@ -79,26 +81,29 @@ impl ClientArgs {
     }
 }
 
-/// The TLS options of a client.
+/// Client TLS options.
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Client options")]
 pub(crate) struct TlsArgs {
-    /// Directory with ca.crt, USER.crt and USER.key, in place of the next three; USER is that of --user, or root. `trimaran certs client USER` creates the last two
+    /// Directory containing ca.crt, USER.crt and USER.key, as an alternative to --cacert, --cert
+    /// and --key. USER is the --user name, or root. Create the client files with
+    /// `trimaran certs client USER`
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) certs_dir: Option<PathBuf>,
-    /// CA certificates that verify servers [default: the system's]
+    /// CA bundle used to verify server certificates [default: the system trust store]
     #[arg(id = "tls-cacert", long = "cacert", global = true, value_name = "FILE")]
     pub(crate) cacert: Option<String>,
     /// Client certificate
     #[arg(id = "tls-cert", long = "cert", global = true, value_name = "FILE")]
     pub(crate) cert: Option<String>,
-    /// Private key of --cert
+    /// Private key for --cert
     #[arg(id = "tls-key", long = "key", global = true, value_name = "FILE")]
     pub(crate) key: Option<String>,
     /// Accept any server certificate (insecure)
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_skip_tls_verify: Option<String>,
-    /// Use no TLS for endpoints without a scheme, unless another TLS option is given [default: true]
+    /// Connect without TLS to endpoints that have no scheme, unless another TLS option is set
+    /// [default: true]
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) insecure_transport: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! Resolves each client option by precedence: flag, `TRIMARAN_…`, `ETCDCTL_…`, default.
+//! Resolves each client option in order of precedence: flag, `TRIMARAN_…` variable, `ETCDCTL_…`
+//! variable, default.
 
 use super::ClientArgs;
 use crate::failure::Failure;
@@ -8,10 +9,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-/// The server has options of these names too, and their `TRIMARAN_…` variables are its own.
+/// Options that the server also has. Their `TRIMARAN_…` variables configure the server, so the
+/// client ignores them.
 const SERVER_OPTIONS: [&str; 3] = ["discovery-srv", "discovery-srv-name", "max-request-bytes"];
 
-/// The value of every client option, by name. An empty flag overrides a variable, and then counts as unset.
+/// The resolved value of every client option, keyed by name. An empty flag value overrides the
+/// environment variable and leaves the option unset.
 pub(crate) struct ClientOptions(BTreeMap<&'static str, String>);
 
 impl ClientOptions {
@@ -60,7 +63,8 @@ impl ClientOptions {
             };
             values.insert(name, value.unwrap_or_else(|| default.to_owned()));
         }
-        // A server reads this variable too, and its directory need not have a client certificate.
+        // The server also reads this variable, and a server's directory may not contain a client
+        // certificate.
         if let Some(dir) =
             environment.get("TRIMARAN_CERTS_DIR").filter(|_| args.tls.certs_dir.is_none())
         {
@@ -77,7 +81,8 @@ impl ClientOptions {
                 }
             }
         }
-        // These two replace another option, whose flag must still override their variables.
+        // --endpoints and --user each have an alternative option. An explicit flag must also
+        // override the alternative's environment variable.
         if !args.endpoints.is_empty() && args.discovery_srv.is_none() {
             values.insert("discovery-srv", String::new());
         }
@@ -91,7 +96,7 @@ impl ClientOptions {
         self.0.get(name).expect("every client option is in the table")
     }
 
-    /// The value, unless it is empty.
+    /// Returns the option's value, or `None` if it is empty.
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
@@ -104,7 +109,7 @@ impl ClientOptions {
         self.parsed(name, duration::parse)
     }
 
-    /// A size limit; 0 means none.
+    /// Parses a size limit, where 0 means unlimited.
     pub(crate) fn limit(&self, name: &str) -> Result<usize, Failure> {
         self.parsed(name, |text| value::integer(text).or_else(|_| value::size(text)))
             .map(|bytes| if bytes == 0 { usize::MAX } else { bytes })
@@ -116,7 +121,7 @@ impl ClientOptions {
             .map_err(|why| Failure::error(format!("invalid value {text:?} for --{name}: {why}")))
     }
 
-    /// The lines of `--debug`. Unlike etcdctl's, they hide secrets.
+    /// Returns the lines printed by `--debug`. Unlike in etcdctl, secrets are redacted.
     pub(crate) fn listing(&self) -> Vec<String> {
         let line = |name: &str, value: &str| {
             let value = match (name, value.split_once(':')) {

@@ -1,4 +1,4 @@
-//! Resolves the TLS settings of the client.
+//! Resolves the client's TLS settings.
 
 use super::options::ClientOptions;
 use crate::failure::Failure;
@@ -6,15 +6,15 @@ use client::Transport;
 use std::path::{Path, PathBuf};
 use tls::{Files, KeyPair, Options, Role, Rules, Security};
 
-/// The transport that the TLS options select.
+/// Builds the transport selected by the TLS options.
 pub(crate) fn resolve(options: &ClientOptions) -> Result<Transport, Failure> {
     let own = match (options.given("cert"), options.given("key")) {
         (Some(certificate), Some(key)) => {
             Some(KeyPair { certificate: certificate.into(), key: key.into() })
         }
         (None, None) => None,
-        (Some(_), None) => return Err(Failure::arguments("--cert needs --key, its private key")),
-        (None, Some(_)) => return Err(Failure::arguments("--key needs --cert, its certificate")),
+        (Some(_), None) => return Err(Failure::arguments("--cert requires --key")),
+        (None, Some(_)) => return Err(Failure::arguments("--key requires --cert")),
     };
     let authorities = options.given("cacert").map(PathBuf::from);
     let verify = !options.switch("insecure-skip-tls-verify")?;
@@ -27,7 +27,7 @@ pub(crate) fn resolve(options: &ClientOptions) -> Result<Transport, Failure> {
     from_files(files, verify).map(|transport| Transport { secure: given || !plain, ..transport })
 }
 
-/// A TLS transport with these files. It also applies to addresses without a scheme.
+/// Builds a TLS transport from these files. TLS is also used for addresses without a scheme.
 pub(crate) fn from_files(files: Files, verify: bool) -> Result<Transport, Failure> {
     from_options(Options { files, rules: Rules::default(), role: Role::Client { verify } })
 }
@@ -37,7 +37,8 @@ pub(crate) fn from_options(options: Options) -> Result<Transport, Failure> {
     Ok(Transport { security: Some(security), secure: true, detour: None })
 }
 
-/// The paths of a certificate and its key, as `certs` names them.
+/// Returns the certificate and key paths for `name`, following the naming scheme of
+/// `trimaran certs`.
 pub(crate) fn pair_in(dir: &Path, name: &str) -> KeyPair {
     let file = |end: &str| dir.join(format!("{name}.{end}"));
     KeyPair { certificate: file("crt"), key: file("key") }

@@ -1,17 +1,17 @@
-//! Converts KEY, RANGE_END, `--prefix` and `--from-key` to a range of the etcd API.
+//! Converts KEY, RANGE_END, `--prefix` and `--from-key` to an etcd key range.
 
 use crate::failure::Failure;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
-/// A key range as the etcd API encodes it.
+/// A key range in the etcd API's encoding.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct KeyRange {
     pub(crate) key: Vec<u8>,
     pub(crate) end: Vec<u8>,
 }
 
-/// How a key becomes a range.
+/// Flags that expand a key into a range.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub(crate) struct RangeFlags {
     /// Select all keys that begin with KEY
@@ -48,12 +48,13 @@ impl KeyRange {
         }
     }
 
-    /// The keys that begin with `key`.
+    /// Returns the range of all keys that start with `key`.
     pub(crate) fn prefix(key: Vec<u8>) -> Self {
         Self { end: client::prefix_end(&key), ..Self::from_key(key) }
     }
 
-    /// A single zero byte means "unbounded", both as the start and as the end.
+    /// Returns the range of all keys from `key` onward. A single zero byte means "unbounded" at
+    /// either end of a range.
     fn from_key(mut key: Vec<u8>) -> Self {
         if key.is_empty() {
             key.push(0);

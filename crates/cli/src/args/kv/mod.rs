@@ -1,4 +1,4 @@
-//! Defines the arguments of the commands for keys, leases, locks and elections, as in etcdctl.
+//! Defines the arguments of the key, lease, lock and election commands, which follow etcdctl's.
 
 pub(crate) mod key_range;
 
@@ -9,7 +9,7 @@ use key_range::RangeFlags;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// The everyday commands for keys, which are the same under `trimaran` and `trimaran ctl`.
+/// The basic key commands, shared by `trimaran` and `trimaran ctl`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeyCommand {
     /// Write a key
@@ -29,17 +29,17 @@ pub(crate) enum KeyCommand {
     /// If COMMAND is given, it runs once for each event, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE
     /// and ETCD_WATCH_REVISION in its environment.
     Watch(WatchArgs),
-    /// Acquire a distributed lock, and optionally run a command under it
+    /// Acquire a distributed lock, and optionally run a command while holding it
     ///
     /// Without COMMAND, prints the lock key and holds the lock until interrupted.
     ///
-    /// COMMAND gets ETCD_LOCK_KEY, ETCD_LOCK_REV and TRIMARAN_FENCE in its environment. TRIMARAN_FENCE is a fencing
-    /// token: it is higher than that of every earlier holder. If the lock is lost, the command gets SIGTERM, and then
-    /// SIGKILL.
+    /// COMMAND runs with ETCD_LOCK_KEY, ETCD_LOCK_REV and TRIMARAN_FENCE in its environment.
+    /// TRIMARAN_FENCE is a fencing token that is greater than the token of every previous lock
+    /// holder. If the lock is lost, the command receives SIGTERM, followed by SIGKILL.
     Lock(LockArgs),
 }
 
-/// `put`.
+/// Arguments of `put`.
 #[derive(Args, Debug)]
 pub(crate) struct PutArgs {
     #[arg(hide = true, value_name = "KEY [VALUE]")]
@@ -58,7 +58,7 @@ pub(crate) struct PutArgs {
     pub(crate) lease: Option<String>,
 }
 
-/// `get`.
+/// Arguments of `get`.
 #[derive(Args, Debug)]
 pub(crate) struct GetArgs {
     #[arg(hide = true, value_name = "KEY [RANGE_END]")]
@@ -83,7 +83,8 @@ pub(crate) struct GetArgs {
     /// Select only keys that were last modified at or before this revision
     #[arg(long, value_name = "REV", default_value_t = 0, hide_default_value = true, allow_negative_numbers = true, value_parser = value::integer::<i64>)]
     pub(crate) max_mod_rev: i64,
-    /// Accepted for etcdctl's scripts; the keys arrive in one response.
+    /// Accepted for compatibility with etcdctl and ignored. All keys are returned in a single
+    /// response.
     #[arg(long, hide = true)]
     pub(crate) stream: bool,
     /// Print only the keys
@@ -101,12 +102,13 @@ pub(crate) struct GetArgs {
     /// Sort by CREATE, KEY, MODIFY, VALUE or VERSION
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) sort_by: String,
-    /// linearizable (l), session, bounded=TIME, eventual (s), or a list such as 'linearizable<20ms,eventual'
+    /// Consistency level: linearizable (l), session, bounded=TIME, eventual (s), or a list such as
+    /// 'linearizable<20ms,eventual'
     #[arg(long, default_value = "l", value_name = "LEVELS")]
     pub(crate) consistency: String,
 }
 
-/// `del`.
+/// Arguments of `del`.
 #[derive(Args, Debug)]
 pub(crate) struct DelArgs {
     #[arg(hide = true, value_name = "KEY [RANGE_END]")]
@@ -116,15 +118,15 @@ pub(crate) struct DelArgs {
     /// Print the deleted keys and values
     #[arg(long)]
     pub(crate) prev_kv: bool,
-    /// As `etcdctl`, delete up to RANGE_END without a warning and a delay of 2 s
+    /// When run as `etcdctl`, delete up to RANGE_END without the warning and 2-second delay
     #[arg(long)]
     pub(crate) range: bool,
-    /// Delete in each shard of the keyspace by itself, which is not atomic, and report each shard
+    /// Delete from each shard separately (not atomically) and report the result per shard
     #[arg(long, conflicts_with = "prev_kv")]
     pub(crate) each_shard: bool,
 }
 
-/// `recover keys`.
+/// Arguments of `recover keys`.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("source").multiple(true)))]
 pub(crate) struct RevertArgs {
@@ -132,33 +134,34 @@ pub(crate) struct RevertArgs {
     pub(crate) words: Vec<OsString>,
     #[command(flatten)]
     pub(crate) reach: RangeFlags,
-    /// The last good revision of the keyspace that is changed
+    /// Last good revision of the keyspace being repaired
     #[arg(long, value_name = "REVISION", group = "source", value_parser = value_parser!(i64).range(1..))]
     pub(crate) to_revision: Option<i64>,
-    /// The last revision of the mistake [default: the first change of the range after --to-revision]
+    /// Last revision to undo [default: the first change to the range after --to-revision]
     #[arg(long, value_name = "REVISION", requires = "source")]
     pub(crate) through: Option<i64>,
-    /// Read the good keys from this keyspace, as `recover keyspace --as` made it; without a revision, only put back all missing keys
+    /// Read the correct values from this keyspace, created with `recover keyspace --as`; without a
+    /// revision, only missing keys are restored
     #[arg(long, value_name = "NAME", group = "source")]
     pub(crate) from_keyspace: Option<String>,
-    /// Select only the keys of this shard, and use its revisions
+    /// Limit the command to this shard; revisions then refer to this shard
     #[arg(long, value_name = "NUMBER")]
     pub(crate) shard: Option<usize>,
-    /// Write the changes
+    /// Apply the changes
     #[arg(long, requires = "source")]
     pub(crate) yes: bool,
-    /// Show the changes, and write nothing
+    /// Show the changes without applying them
     #[arg(long, conflicts_with = "yes")]
     pub(crate) dry_run: bool,
-    /// Number of revisions to list, for each shard
+    /// Number of revisions to list per shard
     #[arg(long, value_name = "COUNT", default_value = "20", conflicts_with = "source", value_parser = value_parser!(u16).range(1..))]
     pub(crate) limit: u16,
-    /// List only revisions that changed at least so many keys of the range
+    /// List only revisions that changed at least this many keys in the range
     #[arg(long, value_name = "COUNT", default_value = "1", conflicts_with = "source")]
     pub(crate) min_keys: u64,
 }
 
-/// `watch`.
+/// Arguments of `watch`.
 #[derive(Args, Debug, Default)]
 pub(crate) struct WatchArgs {
     #[arg(hide = true, value_name = "KEY [RANGE_END] [-- COMMAND...]")]
@@ -180,28 +183,28 @@ pub(crate) struct WatchArgs {
     /// Periodically print the revision that the watch has reached
     #[arg(long)]
     pub(crate) progress_notify: bool,
-    /// Watch each shard of the keyspace by itself; changes in different shards have no order
+    /// Watch each shard separately; changes in different shards are not ordered
     #[arg(long, conflicts_with_all = ["rev", "interactive", "progress_notify"])]
     pub(crate) each_shard: bool,
-    /// Keep the position of --each-shard in this file, and begin there if the file has one
+    /// Save the --each-shard watch position to this file, and resume from it if it exists
     #[arg(long, value_name = "FILE", requires = "each_shard")]
     pub(crate) resume_file: Option<PathBuf>,
 }
 
-/// `txn`.
+/// Arguments of `txn`.
 #[derive(Args, Debug)]
 pub(crate) struct TxnArgs {
-    /// Prompt for each part
+    /// Prompt for each section of the transaction
     #[arg(short, long)]
     pub(crate) interactive: bool,
-    /// Levels of a transaction that only reads, as for get
+    /// Consistency level for a read-only transaction; accepts the same values as `get`
     #[arg(long, default_value = "l", value_name = "LEVELS")]
     pub(crate) consistency: String,
     #[arg(hide = true)]
     pub(crate) words: Vec<OsString>,
 }
 
-/// `lease`.
+/// Subcommands of `lease`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum LeaseCommand {
     /// Create a lease that expires after TTL seconds
@@ -214,7 +217,7 @@ pub(crate) enum LeaseCommand {
         #[arg(hide = true, value_name = "ID", allow_negative_numbers = true)]
         words: Vec<String>,
     },
-    /// Show the remaining time of a lease
+    /// Show the remaining TTL of a lease
     Timetolive {
         #[arg(hide = true, value_name = "ID")]
         words: Vec<String>,
@@ -235,7 +238,7 @@ pub(crate) enum LeaseCommand {
     },
 }
 
-/// `compaction`.
+/// Arguments of `compaction`.
 #[derive(Args, Debug)]
 pub(crate) struct CompactionArgs {
     #[arg(hide = true, value_name = "REVISION", allow_negative_numbers = true)]
@@ -245,26 +248,26 @@ pub(crate) struct CompactionArgs {
     pub(crate) physical: bool,
 }
 
-/// `lock`.
+/// Arguments of `lock`.
 #[derive(Args, Debug)]
 pub(crate) struct LockArgs {
     /// Name of the lock
     pub(crate) name: Option<OsString>,
     /// Command to run while the lock is held, with its arguments
-    // etcdctl takes its own flags also after the command, up to `--`.
+    // etcdctl also parses its own flags after the command, up to `--`.
     #[arg(trailing_var_arg = Program::current() != Program::Etcdctl)]
     pub(crate) command: Vec<OsString>,
-    /// TTL of the lock's lease: the lock is released if it is not renewed for this long
+    /// TTL of the lock's lease; the lock is released if the lease is not renewed within this time
     #[arg(long, value_name = "SECONDS", default_value_t = 10, allow_negative_numbers = true, value_parser = value::integer::<i64>)]
     pub(crate) ttl: i64,
 }
 
-/// `elect`.
+/// Arguments of `elect`.
 #[derive(Args, Debug)]
 pub(crate) struct ElectArgs {
     #[arg(hide = true, value_name = "NAME [PROPOSAL]")]
     pub(crate) words: Vec<OsString>,
-    /// Print each leader instead of campaigning
+    /// Observe the election and print each new leader, instead of campaigning
     #[arg(short, long)]
     pub(crate) listen: bool,
 }

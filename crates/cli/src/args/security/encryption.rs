@@ -1,29 +1,30 @@
-//! The arguments of `encryption`.
+//! Defines the arguments of `encryption`.
 
 use clap::Subcommand;
 use std::path::PathBuf;
 
-/// `encryption`.
+/// Subcommands of `encryption`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum EncryptionCommand {
-    /// Write a new master key to a file
+    /// Generate a master key and write it to a file
     Keygen {
-        /// The file; only its owner can read it
+        /// Key file to write; it will be readable only by its owner
         file: PathBuf,
-        /// Put the key before those that the file has, for `encryption rotate`
+        /// Add the new key before the existing keys in the file, to prepare for `encryption rotate`
         #[arg(long)]
         prepend: bool,
     },
-    /// Show whether each member's files are encrypted, and under which keys
+    /// Show whether each member's files are encrypted, and with which keys
     Status,
-    /// Let each member read its master keys again, and write its files under a new data key
+    /// Reload each member's master keys and re-encrypt its files with a new data key
     ///
-    /// The members serve meanwhile, and take turns. Each uses the first key of its file or command from then on.
+    /// Members rotate one at a time and keep serving requests. Afterwards, each member uses the
+    /// first master key from its key file or key command.
     Rotate {
-        /// Keep the data keys, so that only a few small files are written
+        /// Rotate only the master key and keep the data keys, which rewrites just a few small files
         #[arg(long)]
         master_only: bool,
-        /// Do not wait until the files are written; all members then work at once
+        /// Do not wait for the files to be rewritten; all members then rotate concurrently
         #[arg(long, conflicts_with = "master_only")]
         no_wait: bool,
     },

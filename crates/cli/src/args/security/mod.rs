@@ -1,4 +1,4 @@
-//! Defines the arguments of the commands for users, roles and keys.
+//! Defines the arguments of the user, role and encryption commands.
 
 mod encryption;
 mod users;

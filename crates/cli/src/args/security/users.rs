@@ -1,18 +1,20 @@
-//! Defines the arguments of `auth`, `user` and `role`. They are those of etcdctl, except that our tree says `remove`.
+//! Defines the arguments of `auth`, `user` and `role`. They match etcdctl's, except that Trimaran's
+//! own command tree uses `remove` instead of `delete`.
 
 use crate::args::kv::key_range::RangeFlags;
 use clap::{ArgAction, Args, Subcommand};
 use flags::value;
 use std::ffi::OsString;
 
-/// `auth`.
+/// Subcommands of `auth`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AuthCommand {
     #[command(flatten)]
     Switch(AuthSwitchCommand),
-    /// Open a closed cluster, which gives every client full access while authentication is disabled
+    /// Open a closed cluster, giving every client full access while authentication is disabled
     ///
-    /// Each member whose settings for ZooKeeper or Consul close the cluster must run with --open first.
+    /// Any member whose ZooKeeper or Consul settings close the cluster must first be restarted with
+    /// --open.
     Open,
     /// Manage users
     #[command(subcommand, mut_subcommand("delete", hidden))]
@@ -22,12 +24,12 @@ pub(crate) enum AuthCommand {
     Role(RoleCommand),
 }
 
-/// The subcommands that `auth` shares with `ctl auth`.
+/// Subcommands shared by `auth` and `ctl auth`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AuthSwitchCommand {
     /// Enable authentication
     ///
-    /// The user `root` must exist. It is granted the role `root` if it lacks it.
+    /// The `root` user must exist. It is granted the `root` role if it does not already have it.
     Enable,
     /// Disable authentication, which gives every client full access unless the cluster is closed
     Disable,
@@ -35,7 +37,7 @@ pub(crate) enum AuthSwitchCommand {
     Status,
 }
 
-/// `user`.
+/// Subcommands of `user`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum UserCommand {
     /// Add a user
@@ -57,12 +59,12 @@ pub(crate) enum UserCommand {
     RevokeRole(UserAndRole),
 }
 
-/// `role`.
+/// Subcommands of `role`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RoleCommand {
     /// Add a role
     Add(Name),
-    /// Show what a role permits
+    /// Show the permissions of a role
     Get(Name),
     /// List all roles
     #[command(alias = "ls")]
@@ -86,22 +88,24 @@ pub(crate) struct Name {
     pub(crate) words: Vec<String>,
 }
 
-/// `user grant-role` and `user revoke-role`.
+/// Arguments of `user grant-role` and `user revoke-role`.
 #[derive(Args, Debug)]
 pub(crate) struct UserAndRole {
     #[arg(hide = true, value_name = "USER ROLE")]
     pub(crate) words: Vec<String>,
 }
 
-/// `user add`.
+/// Arguments of `user add`.
 #[derive(Args, Debug)]
 pub(crate) struct UserAddArgs {
     #[arg(hide = true, value_name = "NAME[:PASSWORD]")]
     pub(crate) words: Vec<String>,
-    /// Create a user that authenticates only by the common name of its certificate
+    /// Create a user without a password, who authenticates with the common name of a client
+    /// certificate
     #[arg(long)]
     pub(crate) no_password: bool,
-    /// Password of the user; other users of this machine can see command lines
+    /// Password for the new user; note that command lines are visible to other users of this
+    /// machine
     #[arg(long, value_name = "PASSWORD", default_value = "", allow_hyphen_values = true)]
     pub(crate) new_user_password: String,
     /// Prompt for the password; if false, read it from stdin
@@ -109,7 +113,7 @@ pub(crate) struct UserAddArgs {
     pub(crate) interactive: bool,
 }
 
-/// `user get`.
+/// Arguments of `user get`.
 #[derive(Args, Debug)]
 pub(crate) struct UserGetArgs {
     #[arg(hide = true, value_name = "NAME")]
@@ -119,7 +123,7 @@ pub(crate) struct UserGetArgs {
     pub(crate) detail: bool,
 }
 
-/// `user passwd`.
+/// Arguments of `user passwd`.
 #[derive(Args, Debug)]
 pub(crate) struct PasswdArgs {
     #[arg(hide = true, value_name = "NAME")]
@@ -129,7 +133,7 @@ pub(crate) struct PasswdArgs {
     pub(crate) interactive: bool,
 }
 
-/// `role grant-permission`.
+/// Arguments of `role grant-permission`.
 #[derive(Args, Debug)]
 pub(crate) struct GrantPermissionArgs {
     #[arg(hide = true, value_name = "ROLE PERMISSION KEY [RANGE_END]")]
@@ -138,7 +142,7 @@ pub(crate) struct GrantPermissionArgs {
     pub(crate) reach: RangeFlags,
 }
 
-/// `role revoke-permission`.
+/// Arguments of `role revoke-permission`.
 #[derive(Args, Debug)]
 pub(crate) struct RevokePermissionArgs {
     #[arg(hide = true, value_name = "ROLE KEY [RANGE_END]")]
@@ -147,7 +151,7 @@ pub(crate) struct RevokePermissionArgs {
     pub(crate) reach: RangeFlags,
 }
 
-/// Hides a subcommand that exists only for the other command tree.
+/// Hides a subcommand that belongs to the other command tree (`auth` or `ctl`).
 pub(crate) fn hidden(command: clap::Command) -> clap::Command {
     command.hide(true)
 }

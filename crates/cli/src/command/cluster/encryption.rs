@@ -1,4 +1,5 @@
-//! `encryption`: makes master keys, shows the state of the members' files, and rotates their keys.
+//! Implements `encryption`, which generates master keys, shows each member's encryption status, and
+//! rotates keys.
 
 use super::fan_out::{Reached, query_members, reach};
 use crate::args::EncryptionCommand;
@@ -16,16 +17,16 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Progress is printed at most this often.
+/// Minimum interval between progress messages.
 const NOTE_INTERVAL: Duration = Duration::from_secs(2);
-/// The wait ends if a member does not answer for so long.
+/// Stop waiting for a rotation if the member is unresponsive for this long.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
-/// It also ends if a member reports the same for so long.
+/// Stop waiting for a rotation if the member makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A member may take 20 s to read its keys.
+/// Timeout for the rotation request. A member can take up to 20 seconds to load its keys.
 const ROTATE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A key file has room for about twice as many.
+/// Maximum number of previous keys in a key file. The file size limit allows about twice as many.
 const FORMER_KEYS_MAX: usize = 30;
 
 pub(crate) async fn run(
@@ -46,7 +47,8 @@ pub(crate) async fn run(
                     Ok(client) => {
                         if let Err(why) = await_rotation(&client, &member.name).await {
                             failures.push(format!(
-                                "{}: {why}. It goes on when it can; no further member was asked",
+                                "{}: {why}. It will resume the rotation when it can; the \
+                                 remaining members were skipped",
                                 member.name
                             ));
                             break;
@@ -58,7 +60,9 @@ pub(crate) async fn run(
             match failures.is_empty() {
                 true => shown,
                 false => Err(Failure::error(format!(
-                    "not all members have rotated their keys, so keep the former master key\n  {}",
+                    "key rotation did not complete on all members, so do not discard the \
+                     previous master key\n  \
+                     {}",
                     failures.join("\n  ")
                 ))),
             }
@@ -74,7 +78,8 @@ fn keygen(file: &Path, prepends: bool) -> Result<(), Failure> {
         let old = load()?;
         if old.former.len() >= FORMER_KEYS_MAX {
             return Err(Failure::error(format!(
-                "{} has too many keys\n  try: remove those that `trimaran encryption status` does not show",
+                "{} contains too many keys\n  \
+                 try: remove the keys that are not listed by `trimaran encryption status`",
                 file.display()
             )));
         }
@@ -82,19 +87,21 @@ fn keygen(file: &Path, prepends: bool) -> Result<(), Failure> {
         key_file::update(file, &text)?;
     } else if file.exists() {
         return Err(Failure::error(format!(
-            "{} already exists and was not changed\n  try: --prepend, to rotate to a new key",
+            "{} already exists and was not changed\n  \
+             try: use --prepend to add a new key for rotation",
             file.display()
         )));
     } else {
         key_file::create(file, &text)?;
     }
-    write(format!("Wrote the key {} to {}\n", load()?.current.id(), file.display()))?;
-    note!("Keep a copy elsewhere: without this key, the data cannot be read.");
+    write(format!("Wrote key {} to {}\n", load()?.current.id(), file.display()))?;
+    note!("Back up this key in a safe place. The data cannot be decrypted without it.");
     Ok(())
 }
 
-/// The members that have started: the others have no files. A list without a leader may lack one, and is not enough to call
-/// a cluster encrypted.
+/// Returns the members that have started, since the others have no files yet. The read is
+/// linearizable, because a stale list could omit a member and wrongly report the cluster as
+/// encrypted.
 async fn members(context: &ClientContext) -> Result<Vec<Member>, Failure> {
     let mut members = context.members().await?;
     members.retain(|it| !it.name.is_empty());
@@ -112,12 +119,12 @@ async fn status(context: &ClientContext, members: &[Member]) -> Result<(), Failu
     let all: Vec<_> = members.iter().map(|it| it.name.clone()).zip(states).collect();
     write(print::status::encryption(context.format, &all))?;
     match all.iter().find(|(_, state)| state.is_none()) {
-        Some((name, _)) => Err(Failure::error(format!("{name} does not answer"))),
+        Some((name, _)) => Err(Failure::error(format!("{name} is not responding"))),
         None => Ok(()),
     }
 }
 
-/// Returns a client of the member.
+/// Starts a key rotation on `member`, and returns a client connected to it.
 async fn begin_rotation(
     context: &ClientContext,
     member: &Member,
@@ -125,8 +132,8 @@ async fn begin_rotation(
 ) -> Result<Client, String> {
     let mut patient = context.clone();
     patient.timeouts.command = patient.timeouts.command.max(ROTATE_TIMEOUT);
-    let client = reach(&patient, member).await.map_err(|_| "it does not answer")?.client;
-    let old = state_at(&client).await.ok_or("it does not answer")?;
+    let client = reach(&patient, member).await.map_err(|_| "not responding")?.client;
+    let old = state_at(&client).await.ok_or("not responding")?;
     let new = client.send(request).await.map_err(|why| why.to_string())?;
     let change = |old, new| match old == new {
         true => format!("{} unchanged", KeyId(new)),
@@ -139,12 +146,16 @@ async fn begin_rotation(
         change(old.data_key, new.data_key)
     );
     match old.master_key == new.master_key && !request.renews_data_key {
-        true => Err(format!("its first key is still {}", KeyId(new.master_key))),
+        true => Err(format!(
+            "the first key in its key file or command is still {}",
+            KeyId(new.master_key)
+        )),
         false => Ok(client),
     }
 }
 
-/// A member that makes no progress may have filled its disk, so no other one should begin.
+/// Waits for a member to finish rotating. If it stalls, its disk may be full, so the caller must
+/// not start a rotation on another member.
 async fn await_rotation(client: &Client, name: &str) -> Result<(), &'static str> {
     let mut state = EncryptionState { is_rotating: true, ..EncryptionState::default() };
     let mut changed_at = Instant::now();
@@ -155,7 +166,7 @@ async fn await_rotation(client: &Client, name: &str) -> Result<(), &'static str>
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(new) = state_at(client).await else {
             if heard_at.elapsed() > SILENCE_TIMEOUT {
-                return Err("it does not answer");
+                return Err("not responding");
             }
             continue;
         };
@@ -164,11 +175,12 @@ async fn await_rotation(client: &Client, name: &str) -> Result<(), &'static str>
             changed_at = heard_at;
         } else if changed_at.elapsed() > STALL_TIMEOUT {
             return Err(
-                "it makes no progress; a full disk or an unreadable value stops a rotation, and `trimaran doctor` reports both",
+                "the rotation has stalled, possibly because of a full disk or an unreadable \
+                 value (check with `trimaran doctor`)",
             );
         }
         if let Some(left) = left(&state).filter(|_| noted_at.elapsed() > NOTE_INTERVAL) {
-            note!("{name}: {left} to go");
+            note!("{name}: {left} remaining");
             noted_at = Instant::now();
         }
     }

@@ -1,4 +1,5 @@
-//! `endpoint status`, `health` and `hashkv`: query individual members.
+//! Implements `endpoint status`, `endpoint health` and `endpoint hashkv`, which query individual
+//! members.
 
 use super::fan_out::reach_advertised;
 use crate::args::{EndpointArgs, EndpointCommand};
@@ -28,8 +29,8 @@ pub(crate) async fn run(args: &EndpointArgs, context: &ClientContext) -> Result<
     }
 }
 
-/// The given endpoints or, with `cluster`, the client URLs of all members. A URL that leads to another member is an
-/// error, because the result would silently omit a member.
+/// Returns the configured endpoints, or the client URLs of all members if `cluster` is set. Fails
+/// if a member's URL reaches a different member, because the result would silently omit one.
 pub(crate) async fn endpoints(
     context: &ClientContext,
     cluster: bool,
@@ -44,15 +45,17 @@ pub(crate) async fn endpoints(
             let name = &member.name;
             let id = member.id;
             return Err(Failure::error(format!(
-                "member {name} ({id:x}) cannot be queried: from here, {url} leads to another member\n  \
-                 try: start {name} with --advertise-client-urls that are valid on every machine"
+                "cannot query member {name} ({id:x}): from this machine, {url} reaches a \
+                 different member\n  \
+                 try: restart {name} with --advertise-client-urls that are valid from every \
+                 machine"
             )));
         }
     }
     Ok(members.into_iter().flat_map(|member| member.client_urls).collect())
 }
 
-/// Queries all endpoints concurrently, and returns the responses in their order.
+/// Queries all endpoints concurrently, and returns the responses in endpoint order.
 pub(crate) async fn query_endpoints<T>(
     context: &ClientContext,
     endpoints: &[String],
@@ -133,7 +136,8 @@ async fn health(context: &ClientContext, endpoints: &[String]) -> Result<(), Fai
     }
 }
 
-/// A member is healthy if it serves a linearizable read and no alarm is raised. "Permission denied" counts as served.
+/// Returns the reason that a member is unhealthy, or `None` if it serves a linearizable read and
+/// has no alarms. A "permission denied" response counts as a successful read.
 async fn trouble(client: &Client) -> Option<String> {
     match client.get("health").await {
         Ok(_) => alarms(client).await,
@@ -150,7 +154,7 @@ async fn alarms(client: &Client) -> Option<String> {
             let names: String = names.map(|name| format!("{name} ")).collect();
             Some(format!("Active Alarm(s): {names}"))
         }
-        // A server that does not implement alarms has none.
+        // A server that does not implement alarms cannot have any.
         Err(error) if error.unimplemented() => None,
         Err(error) => Some(format!("Unable to fetch the alarm list: {error}")),
     }

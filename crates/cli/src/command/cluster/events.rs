@@ -1,4 +1,4 @@
-//! `events`: prints the recent events of all members.
+//! Implements `events`, which prints recent events from all members.
 
 use super::fan_out::{Reached, query_members};
 use crate::args::EventsArgs;
@@ -12,7 +12,7 @@ use diagnosis::summary::{with_names, with_shard_names};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The polling interval of `--follow`.
+/// Polling interval for `--follow`.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(args: &EventsArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -36,7 +36,7 @@ pub(crate) async fn run(args: &EventsArgs, context: &ClientContext) -> Result<()
     }
 }
 
-/// The events of all reachable members, sorted by their timestamps. It needs no quorum.
+/// Fetches the events from all reachable members, sorted by timestamp. Does not require a quorum.
 async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
     let members = context.client.send(MemberListRequest { linearizable: false }).await?.members;
     let query =

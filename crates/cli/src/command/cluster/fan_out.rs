@@ -1,4 +1,4 @@
-//! Queries all members concurrently, so that an unresponsive one does not delay the others.
+//! Queries all members concurrently, so that an unresponsive member does not delay the others.
 
 use crate::command::context::ClientContext;
 use crate::os::admin_socket::url_of_member;
@@ -9,16 +9,16 @@ use diagnosis::address::address_of;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-/// A member that has responded.
+/// A member that responded to a status request.
 pub(in crate::command) struct Reached {
-    /// A client of this member only.
+    /// A client that only connects to this member.
     pub(in crate::command) client: Client,
-    /// The address that leads to it from here.
+    /// The URL at which the member responded.
     pub(in crate::command) url: String,
     pub(in crate::command) status: StatusResponse,
-    /// Its consensus protocol.
+    /// The member's consensus protocol.
     pub(in crate::command) protocol: Option<String>,
-    /// The identity of its cluster.
+    /// The identity of the member's cluster.
     pub(super) identity: Option<String>,
 }
 
@@ -28,7 +28,8 @@ impl Reached {
     }
 }
 
-/// The responses in member order; `None` for a member that is unreachable or does not respond.
+/// Runs `query` against every member, and returns the results in member order. Unreachable or
+/// unresponsive members yield `None`.
 pub(in crate::command) async fn query_members<T>(
     context: &ClientContext,
     members: &[Member],
@@ -38,13 +39,14 @@ pub(in crate::command) async fn query_members<T>(
     join_all(members.iter().map(query)).await
 }
 
-/// Tries a member's URLs, and then the endpoints, since a tunnel may be the only way to it. Fails like
-/// [`reach_advertised`].
+/// Connects to a member through its advertised URLs, falling back to the configured endpoints in
+/// case it is only reachable through a tunnel. Returns the same error as [`reach_advertised`].
 pub(super) async fn reach(
     context: &ClientContext,
     member: &Member,
 ) -> Result<Reached, Option<String>> {
-    // `status --wait` must not end before clients and backups can find the member.
+    // Require published client URLs even when using a socket. `status --wait` must not return until
+    // clients and backups can find the member.
     let advertised = if context.has_socket() && !member.client_urls.is_empty() {
         let reached = ask(context, &url_of_member(member.id, &member.client_urls)).await;
         reached.filter(|it| it.is(member)).ok_or(None)
@@ -68,8 +70,11 @@ pub(super) async fn reach(
     advertised
 }
 
-/// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
-/// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
+/// Tries each of a member's advertised URLs, with the dial timeout, and verifies the responder's
+/// member ID. This matters because a URL such as `localhost` reaches a different member on each
+/// machine.
+///
+/// On failure, returns the URL at which a different member responded, if any.
 pub(super) async fn reach_advertised(
     context: &ClientContext,
     member: &Member,
@@ -85,7 +90,7 @@ pub(super) async fn reach_advertised(
     Err(misrouted_url)
 }
 
-/// Requests the status of whichever member answers at `url`.
+/// Requests the status of whichever member is listening at `url`.
 pub(super) async fn ask(context: &ClientContext, url: &str) -> Option<Reached> {
     let client = context.of(url).ok()?;
     let response = context.try_send(&client, StatusRequest {}).await?;

@@ -26,7 +26,8 @@ pub(crate) async fn alarm(command: &AlarmCommand, context: &ClientContext) -> Re
         response = disarm(response, context).await?;
         if response.alarms.len() < raised {
             note!(
-                "an alarm that was not disarmed clears by itself once there is room; try: trimaran doctor"
+                "some alarms could not be disarmed, and will clear automatically once space is \
+                 freed; try: trimaran doctor"
             );
         }
     }
@@ -37,9 +38,10 @@ pub(crate) async fn alarm(command: &AlarmCommand, context: &ClientContext) -> Re
     Ok(())
 }
 
-/// Names the other keyspaces that refuse writes. They go to standard error, because scripts expect etcdctl's output.
+/// Lists other keyspaces that are rejecting writes. The list goes to stderr, because scripts expect
+/// stdout to match etcdctl's.
 async fn name_other_alarms(context: &ClientContext) {
-    // etcd has no keyspaces.
+    // This request fails against etcd, which has no keyspaces.
     let Ok(listed) = context.client.send(KNOWN_KEYSPACES).await else {
         return;
     };
@@ -47,7 +49,7 @@ async fn name_other_alarms(context: &ClientContext) {
         return;
     }
     let Ok(status) = cluster_status(context).await else {
-        return note!("the alarms of the other keyspaces are unknown");
+        return note!("failed to check the other keyspaces for alarms");
     };
     let others = status.keyspaces.iter().filter(|it| it.name != listed.current);
     for keyspace in others.filter(|it| status.shards_of(it).any(|held| held.read_only)) {
@@ -56,7 +58,7 @@ async fn name_other_alarms(context: &ClientContext) {
     }
 }
 
-/// Disarms every raised alarm and returns those alarms, like etcdctl without a header.
+/// Disarms all active alarms and returns them. As in etcdctl, the response has no header.
 async fn disarm(raised: AlarmResponse, context: &ClientContext) -> Result<AlarmResponse, Failure> {
     let mut disarmed = AlarmResponse::default();
     for AlarmMember { member_id, alarm } in raised.alarms {
@@ -67,13 +69,14 @@ async fn disarm(raised: AlarmResponse, context: &ClientContext) -> Result<AlarmR
     Ok(disarmed)
 }
 
-/// Only the leader accepts the request, so it must be among the endpoints, unless a socket leads to it.
+/// Implements `move-leader`. Only the leader accepts the request, so it must be one of the
+/// endpoints or be reachable through an administration socket.
 pub(crate) async fn move_leader(args: &MemberArgs, context: &ClientContext) -> Result<(), Failure> {
     let [target] = args.words.as_slice() else {
         return Err(Failure::arguments("move-leader command needs 1 argument"));
     };
     let known = context.client.send(MemberListRequest { linearizable: false }).await?.members;
-    // An argument that is neither a name nor an id gets etcdctl's error.
+    // If the argument is neither a name nor an ID, return the same error as etcdctl.
     let target = match find(target, &known) {
         Ok(id) => id,
         Err(_) => number::member(target).map_err(Failure::arguments)?,
@@ -99,7 +102,7 @@ pub(crate) async fn move_leader(args: &MemberArgs, context: &ClientContext) -> R
     write(print::etcdctl::users::done(context.printer()?, response.header, &sentence))
 }
 
-/// Defragments one member at a time, because each may be slow meanwhile.
+/// Defragments members one at a time, because a member may be slow while it is defragmenting.
 pub(crate) async fn defrag(args: &DefragArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut failed = false;
     for endpoint in endpoints(context, args.cluster).await? {

@@ -1,4 +1,5 @@
-//! Runs the commands that inspect the cluster or change its membership. Uses no other folder of `command`.
+//! Implements the commands that inspect the cluster or change its membership. Uses no other folder
+//! of `command`.
 
 pub(crate) mod encryption;
 pub(crate) mod endpoint;

@@ -1,4 +1,5 @@
-//! Removes a member permanently. A member that holds shards is drained first, which may take a while.
+//! Removes a member permanently. If the member holds shards, it is drained first, which can take a
+//! while.
 
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::shards::{cluster_status, require_room};
@@ -15,22 +16,22 @@ use diagnosis::plan::room::shortfall_of_drain;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::sleep;
 
-/// Removes a member, without a time limit. If the user interrupts the command, the member stays in the cluster and
-/// continues to drain.
+/// Removes a member and waits indefinitely for the removal to finish. If the user interrupts the
+/// command, the member stays in the cluster and continues to drain.
 pub(crate) async fn remove(
     id: u64,
     name: &str,
     context: &ClientContext,
 ) -> Result<MemberListResponse, Failure> {
     let before = match context.client.send(CURRENT_KEYSPACES).await {
-        // etcd has no keyspaces.
+        // etcd does not implement keyspaces.
         Err(error) if error.unimplemented() => BTreeMap::new(),
         listed => holders(listed?.keyspaces),
     };
     let holds_shards = before.values().any(|nodes| nodes.contains(&id));
     if holds_shards {
         let status = cluster_status(context).await?;
-        // A dead member is removed without a drain.
+        // A dead member is removed without draining, so there is no need to check for free space.
         if status.has_reported(id) {
             require_room(&status, shortfall_of_drain(&status, &[id]))?;
         }
@@ -39,7 +40,8 @@ pub(crate) async fn remove(
     if !for_people || !holds_shards {
         return ask_until_gone(id, context).await;
     }
-    // Only the removal's own reply counts. The other requests fail once the removed member was the only endpoint.
+    // Ignore errors from the progress reporter. Its requests start to fail if the removed member
+    // was the only endpoint.
     let progress = async {
         _ = report_progress(id, name, context).await;
         std::future::pending().await
@@ -52,7 +54,10 @@ pub(crate) async fn remove(
     let list = ListKeyspacesRequest { serializable: without.is_err(), lock_lifetimes: false };
     let Ok(after) = context.client.send(list).await else { return without };
     if without.is_err() && after.drained.contains(&id) {
-        write(format!("{name} stays drained; to undo that: trimaran member activate {name}\n"))?;
+        write(format!(
+            "{name} is still drained; to return it to service, run: trimaran member activate \
+             {name}\n"
+        ))?;
     }
     let without = without?;
     let mut lacking = 0;
@@ -63,7 +68,7 @@ pub(crate) async fn remove(
         let replicas = keyspace.replicas as usize;
         lacking += fewer.iter().filter(|it| it.nodes.len() < replicas).count();
         if fewer.iter().any(|it| it.nodes.len() >= replicas) {
-            write(format!("{} has fewer replicas now: {replicas}\n", keyspace.name))?;
+            write(format!("the replica count of {} was reduced to {replicas}\n", keyspace.name))?;
         }
     }
     if lacking > 0 {
@@ -76,21 +81,21 @@ pub(crate) async fn remove(
     Ok(without)
 }
 
-/// Prints the number of remaining shards once draining has begun. It may never begin: the removal may be rejected, or
-/// be immediate because the member is dead.
+/// Prints the number of remaining shards once draining starts. Draining may never start, if the
+/// removal is rejected or if the member is dead and is removed immediately.
 async fn report_progress(id: u64, name: &str, context: &ClientContext) -> Result<(), Failure> {
     while !context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         sleep(POLL_INTERVAL).await;
     }
-    let hint = format!("to cancel: trimaran member activate {name}");
-    write(format!("draining the shards of {name} first; {hint}\n"))?;
+    let hint = format!("to cancel, run: trimaran member activate {name}");
+    write(format!("draining {name} before removing it; {hint}\n"))?;
     let left = |cluster_status: &_| {
         Ok(Progress { line: shards_left(name, id, cluster_status), done: false })
     };
     settle(context, left).await
 }
 
-/// The planned members of each shard, by group.
+/// Returns the members assigned to each shard, keyed by group ID.
 fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     let shards = keyspaces.into_iter().flat_map(|keyspace| keyspace.shards);
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
@@ -104,8 +109,10 @@ async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<MemberListRe
     repeat_until_done(context, remove, |members| members.iter().all(|it| it.id != id)).await
 }
 
-/// Repeats a change of the members while it is under way, without a time limit. `is_done` recognises its result in a
-/// list of members: if it ends between two calls, the second one is refused.
+/// Retries a membership change for as long as it is in progress, with no time limit.
+///
+/// If the change completes between two attempts, the second attempt is rejected. `is_done` detects
+/// this case by checking the member list for the expected result.
 pub(crate) async fn repeat_until_done(
     context: &ClientContext,
     change: impl AsyncFn() -> Result<MemberListResponse, Error>,
@@ -138,14 +145,15 @@ pub(crate) async fn repeat_until_done(
     }
 }
 
-/// Tells the user which member blocks a change, once for each answer that differs from the last.
+/// Reports which member is blocking a membership change, without repeating the same message.
 #[derive(Default)]
 pub(crate) struct BlockerNote {
     printed: String,
 }
 
 impl BlockerNote {
-    /// Prints this error of an attempt if it names a blocker. Only those errors include a fix.
+    /// Prints the error from an attempt if it identifies a blocking member. Those are the only
+    /// errors that include a hint.
     pub(crate) fn print(&mut self, why: &Error) {
         let text = why.to_string();
         let StatusError { problem, remedy: Some(remedy), .. } = StatusError::read(&text) else {
@@ -158,14 +166,16 @@ impl BlockerNote {
     }
 }
 
-/// Parts of the errors which mean that too few members are running. These texts are released, and never change.
+/// Substrings of the errors returned when too few members are running. Released clients match on
+/// these messages, so they never change.
 const NEEDS_MORE_MEMBERS: [&str; 3] =
     ["unhealthy cluster", "not enough started members", "no majority without it"];
 
-/// Names the members that are down if a membership change was rejected, and returns the rejection.
+/// Converts a rejected membership change into a failure, first listing any members that are down.
 ///
-/// The cluster rejects a change that needs such a member with one of etcd's errors. Clients compare their texts, so
-/// those cannot name the member. Scripts read the error from the last line, so the notes come first.
+/// The cluster rejects such changes with etcd's error messages, which cannot name the member
+/// because clients match on the exact text. The list is printed first because scripts read the
+/// error from the last line.
 pub(crate) async fn explain_rejection(why: Error, context: &ClientContext) -> Failure {
     let text = why.to_string();
     if why.has_cause(Cause::Rejected)
@@ -175,13 +185,17 @@ pub(crate) async fn explain_rejection(why: Error, context: &ClientContext) -> Fa
         for node in health.nodes.iter().filter(|it| !it.may_run()) {
             let Some(trouble) = node.trouble() else { continue };
             let id = node.member.id;
-            note!("{trouble}\n  try: start it, or remove it: trimaran member remove {id:016x}");
+            note!(
+                "{trouble}\n  \
+                 try: start the member, or remove it with: trimaran member remove {id:016x}"
+            );
         }
     }
     why.into()
 }
 
-/// Prints the errors of the members that are not `reported` yet. Votes move one at a time, so any member can hold a change up.
+/// Prints the errors of each member that is not yet in `reported`. Voters are changed one at a
+/// time, so any member can block a membership change.
 async fn report_obstacles(context: &ClientContext, reported: &mut BTreeSet<u64>) {
     let Ok(health) = collect_facts(context).await else { return };
     for node in &health.nodes {

@@ -1,4 +1,4 @@
-//! Waits until shards have reached their planned members.
+//! Waits for shards to finish moving to their assigned members.
 
 use super::shards::cluster_status;
 use crate::command::context::ClientContext;
@@ -9,25 +9,25 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// After this long without progress, the likely cause is printed.
+/// If there is no progress for this long, print the likely cause.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The progress of an operation.
 pub(crate) struct Progress {
-    /// The progress message, printed whenever it changes. An empty one is skipped.
+    /// The progress message, which is printed whenever it changes. Empty messages are skipped.
     pub(crate) line: String,
-    /// Whether there is nothing more to wait for.
+    /// Whether the operation has finished.
     pub(crate) done: bool,
 }
 
 impl Progress {
-    /// So many of all parts of `what` are where they belong.
+    /// Reports that `some` out of `all` shards or replicas of `what` are in place.
     pub(crate) fn in_place(what: &str, some: usize, all: usize) -> Self {
         Self { line: format!("{what}: {some} of {all} in place"), done: some == all }
     }
 }
 
-/// The progress message for a draining member.
+/// Returns the progress message for a draining member.
 pub(crate) fn shards_left(name: &str, id: u64, cluster_status: &ClusterStatus) -> String {
     match cluster_status.shards_at(id) {
         0 => format!("{name} is drained"),
@@ -36,7 +36,8 @@ pub(crate) fn shards_left(name: &str, id: u64, cluster_status: &ClusterStatus) -
     }
 }
 
-/// Polls until done, without a time limit. If the user interrupts the command, the cluster continues the operation.
+/// Polls until the operation finishes, with no time limit. If the user interrupts the command, the
+/// operation continues in the cluster.
 pub(crate) async fn settle(
     context: &ClientContext,
     progress: impl Fn(&ClusterStatus) -> Result<Progress, Failure>,
@@ -64,7 +65,7 @@ pub(crate) async fn settle(
     }
 }
 
-/// The message for stalled progress, which names the shards without a leader.
+/// Returns the message for a stalled operation, listing any shards that have no leader.
 fn stuck(leaderless: &[String]) -> String {
     let seconds = STALL_TIMEOUT.as_secs();
     let (why, hint) = match leaderless {

@@ -7,12 +7,14 @@ use client::own::ListKeyspacesRequest;
 use diagnosis::cluster_status::{ClusterStatus, ShardReport};
 use placement::sizing::Shortfall;
 
-/// Collects the shard status from all reachable members, with a current list of keyspaces.
+/// Collects the shard status from all reachable members, along with an up-to-date list of
+/// keyspaces.
 pub(crate) async fn cluster_status(context: &ClientContext) -> Result<ClusterStatus, Failure> {
     collect_status(context, false).await
 }
 
-/// The same, with the `lock_lifetimes` if they are wanted. Every replica reads all its sessions for them.
+/// Like [`cluster_status`], but optionally includes lock lifetimes. Computing them makes every
+/// replica scan all of its sessions.
 pub(crate) async fn collect_status(
     context: &ClientContext,
     lock_lifetimes: bool,
@@ -27,17 +29,18 @@ pub(crate) async fn collect_status(
     Ok(ClusterStatus::merge(listed, members, reports))
 }
 
-/// Fails if a member lacks the room for shards that are about to move.
+/// Fails if a member does not have enough free space for the shards that would move to it.
 pub(crate) fn require_room(
     status: &ClusterStatus,
     shortfall: Option<Shortfall>,
 ) -> Result<(), Failure> {
     let Some(shortfall) = shortfall else { return Ok(()) };
     let figures = shortfall.describe(status.name(shortfall.node.0));
-    Err(Failure::error(format!("nothing was changed: the shards that would move need {figures}")))
+    Err(Failure::error(format!("nothing was changed: moving the shards would need {figures}")))
 }
 
-/// Asks one member. If it gets no current list of keyspaces in time, it still reports its own replicas.
+/// Fetches one member's shard report. If a linearizable read times out, falls back to the member's
+/// local state.
 pub(super) async fn report(
     context: &ClientContext,
     member: &Reached,

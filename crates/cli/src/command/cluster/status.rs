@@ -1,4 +1,4 @@
-//! `status`: summarizes the health of the cluster on one screen.
+//! Implements `status`, which summarizes cluster health on one screen.
 
 use super::fan_out::{ask, reach};
 use super::settle::POLL_INTERVAL;
@@ -27,12 +27,13 @@ pub(crate) async fn run(args: &ClusterStatusArgs, context: &ClientContext) -> Re
     if health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
-/// Polls until the cluster is healthy and every member votes where it should, without a time limit, and prints the remaining problems.
+/// Polls until the cluster is healthy and no member is waiting for a vote change, printing the
+/// remaining problems as they change. There is no time limit.
 async fn healthy(context: &ClientContext) -> ClusterHealth {
     let mut printed = String::new();
     let mut context = context.clone();
     loop {
-        // The node may start after this command.
+        // Search for the socket on every attempt, since the node may start after this command.
         let hints = context.find_socket().await.unwrap_or_default();
         let heard = match collect_facts(&context).await {
             Ok(health) if health.state == HealthState::Healthy => {
@@ -53,7 +54,7 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
     }
 }
 
-/// Requests the status of every member, each within the dial timeout.
+/// Collects the status of every member, allowing each one the dial timeout to respond.
 pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
     let (members, source) = members(context).await?;
     let (health, clusters) =
@@ -63,7 +64,7 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
         let remedy = error.remedy.unwrap_or_default();
         return Err(Failure::error(format!("{}\n  try: {remedy}", error.problem)));
     }
-    // Without a quorum these requests would only time out.
+    // Skip these requests if there is no quorum, since they would just time out.
     let (has_users, upgrade) = if health.cluster_status.as_ref().is_some_and(|it| !it.is_stale) {
         let upgrade = context.try_send(&context.client, UpgradeStatusRequest {});
         tokio::join!(has_users(&context.client), upgrade)
@@ -74,11 +75,12 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     Ok(ClusterHealth { has_users, upgrade: upgrade.as_ref().map(Upgrade::new), ..health })
 }
 
-/// Asks each of these members for its status and its replicas.
+/// Queries each member for its status and replicas.
 pub(super) async fn health_of(mut members: Vec<Member>, context: &ClientContext) -> ClusterHealth {
     sort_members(&mut members);
     let responses = join_all(members.iter().map(|member| reach(context, member))).await;
-    // The members report only now, so that they have had as long as this command to notice a silent one.
+    // Request the shard reports after the status requests have finished or timed out, so that the
+    // members have also had time to notice an unresponsive peer.
     let reports =
         responses.iter().map(async |it| shards::report(context, it.as_ref().ok()?, false).await);
     let cluster_status = ClusterStatus::as_reported(members.clone(), join_all(reports).await);
@@ -99,8 +101,9 @@ pub(super) async fn health_of(mut members: Vec<Member>, context: &ClientContext)
     ClusterHealth::new(nodes, protocol.as_deref().unwrap_or("unknown"), cluster_status)
 }
 
-/// The clusters that answer at the endpoints and at the members' client URLs. A member's loopback
-/// URL counts only if the endpoints are local too: it leads to whatever runs on this machine.
+/// Identifies the cluster behind each endpoint and each member's client URL. Loopback client URLs
+/// are skipped unless the endpoints are also local, because they reach whatever is running on this
+/// machine.
 async fn clusters(context: &ClientContext, members: &[Member]) -> Vec<Responder> {
     let is_local = context.endpoints.iter().all(|url| is_loopback(url));
     let advertised = members.iter().flat_map(|member| &member.client_urls);
@@ -115,10 +118,12 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> Vec<Responder>
     join_all(responders).await.into_iter().flatten().collect()
 }
 
-/// The members, as far as they are known without a leader, and the id of the member that listed them.
+/// Returns the member list without requiring a leader, along with the ID of the member that
+/// provided it.
 ///
-/// A node knows no client URLs before the first election, or after it has lost its log. Missing ones are taken from the
-/// other endpoints: from their lists, and from which member answers at each.
+/// A node does not know any client URLs before the first election, or after losing its log. Missing
+/// URLs are filled in from the other endpoints' member lists, or from the endpoint at which the
+/// member responds.
 async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure> {
     let list = match context.client.send(MemberListRequest { linearizable: false }).await {
         Ok(list) => list,
@@ -149,7 +154,8 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
     Ok((members, source))
 }
 
-/// Adds what keeps the endpoints from serving. A node tells that at its socket without a login, which needs a quorum.
+/// Appends any startup problems reported by the endpoints to `failure`. This uses the
+/// administration socket if possible, because logging in requires a quorum.
 async fn with_start_problems(context: &ClientContext, mut failure: Failure) -> Failure {
     let mut context = context.clone();
     context.socket_search = SocketSearch::AtEndpoints;

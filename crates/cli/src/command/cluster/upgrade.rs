@@ -1,4 +1,4 @@
-//! `upgrade`: shows and raises the cluster version.
+//! Implements `upgrade`, which shows and raises the cluster version.
 
 use super::fan_out::{Reached, query_members};
 use crate::args::UpgradeCommand;

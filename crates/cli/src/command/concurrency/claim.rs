@@ -12,7 +12,7 @@ pub(crate) async fn claim(request: LockRequest, stopped: impl Future) -> Result<
     request.until(stopped).await?.ok_or_else(|| Failure::interrupted("interrupted while waiting"))
 }
 
-/// Prints the owned key and holds it until a signal arrives.
+/// Prints the lock key, and holds the lock until a signal arrives.
 pub(crate) async fn stay(
     lock: &Lock,
     context: &ClientContext,
@@ -22,7 +22,7 @@ pub(crate) async fn stay(
     let own = RangeRequest { key: lock.key().to_vec().into(), ..RangeRequest::default() };
     write(printer.range(&context.client.send(own).await?, None, false))?;
     tokio::select! {
-        () = lock.lost() => Err(Failure::error("session expired, or its key was deleted")),
+        () = lock.lost() => Err(Failure::error("the session expired or its key was deleted")),
         () = stop.asked() => Ok(()),
     }
 }

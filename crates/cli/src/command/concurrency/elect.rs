@@ -1,4 +1,4 @@
-//! `elect`: campaigns in an election, or observes its leaders.
+//! Implements `elect`, which campaigns in an election or observes its leaders.
 
 use super::claim::{claim, stay};
 use crate::args::ElectArgs;
@@ -12,7 +12,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
-/// The TTL of the leader's lease, as in etcdctl.
+/// TTL of the leader's lease, which matches etcdctl's.
 const TTL: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(args: &ElectArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -46,7 +46,7 @@ async fn listen(name: &OsStr, context: &ClientContext) -> Result<(), Failure> {
             leader = leaders.next() => leader?,
             () = stop.asked() => return Ok(()),
         };
-        // Only the other formats print a header.
+        // The simple format does not print a header, so skip the extra request.
         let header = match printer.format {
             Lines::Simple => None,
             _ => {

@@ -1,4 +1,4 @@
-//! Runs `lock` and `elect`, which both wait in a queue of leased keys.
+//! Implements `lock` and `elect`, which both wait in a queue of leased keys.
 
 pub(crate) mod claim;
 pub(crate) mod elect;

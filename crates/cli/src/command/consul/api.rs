@@ -1,4 +1,5 @@
-//! Sends requests of Consul's HTTP API to the endpoints, with the TLS settings and the credentials of all commands.
+//! Sends Consul HTTP API requests to the endpoints, using the shared client TLS settings and
+//! credentials.
 
 use crate::args::TokenArgs;
 use crate::command::context::ClientContext;
@@ -25,52 +26,53 @@ use tls::TlsFailure;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-/// A batch of an import fits, with values of the largest size.
+/// Maximum response size. It is large enough for an import batch of maximum-size values.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
-/// A connection is replaced after this time, together with its login, whose token may expire.
+/// Maximum connection age. Reconnecting also logs in again, which replaces a token that may be
+/// about to expire.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
-/// A client of the API. It stays with one endpoint until that fails.
+/// A Consul API client. It keeps using one endpoint until that endpoint fails.
 pub(super) struct Api<'a> {
     context: &'a ClientContext,
     token: Option<String>,
     members: Arc<SharedMembers<String>>,
-    /// The endpoint of the last attempt, and of the connection.
+    /// The most recently used endpoint, which `connection` is connected to.
     current: &'a str,
-    /// The error to report if no endpoint serves the present request.
+    /// The error to report if the current request fails on every endpoint.
     failure: Option<Failure>,
     connection: Option<Connection>,
-    /// Whether some response has lacked what the token may not read.
+    /// Whether any response has been filtered by ACLs.
     is_filtered: bool,
 }
 
 struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    /// The host and the credentials.
+    /// The `Host` and `Authorization` headers.
     headers: HeaderMap,
     opened_at: Instant,
 }
 
-/// Why one endpoint gave no result.
+/// The reason that a request to one endpoint failed.
 enum Fault {
     /// The request was not sent.
     Unreachable(String),
-    /// The same, because the TLS handshake failed.
+    /// The request was not sent because the TLS handshake failed.
     Handshake(String),
-    /// The member does not serve this API.
+    /// The member does not serve the Consul API.
     NotServed,
     /// The request had no effect.
     Unavailable(String),
-    /// The request may have had its effect.
+    /// The request may or may not have taken effect.
     Unknown(String),
-    /// No other endpoint would do better.
+    /// The request would fail on any endpoint, so it must not be retried.
     Final(Failure),
 }
 
-/// A name as a part of a path.
+/// Percent-encodes a name for use in a URL path.
 pub(super) fn escaped(name: &str) -> String {
     utf8_percent_encode(name, ESCAPED).to_string()
 }
@@ -82,7 +84,7 @@ impl<'a> Api<'a> {
         }
         let variable = ProcessEnv.get("CONSUL_HTTP_TOKEN").filter(|_| !context.has_user());
         let token = args.token.clone().or(variable).filter(|it| !it.is_empty());
-        // Each attempt has its own time limits.
+        // Disable the overall timeouts, since each attempt enforces its own.
         let profile = Profile::Library { timeout: Duration::MAX, dial: Duration::MAX };
         let members = Arc::new(SharedMembers::new(context.endpoints.clone(), profile, None));
         let current = context.endpoints.first().map_or("", String::as_str);
@@ -97,7 +99,8 @@ impl<'a> Api<'a> {
         })
     }
 
-    /// Whether the lists so far were complete. A caller without a token is not told, so then it asks whether ACLs exist.
+    /// Returns true if none of the responses so far were filtered by ACLs. Anonymous callers do not
+    /// receive the filtering header, so for them this checks whether ACLs are enabled.
     pub(super) async fn has_seen_all(&mut self) -> bool {
         let is_anonymous =
             self.token.is_none() && !self.context.has_user() && !self.context.has_socket();
@@ -106,17 +109,17 @@ impl<'a> Api<'a> {
         !(self.is_filtered || has_acls)
     }
 
-    /// The endpoint that has served the last request.
+    /// Returns the endpoint that served the last request.
     pub(super) fn endpoint(&self) -> &'a str {
         self.current
     }
 
-    /// A GET, with its JSON response.
+    /// Sends a GET request and parses the JSON response.
     pub(super) async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
         parse(&self.call(Method::GET, path, Bytes::new(), true).await?)
     }
 
-    /// A PUT that only reads, with its JSON response.
+    /// Sends a read-only PUT request and parses the JSON response.
     pub(super) async fn query<T: DeserializeOwned>(
         &mut self,
         path: &str,
@@ -125,7 +128,7 @@ impl<'a> Api<'a> {
         parse(&self.call(Method::PUT, path, body.into(), true).await?)
     }
 
-    /// A PUT. It goes to another endpoint only if it certainly had no effect.
+    /// Sends a PUT request. It is only retried on another endpoint if it definitely had no effect.
     pub(super) async fn put(
         &mut self,
         path: &str,
@@ -160,7 +163,7 @@ impl<'a> Api<'a> {
         }
     }
 
-    /// Words a fault for the user, and classifies it for the call.
+    /// Records a user-facing error for `fault`, and classifies it for the retry logic.
     fn on_fault(&mut self, fault: Fault, is_read: bool) -> AttemptFailure<Cause> {
         let endpoint = self.current;
         if !matches!(fault, Fault::Final(_)) {
@@ -182,7 +185,7 @@ impl<'a> Api<'a> {
             }
             Fault::NotServed => {
                 let text = format!(
-                    "{endpoint} does not serve Consul's API\n  \
+                    "{endpoint} does not serve the Consul API\n  \
                      try: start the members with --listen-consul-urls http://127.0.0.1:8500"
                 );
                 (Cause::Declined, self.failure.take().unwrap_or(Failure::feature(text)))
@@ -232,7 +235,7 @@ impl<'a> Api<'a> {
             }
             Ok(Ok((head, body))) => Err(refusal(head.status, &head.headers, &body)),
             Ok(Err(why)) => Err(broken(&*why)),
-            Err(_) => Err(Fault::Unknown("no response in time".into())),
+            Err(_) => Err(Fault::Unknown("request timed out".into())),
         }
     }
 
@@ -253,7 +256,9 @@ impl<'a> Api<'a> {
         let bearer = self.token.as_ref().or(login.as_ref()).map(|it| format!("Bearer {it}"));
         for (name, value) in [(HOST, Some(&*host)), (AUTHORIZATION, bearer.as_deref())] {
             let value = value.map(HeaderValue::from_str).transpose().map_err(|_| {
-                Fault::Final(Failure::arguments("the token or the endpoint has invalid characters"))
+                Fault::Final(Failure::arguments(
+                    "the token or endpoint contains invalid characters",
+                ))
             })?;
             headers.extend(value.map(|value| (name, value)));
         }
@@ -269,12 +274,13 @@ impl<'a> Api<'a> {
                 Err(Fault::Handshake(why.to_string()))
             }
             Ok(Err(why)) => Err(Fault::Unreachable(why.to_string())),
-            Err(_) => Err(Fault::Unreachable("no connection in time".into())),
+            Err(_) => Err(Fault::Unreachable("connection timed out".into())),
         }
     }
 }
 
-/// Under TLS 1.3 only the first read shows that the member has refused the certificate.
+/// Classifies an error on an established connection. With TLS 1.3, a rejected client certificate is
+/// only detected on the first read.
 fn broken(why: &(dyn Error + 'static)) -> Fault {
     let cause = why.source().and_then(|it| it.downcast_ref::<std::io::Error>());
     match cause.and_then(|it| TlsFailure::of(it)) {
@@ -290,7 +296,7 @@ fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Fault {
         (_, Some(b"unknown-outcome")) => Fault::Unknown(text),
         _ if Cause::is_no_page(status.as_u16(), body) => Fault::NotServed,
         (StatusCode::FORBIDDEN, _) => Fault::Final(Failure::error(format!(
-            "{text}\n  try: --token SECRET or CONSUL_HTTP_TOKEN, or --user NAME"
+            "{text}\n  try: authenticate with --token SECRET, CONSUL_HTTP_TOKEN or --user NAME"
         ))),
         _ if text.is_empty() => Fault::Final(Failure::error(status.to_string())),
         _ => Fault::Final(Failure::error(text)),
@@ -299,5 +305,5 @@ fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Fault {
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body)
-        .map_err(|why| Failure::error(format!("the response is not that of Consul's API: {why}")))
+        .map_err(|why| Failure::error(format!("invalid Consul API response: {why}")))
 }

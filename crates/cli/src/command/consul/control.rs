@@ -1,4 +1,5 @@
-//! The commands of the link `consul` that call an agent, with Consul's flags and variables.
+//! Implements the `consul` symlink's commands that call an agent, using Consul's flags and
+//! environment variables.
 
 use super::api::{Api, escaped};
 use super::members::{self, MembersArgs};
@@ -12,10 +13,10 @@ use flags::value;
 use std::ffi::OsString;
 use tls::{KeyPair, Role};
 
-/// A leave waits for the servers.
+/// Command timeout. It is long because `leave` waits for the servers.
 const TIMEOUT: &str = "30s";
 
-/// What an agent is asked to do.
+/// The operation to request from the agent.
 #[derive(Subcommand, Debug)]
 enum Order {
     Reload,
@@ -50,7 +51,8 @@ struct ControlArgs {
     tls_server_name: Option<String>,
 }
 
-/// `words` begin with the command. As in Consul, every error has the exit code 1, and 2 says that no member matches.
+/// Runs the command named by the first of `words`. As in Consul, errors exit with code 1, and code
+/// 2 means that no member matched.
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let with_two_dashes = |word: &OsString| match word.to_str() {
         Some(flag) if flag.starts_with('-') && !flag.starts_with("--") => format!("-{flag}").into(),
@@ -64,13 +66,16 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     output::write(text)
 }
 
-/// The usual remedies for a failed connection name flags that these commands do not have.
+/// Converts a failure to Consul's conventions. The standard hints for connection errors are
+/// replaced, because they mention flags that these commands do not have.
 fn as_consul_failure(failure: Failure) -> Failure {
     if failure.code != Failure::connection("").code {
         return Failure { code: 1, ..failure };
     }
     Failure::error(format!(
-        "{}\n  try: -http-addr with an agent that runs; `consul -h` lists the flags for TLS",
+        "{}\n  \
+         try: pass the address of a running agent with -http-addr; see `consul -h` for the TLS \
+         flags",
         failure.text().lines().next().unwrap_or_default()
     ))
 }
@@ -84,7 +89,7 @@ fn switch_in(variable: &str) -> Option<bool> {
 }
 
 impl ControlArgs {
-    /// Returns what to print.
+    /// Calls the agent and returns the text to print.
     async fn call(&self) -> Result<String, Failure> {
         let context = self.context()?;
         let mut api = Api::new(&context, &TokenArgs { token: self.token()? })?;
@@ -102,7 +107,8 @@ impl ControlArgs {
         }
     }
 
-    /// `Api` falls back to `CONSUL_HTTP_TOKEN`.
+    /// Returns the token from `-token` or the token file. If there is none, `Api` falls back to
+    /// `CONSUL_HTTP_TOKEN`.
     fn token(&self) -> Result<Option<String>, Failure> {
         match (&self.token, or_variable(&self.token_file, "CONSUL_HTTP_TOKEN_FILE")) {
             (None, Some(path)) => std::fs::read_to_string(&path)
@@ -138,7 +144,9 @@ impl ControlArgs {
             && or_variable(&self.ca_path, "CONSUL_CAPATH").is_some()
         {
             return Err(Failure::error(
-                "a directory of CAs is not supported\n  try: -ca-file or CONSUL_CACERT, with its certificates in one file",
+                "CA directories are not supported\n  \
+                 try: combine the certificates into one file, and pass it with -ca-file or \
+                 CONSUL_CACERT",
             ));
         }
         let certificate = or_variable(&self.client_cert, "CONSUL_CLIENT_CERT");
@@ -148,7 +156,7 @@ impl ControlArgs {
                 Some(KeyPair { certificate: certificate.into(), key: key.into() })
             }
             (None, None) => None,
-            _ => return Err(Failure::error("-client-cert and -client-key need each other")),
+            _ => return Err(Failure::error("-client-cert and -client-key must be used together")),
         };
         options.rules.server_alias = or_variable(&self.tls_server_name, "CONSUL_TLS_SERVER_NAME");
         options.rules.requires_alias = options.rules.server_alias.is_some();
@@ -156,7 +164,7 @@ impl ControlArgs {
     }
 }
 
-/// As in Consul, one address that works is a success.
+/// Joins each address. As in Consul, the command succeeds if at least one address works.
 async fn join(api: &mut Api<'_>, addresses: &[String]) -> Result<String, Failure> {
     let mut joined = 0;
     for address in addresses {

@@ -1,4 +1,4 @@
-//! Finds the hosts and sessions that `doctor` reports.
+//! Collects the Consul hosts and sessions that `doctor` reports on.
 
 use super::api::Api;
 use super::members::{self, AgentState};
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use tokio::time::timeout;
 
-/// The check that says whether the servers hear the agent of a node.
+/// The health check that tracks whether the servers are receiving heartbeats from a node's agent.
 const NODE_CHECK: &str = "serfHealth";
 
 #[derive(Deserialize)]
@@ -32,16 +32,17 @@ struct Session {
 }
 
 impl Session {
-    /// Other checks do not count: they keep their status when their agent dies.
+    /// Returns true if the session is invalidated when its host fails. Checks other than
+    /// `serfHealth` do not count, because they keep their last status when the agent dies.
     fn ends_with_its_host(&self) -> bool {
-        // `0s` means no TTL, like the empty text.
+        // Both `0s` and the empty string mean no TTL.
         self.ttl.contains(|it| matches!(it, '1'..='9'))
             || self.node_checks.iter().any(|it| it == NODE_CHECK)
     }
 }
 
-/// Reads as much as the caller may, and as the command's timeout allows. The keyspace must exist: a request would create
-/// it.
+/// Collects as much information as the caller's ACLs and the command timeout allow. The Consul
+/// keyspace must already exist, because these requests would otherwise create it.
 pub(in crate::command) async fn find(context: &ClientContext) -> Discovery {
     let mut found = Discovery::default();
     let Discovery { agents, agentless, sessions, tokenless } = &mut found;
@@ -53,9 +54,9 @@ pub(in crate::command) async fn find(context: &ClientContext) -> Discovery {
             find_tokenless(context, tokenless)
         )
     };
-    // After any failure a listing is incomplete, which the report says.
+    // Ignore failures. They leave a listing marked as incomplete, and the report mentions that.
     let _ = timeout(context.timeouts.command, all).await;
-    // The same rules filter both lists.
+    // Both lists are filtered by the same ACL rules.
     found.tokenless.is_complete &= found.agents.failed.is_complete;
     found
 }
@@ -66,7 +67,7 @@ async fn find_agents(context: &ClientContext, found: &mut Agents) -> Result<(), 
         match member.agent() {
             Some(AgentState::Alive) => found.alive += 1,
             Some(AgentState::Spared) => found.spared += 1,
-            // Another check reports a dead server.
+            // Dead servers are reported by a separate check.
             Some(AgentState::Silent | AgentState::Failed) if !member.is_dead_server() => {
                 found.failed.names.push(format!("{} at {}", member.name, member.address));
             }
@@ -79,7 +80,7 @@ async fn find_agents(context: &ClientContext, found: &mut Agents) -> Result<(), 
 
 async fn find_agentless(context: &ClientContext, found: &mut Listing) -> Result<(), Failure> {
     let mut api = Api::new(context, &TokenArgs { token: None })?;
-    // In this order, an agent that joins in between is not reported.
+    // Read the checks before the members, so that an agent that joins in between is not reported.
     let path = format!("/v1/health/state/passing?stale&filter=CheckID%3D%3D%22{NODE_CHECK}%22");
     let checks: Vec<Check> = api.get(&path).await?;
     let members = members::list(&mut api).await?;
@@ -92,7 +93,8 @@ async fn find_agentless(context: &ClientContext, found: &mut Listing) -> Result<
     Ok(())
 }
 
-/// Asks every endpoint, because each server knows only the agents that call it.
+/// Finds agents that have no token. Queries every endpoint, because each server only tracks the
+/// agents connected to it.
 async fn find_tokenless(context: &ClientContext, found: &mut Listing) {
     let ask = async |endpoint: &String| {
         let mut context = context.clone();

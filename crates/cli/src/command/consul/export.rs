@@ -1,4 +1,4 @@
-//! Reads the JSON that `consul kv export` writes.
+//! Parses the JSON output of `consul kv export`.
 
 use crate::failure::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -8,10 +8,10 @@ use std::io::{BufReader, Read};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
-/// How far into a file its first character is looked for.
+/// Number of bytes to scan for the first non-whitespace character of a file.
 const SNIFF_BYTES: u64 = 1 << 10;
 
-/// One key of an export.
+/// A key-value pair in an export.
 #[derive(Deserialize, Debug)]
 pub(super) struct Pair {
     pub(super) key: String,
@@ -25,7 +25,8 @@ pub(super) struct Pair {
     partition: String,
 }
 
-/// Whether this is an export: a file that begins like a JSON list, or a pipe, which no other source can be.
+/// Returns true if `path` looks like a Consul export: either a file that starts with a JSON array,
+/// or a pipe, since no other import source can be a pipe.
 pub(super) fn is_export(path: &Path) -> bool {
     if path.as_os_str() == "-" || path.metadata().is_ok_and(|it| it.file_type().is_fifo()) {
         return true;
@@ -35,7 +36,7 @@ pub(super) fn is_export(path: &Path) -> bool {
     read.is_ok() && start.trim_ascii_start().starts_with(b"[")
 }
 
-/// All keys in order; `-` is stdin.
+/// Reads an export and returns its pairs sorted by key. `-` reads from stdin.
 pub(super) fn read(path: &Path) -> Result<Vec<Pair>, Failure> {
     let name = path.display();
     let source: Box<dyn Read> = match path.as_os_str() == "-" {
@@ -46,7 +47,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Pair>, Failure> {
     };
     parse(BufReader::new(source)).map_err(|why| {
         Failure::input(format!(
-            "{name} is not a valid export of Consul, and nothing was imported: {why}"
+            "nothing was imported, because {name} is not a valid Consul export: {why}"
         ))
     })
 }
@@ -60,18 +61,18 @@ fn parse(source: impl Read) -> Result<Vec<Pair>, String> {
             return Err("a key is empty".into());
         }
         if previous.replace(key) == Some(key) {
-            return Err(format!("the key {key:?} occurs twice"));
+            return Err(format!("key {key:?} appears twice"));
         }
         if [namespace, partition].iter().any(|it| !matches!(it.as_str(), "" | "default")) {
             return Err(format!(
-                "the key {key:?} has a namespace or a partition; Trimaran has none"
+                "key {key:?} has a namespace or partition, which Trimaran does not support"
             ));
         }
     }
     Ok(pairs)
 }
 
-/// Bytes as Go writes them: in base64, or `null` for none.
+/// Deserializes bytes in Go's JSON encoding: a base64 string, or `null` if empty.
 pub(super) fn base64<'de, D: Deserializer<'de>>(source: D) -> Result<Vec<u8>, D::Error> {
     let text = Option::<String>::deserialize(source)?.unwrap_or_default();
     let invalid = |why| serde::de::Error::custom(format!("a value is not base64 ({why})"));
@@ -83,7 +84,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn an_export_that_would_lose_or_mix_up_keys_is_refused() {
+    fn invalid_export_is_rejected() {
         for (text, part) in [
             (r#"[{"key":"a","value":""}"#, "EOF"),
             (r#"[{"key":"a"}]"#, "missing field `value`"),

@@ -1,4 +1,5 @@
-//! `import` of Consul's export: compares it with a running cluster, writes what differs, and reads it back.
+//! Imports a Consul export into a running cluster. It compares the export with the cluster, writes
+//! the keys that differ, and verifies the result.
 
 use super::api::{Api, escaped};
 use super::export::{self, Pair};
@@ -12,19 +13,20 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The size of a transaction. As JSON it stays below the default limit of 512 KiB.
+/// Transaction size limits, chosen so that the JSON request stays below the default limit of 512
+/// KiB.
 const BATCH_KEYS_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
-/// The keys that an error names.
+/// Maximum number of keys to list in an error message.
 const LISTED_MAX: usize = 5;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A key of the export that the cluster lacks, or has in another state.
+/// An exported key that is missing from the cluster or has a different value or flags.
 struct Difference<'a> {
     pair: &'a Pair,
-    /// Its `ModifyIndex` in the cluster; 0 if it is missing.
+    /// The key's `ModifyIndex` in the cluster, or 0 if it is missing.
     index: u64,
 }
 
@@ -49,7 +51,8 @@ struct Entry {
     modify_index: u64,
 }
 
-/// The source of an import, if it is Consul's export. Fails if a flag is for the other kind of source.
+/// Returns the import source if it is a Consul export. Fails if any flags only apply to the other
+/// kind of source.
 pub(in crate::command) fn source(args: &ImportArgs) -> Result<Option<&Path>, Failure> {
     let RestoreArgs { words, data_dir, name, initial_cluster, .. } = &args.restore;
     let path = match words.as_slice() {
@@ -59,12 +62,14 @@ pub(in crate::command) fn source(args: &ImportArgs) -> Result<Option<&Path>, Fai
     match path {
         Some(_) if data_dir.is_some() || name.is_some() || initial_cluster.is_some() => {
             Err(Failure::arguments(
-                "Consul's export goes into a running cluster, and creates no member\n  \
-                 try: --endpoints HOST:PORT in place of --data-dir, --name and --initial-cluster",
+                "a Consul export is imported into a running cluster and does not create a \
+                 member\n  \
+                 try: use --endpoints HOST:PORT instead of --data-dir, --name and \
+                 --initial-cluster",
             ))
         }
         None if args.overwrite || args.token.token.is_some() => Err(Failure::arguments(
-            "--overwrite and --token are for the JSON of `consul kv export`, and FILE is none",
+            "--overwrite and --token only apply if FILE is the output of `consul kv export`",
         )),
         path => Ok(path),
     }
@@ -81,8 +86,9 @@ pub(in crate::command) async fn run(
     let existing: Vec<_> = differences.iter().filter(|it| it.index != 0).collect();
     if !existing.is_empty() && !args.overwrite {
         return Err(Failure::error(format!(
-            "nothing was imported, because the cluster has other values or flags for {}\n  \
-             try: --overwrite to replace them",
+            "nothing was imported, because the cluster already has different values or flags \
+             for {}\n  \
+             try: use --overwrite to replace them",
             listed(&existing)
         )));
     }
@@ -91,10 +97,11 @@ pub(in crate::command) async fn run(
         store(api, batch).await.map_err(|failure| interrupted(batch, &failure))?;
         progress(batch.len());
     }
-    let left = compare(api, &pairs, "reading back").await?;
+    let left = compare(api, &pairs, "verifying").await?;
     if !left.is_empty() {
         return Err(Failure::error(format!(
-            "after the import, the cluster has other values or flags for {}; another client may write them",
+            "verification failed: the cluster has different values or flags for {}; another \
+             client may be writing to them",
             listed(&left.iter().collect::<Vec<_>>())
         )));
     }
@@ -103,7 +110,8 @@ pub(in crate::command) async fn run(
     let new = differences.len() - replaced;
     let equal = all - differences.len();
     write(format!(
-        "Imported {all} keys of Consul and read them back: {new} new, {replaced} replaced, {equal} unchanged\n"
+        "Imported and verified {all} Consul keys: {new} new, {replaced} replaced, {equal} \
+         unchanged\n"
     ))
 }
 
@@ -120,7 +128,9 @@ async fn compare<'a>(
         let TxnResponse { results } =
             api.query("/v1/txn?consistent", Value::from_iter(reads).to_string()).await?;
         if results.len() != batch.len() {
-            return Err(Failure::error("some keys of the export may not be read with this token"));
+            return Err(Failure::error(
+                "this token does not have permission to read some of the exported keys",
+            ));
         }
         for (pair, TxnResult { entry }) in batch.iter().zip(results) {
             let index = entry.modify_index;
@@ -133,9 +143,11 @@ async fn compare<'a>(
     Ok(differences)
 }
 
-/// Writes keys atomically, unless another client has written one of them since the comparison.
+/// Writes a batch atomically. Fails if another client has modified any of its keys since the
+/// comparison.
 async fn store(api: &mut Api<'_>, batch: &[Difference<'_>]) -> Result<(), Failure> {
-    // In base64, a large value would exceed the limit of a transaction.
+    // Write a large value directly, because its base64 encoding would exceed the transaction size
+    // limit.
     if let [Difference { pair: Pair { key, flags, value, .. }, index }] = batch
         && value.len() > BATCH_BYTES_MAX
     {
@@ -143,7 +155,7 @@ async fn store(api: &mut Api<'_>, batch: &[Difference<'_>]) -> Result<(), Failur
         let is_done = api.put(&path, value.clone()).await?.trim_ascii() == b"true";
         return is_done
             .then_some(())
-            .ok_or_else(|| Failure::error("another client has written it"));
+            .ok_or_else(|| Failure::error("the key was modified by another client"));
     }
     let writes = batch.iter().map(|Difference { pair, index }| {
         let value = BASE64_STANDARD.encode(&pair.value);
@@ -154,12 +166,13 @@ async fn store(api: &mut Api<'_>, batch: &[Difference<'_>]) -> Result<(), Failur
 
 fn interrupted(batch: &[Difference<'_>], failure: &Failure) -> Failure {
     let first = batch.first().map(|it| it.pair.key.as_str()).unwrap_or_default();
-    let state = "the keys before it are written, and another run skips them";
-    let text = format!("the import stopped at the key {first:?}; {state}: {}", failure.text());
+    let state = "earlier keys were written and will be skipped if you rerun the import";
+    let text = format!("the import stopped at key {first:?} ({state}): {}", failure.text());
     Failure::ended(failure.code, text)
 }
 
-/// Divides items into transactions. One that exceeds the size alone is a batch of its own.
+/// Splits items into transaction-sized batches. An item that exceeds the size limit gets its own
+/// batch.
 fn batches<T>(mut items: &[T], bytes: fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let mut sum = 0;
@@ -182,7 +195,8 @@ fn listed(differences: &[&Difference<'_>]) -> String {
     }
 }
 
-/// Takes the number of further keys that are done, and reports once a second.
+/// Returns a callback that takes the number of newly processed keys, and prints progress once per
+/// second.
 fn progress(stage: &'static str, total: usize) -> impl FnMut(usize) {
     let mut done = 0;
     let mut reported_at = Instant::now();

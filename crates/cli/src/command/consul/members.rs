@@ -1,4 +1,4 @@
-//! Reads the servers and agents of `/v1/agent/members`, and lists them for `consul members`.
+//! Fetches the servers and agents from `/v1/agent/members`, and formats them for `consul members`.
 
 use super::api::Api;
 use crate::failure::Failure;
@@ -12,15 +12,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The `Status` of a member that is alive.
+/// The `Status` value of a live member.
 const ALIVE: u8 = 1;
-/// The names of the statuses, by their number.
+/// Status names, indexed by status number.
 const STATUSES: [&str; 5] = ["none", "alive", "leaving", "left", "failed"];
 
-/// After this time `consul members` asks whether the agent has servers at all. Health checks allow it only a few seconds.
+/// How long `consul members` waits for the list before checking whether the agent can reach any
+/// servers. It is short because health checks only allow the command a few seconds.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// The flags of `consul members`.
+/// Flags of `consul members`.
 #[derive(Args, Debug)]
 pub(super) struct MembersArgs {
     #[arg(long, action = ArgAction::Set, num_args = 0..=1, default_value = "false", default_missing_value = "true", value_parser = flags::value::switch)]
@@ -42,7 +43,7 @@ struct OwnAgent {
     member: Member,
 }
 
-/// A server, or the agent of another host.
+/// A server or an agent in the member list.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Member {
@@ -54,12 +55,13 @@ pub(super) struct Member {
     tags: Tags,
 }
 
-/// What the servers know of an agent.
+/// An agent's state, as seen by the servers.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum AgentState {
     Alive,
-    /// It is not heard, but counts as alive because most agents are not heard either.
+    /// The agent is unresponsive, but is still treated as alive because most other agents are
+    /// unresponsive too.
     Spared,
     Silent,
     Failed,
@@ -75,7 +77,7 @@ struct Tags {
 }
 
 impl Member {
-    /// `None` for a server that runs no agent.
+    /// Returns the agent's state, or `None` for a server that does not run an agent.
     pub(super) const fn agent(&self) -> Option<AgentState> {
         self.tags.agent
     }
@@ -84,7 +86,7 @@ impl Member {
         self.tags.role == "consul"
     }
 
-    /// Whether it is a server that the others do not hear.
+    /// Returns true if this is a server that the other servers cannot reach.
     pub(super) fn is_dead_server(&self) -> bool {
         self.is_server() && self.status != ALIVE
     }
@@ -123,15 +125,15 @@ impl Member {
     }
 }
 
-/// Those whose nodes the caller may read.
+/// Lists the members whose nodes the caller has permission to read.
 pub(super) async fn list(api: &mut Api<'_>) -> Result<Vec<Member>, Failure> {
     api.get("/v1/agent/members").await
 }
 
-/// The output of `consul members`. It is empty if no member matches.
+/// Formats the output of `consul members`. Returns an empty string if no member matches.
 pub(super) async fn table(api: &mut Api<'_>, args: &MembersArgs) -> Result<String, Failure> {
     let status = Regex::new(&args.status).map_err(|_| {
-        Failure::error("-status is not a regular expression\n  try: -status 'failed|left'")
+        Failure::error("-status is not a valid regular expression\n  try: -status 'failed|left'")
     })?;
     let mut cache = status.create_cache();
     let mut members = known_to_agent(api).await?;
@@ -151,7 +153,10 @@ pub(super) async fn table(api: &mut Api<'_>, args: &MembersArgs) -> Result<Strin
     Ok(print::as_consul(titles, members.iter().map(|it| it.row(args)).collect()))
 }
 
-/// In Consul the list needs no server. Health checks rely on that, and must not restart all agents during an outage.
+/// Lists the members, falling back to just the local agent if it cannot reach a quorum of servers.
+///
+/// In Consul, this command works without any servers. Health checks rely on that, and would
+/// otherwise restart every agent during an outage.
 async fn known_to_agent(api: &mut Api<'_>) -> Result<Vec<Member>, Failure> {
     if let Ok(Ok(members)) = timeout(PATIENCE, list(api)).await {
         return Ok(members);
@@ -160,6 +165,6 @@ async fn known_to_agent(api: &mut Api<'_>) -> Result<Vec<Member>, Failure> {
         return list(api).await;
     }
     let own: OwnAgent = api.get("/v1/agent/self").await?;
-    note!("no quorum of servers hears this agent, so only the agent itself is listed");
+    note!("this agent cannot reach a quorum of servers, so only the agent itself is listed");
     Ok(vec![own.member])
 }

@@ -1,5 +1,5 @@
-//! Runs the commands that use Consul's API, which the members serve on their client ports. Uses no other folder of
-//! `command`.
+//! Implements the commands that use the Consul API, which members also serve on their client ports.
+//! Uses no other folder of `command`.
 
 mod api;
 pub(crate) mod control;

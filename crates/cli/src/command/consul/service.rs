@@ -1,4 +1,4 @@
-//! `service`: lists, registers and deregisters the instances of services.
+//! Implements `service`, which lists, registers and deregisters service instances.
 
 use super::api::{Api, escaped};
 use super::members::{self, AgentState, Member};
@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The default time between the runs of a check.
+/// Default interval between health checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Where an agent listens by default.
+/// An agent's default listen address.
 const AGENT_ENDPOINT: &str = "127.0.0.1:8500";
 
 /// The response of `agent/self`.
@@ -46,7 +46,9 @@ pub(in crate::command) async fn run(
         }
         ServiceCommand::Show { name } => match instances(api, name).await?.as_slice() {
             [] => Err(Failure::error(format!(
-                "the service {name:?} has no instance that you may read\n  try: trimaran service list"
+                "service {name:?} has no instances, or you do not have permission to read \
+                 them\n  \
+                 try: trimaran service list"
             ))),
             instances => write(services::instances(context.format, instances)),
         },
@@ -68,7 +70,7 @@ async fn instances(api: &mut Api<'_>, name: &str) -> Result<Vec<Instance>, Failu
     api.get(&format!("/v1/health/service/{}", escaped(name))).await
 }
 
-/// The body of `agent/service/register`.
+/// Builds the request body for `agent/service/register`.
 fn definition(args: &RegisterArgs) -> Value {
     let text = |time: Duration| Value::from(format!("{}ms", time.as_millis()));
     let mut check = BTreeMap::<&str, Value>::new();
@@ -104,15 +106,17 @@ async fn register(
     api.put(path, definition(args).to_string()).await?;
     if agent.is_server() && !is_loopback(api.endpoint()) {
         note!(
-            "note: the instance belongs to the server {:?}, and fails with it; the agent of this host is usually at \
-             --endpoints {AGENT_ENDPOINT}",
+            "note: the instance was registered on server {:?} and will be marked as failed if \
+             that server goes down; this host's own agent is usually at --endpoints \
+             {AGENT_ENDPOINT}",
             agent.name
         );
     }
     Ok(())
 }
 
-/// The agent at the first endpoint that responds, and a context that reaches no other one.
+/// Returns the agent at the first endpoint that responds, along with a context that only connects
+/// to it.
 async fn first_agent(
     context: &ClientContext,
     token: &TokenArgs,
@@ -122,7 +126,8 @@ async fn first_agent(
     Ok((member, context.at(api.endpoint())?))
 }
 
-/// A context that reaches only the agent of this node, if that is at one of the endpoints.
+/// Returns a context that only connects to the agent for `node`, or `None` if that agent is not
+/// among the endpoints.
 async fn agent_of(context: &ClientContext, token: &TokenArgs, node: &str) -> Option<ClientContext> {
     let all = context
         .endpoints
@@ -132,19 +137,21 @@ async fn agent_of(context: &ClientContext, token: &TokenArgs, node: &str) -> Opt
     agents.find(|(agent, _)| agent.name.eq_ignore_ascii_case(node)).map(|(_, context)| context)
 }
 
-/// Fails unless these services of a node have the instance. The catalog would take an empty ID for the whole node, and
-/// reports success for an unknown one.
+/// Fails unless `services` contains the instance. This check is needed because the catalog treats
+/// an empty ID as the whole node, and reports success for an unknown ID.
 fn require_instance(services: Option<&Value>, id: &str, node: &str) -> Result<(), Failure> {
     if id.is_empty() || services.and_then(|it| it.get(id)).is_none() {
         return Err(Failure::error(format!(
-            "the node {node:?} has no instance with the ID {id:?}\n  \
-             try: `trimaran service show NAME` for the ID and the node, and --node NODE"
+            "node {node:?} has no instance with ID {id:?}\n  \
+             try: look up the ID and node with `trimaran service show NAME`, and pass --node \
+             NODE"
         )));
     }
     Ok(())
 }
 
-/// An agent puts back what is removed only from the catalog, so its instances are removed at the agent.
+/// Deregisters an instance through its agent if possible. If it were only removed from the catalog,
+/// the agent would register it again.
 async fn deregister(
     context: &ClientContext,
     token: &TokenArgs,
@@ -166,7 +173,8 @@ async fn deregister_at_agent(api: &mut Api<'_>, id: &str, node: &str) -> Result<
     api.put(&format!("/v1/agent/service/deregister/{}", escaped(id)), "").await.map(drop)
 }
 
-/// Only for a node that has no agent, or a failed one.
+/// Removes an instance directly from the catalog. Only allowed if its node has no agent or the
+/// agent has failed.
 async fn deregister_in_catalog(api: &mut Api<'_>, id: &str, node: &str) -> Result<(), Failure> {
     let known: Value = api.get(&format!("/v1/catalog/node/{}", escaped(node))).await?;
     require_instance(known.get("Services"), id, node)?;
@@ -177,18 +185,21 @@ async fn deregister_in_catalog(api: &mut Api<'_>, id: &str, node: &str) -> Resul
         (owner, state)
     {
         let remedy = match owner.is_server() {
-            true => "the same command with the client address of that server in --endpoints".into(),
-            false => format!("the same command on that host, with --endpoints {AGENT_ENDPOINT}"),
+            true => "rerun the command with that server's client address in --endpoints".into(),
+            false => format!("rerun the command on that host with --endpoints {AGENT_ENDPOINT}"),
         };
         return Err(Failure::error(format!(
-            "the instance belongs to the agent of {node:?} at {}, which would register it again\n  try: {remedy}",
+            "the instance belongs to the agent on {node:?} at {}, which would register it \
+             again\n  \
+             try: {remedy}",
             owner.address.escape_debug()
         )));
     }
     api.put("/v1/catalog/deregister", json!({ "Node": node, "ServiceID": id }).to_string()).await?;
     if state == Some(AgentState::Failed) {
         note!(
-            "note: the agent of {node:?} has failed; if it returns, it registers the instance again"
+            "note: the agent on {node:?} has failed; if it recovers, it will register the \
+             instance again"
         );
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Collects the facts for the cluster checks. All members get the same short timeout, and a member that did not
-//! answer the status request is only dialled again.
+//! Collects the inputs for the cluster checks. Every member gets the same short timeout. Members
+//! that did not respond to the status request are only dialed once more, to diagnose the failure.
 
 use super::page::{obstacle, page};
 use crate::command::cluster::fan_out::{Reached, query_members};
@@ -20,7 +20,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tls::Certificate;
 use tokio::time::timeout;
 
-/// The maximum number of users to inspect. Each takes one sequential request.
+/// Maximum number of users to inspect. Each user costs one sequential request.
 const USERS_MAX: usize = 256;
 
 pub(super) async fn collect_facts(context: &ClientContext) -> Result<ClusterFacts, Failure> {
@@ -35,12 +35,12 @@ pub(super) async fn collect_facts(context: &ClientContext) -> Result<ClusterFact
         discovery(context, &members, &health)
     );
     let authorities = context.security().map(|it| it.authorities()).unwrap_or_default();
-    // While a CA is being replaced, both are trusted.
+    // Use the latest expiry, because both CAs are trusted while one is being replaced.
     let authority = authorities.iter().map(Certificate::days_left).max();
     Ok(ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, discovery })
 }
 
-/// Dials the members that did not respond, to learn whether DNS or TLS is the cause.
+/// Dials the members that did not respond, to find out whether DNS or TLS is the cause.
 async fn obstacles(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<u64, Obstacle> {
     let unreachable = health.nodes.iter().filter(|node| node.status.is_none());
     let members: Vec<Member> = unreachable.map(|node| node.member.clone()).collect();
@@ -51,7 +51,8 @@ async fn obstacles(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<
     by_member(&members, join_all(probes).await)
 }
 
-/// Asks only the members that respond, and none of them unless the keyspace exists.
+/// Collects Consul service discovery information from the responsive members. Does nothing if the
+/// Consul keyspace does not exist.
 async fn discovery(
     context: &ClientContext,
     members: &[Member],
@@ -86,13 +87,13 @@ async fn metrics(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, M
     by_member(members, query_members(context, members, query).await)
 }
 
-/// The time, in seconds since 1970.
+/// Returns the current Unix time in seconds.
 fn seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).as_ref().map_or(0.0, Duration::as_secs_f64)
 }
 
-/// The hashes at the newest revision that all replicas of `default` have. Members maintain them as they write, so the request is
-/// cheap.
+/// Fetches each replica's hash of `default` at the latest revision that all of them have applied.
+/// The request is cheap, because members maintain the hash incrementally.
 async fn hashes(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<u64, HashKvResponse> {
     let holders = health.nodes.iter().filter(|it| it.status.is_some() && !it.member.is_standby);
     let members: Vec<Member> = holders.clone().map(|it| it.member.clone()).collect();

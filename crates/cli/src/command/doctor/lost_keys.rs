@@ -1,7 +1,8 @@
-//! `doctor --lost-keys`: reads every key, and lists those whose value no member can read.
+//! Implements `doctor --lost-keys`, which reads every key and lists those whose value cannot be
+//! read from any member.
 //!
-//! The scrub of a node may not have come to a damaged value yet, and another member may have it intact, so only a read at each
-//! member shows what is lost.
+//! A node's background scrub may not have reached a damaged value yet, and another member may still
+//! have an intact copy. The only way to tell that a value is lost is to read it from every member.
 
 use crate::command::cluster::fan_out::{Reached, query_members};
 use crate::command::cluster::status;
@@ -16,20 +17,26 @@ use client::{Cause, Client};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use std::collections::BTreeSet;
 
-/// The keys that are read at one time. A page with a lost value takes the command's timeout at each member.
+/// Number of keys to read per page. A page that contains a lost value takes the full command
+/// timeout on each member.
 const PAGE_KEYS: i64 = 512;
 
 pub(super) async fn run(context: &ClientContext) -> Result<(), Failure> {
     let health = status::collect_facts(context).await?;
     let Some(ClusterStatus { keyspaces, .. }) = &health.cluster_status else {
-        return Err(Failure::error("no member lists the keyspaces\n  try: trimaran status"));
+        return Err(Failure::error(
+            "failed to get the list of keyspaces from any member\n  \
+             try: trimaran status",
+        ));
     };
     let members: Vec<Member> = health.nodes.iter().map(|it| it.member.clone()).collect();
     let reached = query_members(context, &members, async |it: Reached| Some(it.client)).await;
-    // The remedy is to delete the listed keys, so none may be listed that a member still has.
+    // Operators are advised to delete the listed keys, so never list a key that an unreachable
+    // member might still have.
     if let Some((node, _)) = health.nodes.iter().zip(&reached).find(|(_, it)| it.is_none()) {
         return Err(Failure::error(format!(
-            "{} does not answer, and may have the values\n  try: start it, or remove it if it is gone for good",
+            "{} is not responding and may still have intact values\n  \
+             try: start the member, or remove it if it has failed permanently",
             node.name()
         )));
     }
@@ -43,7 +50,7 @@ pub(super) async fn run(context: &ClientContext) -> Result<(), Failure> {
     if lost == 0 { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
-/// Prints the lost keys of one keyspace, and returns their number.
+/// Prints the lost keys in one keyspace, and returns how many there are.
 async fn list(client: &Client, readers: &[Client], keyspace: &str) -> Result<usize, Failure> {
     let mut lost = 0;
     let mut is_current = true;
@@ -51,14 +58,15 @@ async fn list(client: &Client, readers: &[Client], keyspace: &str) -> Result<usi
     while let Some(key) = from.take() {
         let range_end = Bytes::from_static(&[0]);
         let request = RangeRequest { range_end, limit: PAGE_KEYS, keys_only: true, ..get(key) };
-        // A stale list could lack lost keys.
+        // Prefer a linearizable read, because a stale list could omit lost keys.
         let listed = match client
             .send(RangeRequest { serializable: !is_current, ..request.clone() })
             .await
         {
             Err(error) if is_current && !error.has_cause(Cause::KeyspaceNotFound) => {
                 note!(
-                    "Warning: {keyspace} gives no current list, so its newest keys may be left out: {error}"
+                    "Warning: a linearizable read of {keyspace} failed, so its most recent keys \
+                     may not be checked: {error}"
                 );
                 is_current = false;
                 client.send(request).await
@@ -66,7 +74,8 @@ async fn list(client: &Client, readers: &[Client], keyspace: &str) -> Result<usi
             listed => listed,
         };
         let page = match listed {
-            // It was deleted meanwhile, or belongs to another API, whose values stay in memory.
+            // The keyspace was deleted in the meantime, or it belongs to another API, which keeps
+            // its values in memory.
             Err(error) if error.has_cause(Cause::KeyspaceNotFound) => break,
             page => page?,
         };
@@ -78,7 +87,8 @@ async fn list(client: &Client, readers: &[Client], keyspace: &str) -> Result<usi
         }
         if keys.iter().any(|it| unapplied.contains(&it.key)) {
             return Err(Failure::error(
-                "a member is catching up, and may have the values\n  try: trimaran status --wait",
+                "a member is still catching up and may have intact values\n  \
+                 try: trimaran status --wait",
             ));
         }
         lost += keys.len();
@@ -89,7 +99,8 @@ async fn list(client: &Client, readers: &[Client], keyspace: &str) -> Result<usi
     Ok(lost)
 }
 
-/// Returns the listed keys whose values this member does not give. Adds those that it has yet to apply to `unapplied`.
+/// Returns the keys in `listed` whose values cannot be read from this member. Keys that the member
+/// has not applied yet are also added to `unapplied`.
 async fn unreadable(
     reader: &Client,
     listed: Vec<KeyValue>,
@@ -100,7 +111,8 @@ async fn unreadable(
     let mut keys = Vec::new();
     for (key, mut result) in listed.into_iter().zip(results) {
         if result.as_ref().is_err_and(|it| !it.has_cause(Cause::ValueUnreadable)) {
-            // So many large values at once may have exceeded the member's budget or the timeout.
+            // Retry individually, since reading many large values at once may have exceeded the
+            // member's memory budget or the timeout.
             result = read(&key).await;
         }
         match result {
@@ -116,7 +128,7 @@ async fn unreadable(
     Ok(keys)
 }
 
-/// A member serves this read from its own replica.
+/// Builds a serializable read, which a member serves from its local replica.
 fn get(key: Bytes) -> RangeRequest {
     RangeRequest { key, serializable: true, ..RangeRequest::default() }
 }

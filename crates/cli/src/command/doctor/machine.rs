@@ -1,4 +1,4 @@
-//! Collects the facts for the machine checks. The disk test writes one small temporary file.
+//! Collects the inputs for the machine checks. The disk test writes one small temporary file.
 
 use config::ServerConfig;
 use data_dir::holder;
@@ -11,13 +11,13 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// The number of syncs to measure, within the time limit.
+/// Number of syncs to measure, unless the time limit is reached first.
 const SYNCS: u64 = 400;
 const SYNCS_TIME_MAX: Duration = Duration::from_secs(2);
-/// One page, the size of a small write to the log.
+/// One page of data, which is the size of a small log write.
 const WRITE: [u8; 4096] = [b'x'; 4096];
 
-/// File systems that are not a local disk, by Linux magic number.
+/// File systems that are not backed directly by a local disk, keyed by Linux magic number.
 const FILE_SYSTEMS: &[(u64, FileSystem)] = &[
     (0x6969, FileSystem::Network("NFS")),
     (0xff53_4d42, FileSystem::Network("CIFS")),
@@ -30,7 +30,7 @@ const FILE_SYSTEMS: &[(u64, FileSystem)] = &[
     (0x794c_7630, FileSystem::Layer),
 ];
 
-/// Inspects an existing or future data directory.
+/// Inspects a data directory, which does not have to exist yet.
 pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
     let existing = nearest(dir);
     let (syncs, trouble) = match measure(&existing) {
@@ -46,7 +46,7 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
         syncs,
         space: space(&existing).map(|free| free.saturating_add(taken(&data_dir::files_in(dir)))),
         memory: config::memory::limit(),
-        // A server raises its own limit as far as it may.
+        // Report the hard limit, because the server raises its soft limit to match.
         files: Some(getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX)),
         cpus: std::thread::available_parallelism().ok().map(Into::into),
         segment: usual.segment_bytes,
@@ -54,17 +54,17 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
     }
 }
 
-/// The directory, or its nearest existing ancestor.
+/// Returns the directory if it exists, or otherwise its nearest existing ancestor.
 fn nearest(dir: &Path) -> PathBuf {
-    // The last ancestor of a relative path is empty, and stands for the working directory.
+    // The last ancestor of a relative path is the empty path, which means the working directory.
     dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(".")).to_owned()
 }
 
-/// The latencies of write plus sync, in ascending order.
+/// Measures the latency of a write followed by a sync. Returns the samples in ascending order.
 fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
     let path = dir.join(format!(".doctor-{}", std::process::id()));
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-    // Unlink it now, so that nothing remains however this process ends.
+    // Unlink the file now, so that it is cleaned up even if this process is killed.
     fs::remove_file(&path)?;
     // Preallocate the space, as the log does.
     for at in 0..SYNCS {
@@ -87,7 +87,7 @@ fn measure(dir: &Path) -> io::Result<Vec<Duration>> {
 }
 
 fn home(dir: &Path) -> FileSystem {
-    // The number is signed on some machines, and 32 bits long on all.
+    // The magic number is always 32 bits, but its type is signed on some platforms.
     let kind = statfs(dir).map(|about| about.f_type as u64 & 0xffff_ffff);
     let known =
         |kind| FILE_SYSTEMS.iter().find(|(number, _)| *number == kind).map(|(_, home)| *home);
@@ -99,7 +99,7 @@ fn space(dir: &Path) -> Option<u64> {
     Some(about.f_bavail.saturating_mul(about.f_frsize))
 }
 
-/// The total size of the files in a directory.
+/// Returns the total size of the files in a directory.
 fn taken(dir: &Path) -> u64 {
     let files = fs::read_dir(dir).into_iter().flatten().flatten();
     files.filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum()
@@ -127,7 +127,8 @@ mod tests {
         assert!(collect_facts(&file).trouble.is_some());
     }
 
-    /// `doctor --data-dir data` reported that it cannot write there.
+    /// Regression test: `doctor --data-dir data` used to report that the directory was not
+    /// writable.
     #[test]
     fn a_missing_relative_directory_is_measured_in_the_working_directory() {
         assert_eq!(nearest(Path::new("missing")), Path::new("."));

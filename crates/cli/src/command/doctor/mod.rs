@@ -1,4 +1,4 @@
-//! `doctor`: reports current and future problems, with a remedy for each.
+//! Implements `doctor`, which reports current and potential problems and suggests a fix for each.
 
 mod cluster;
 mod lost_keys;
@@ -15,7 +15,7 @@ use diagnosis::doctor::{checks, start_line};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long to wait before printing a notice.
+/// How long to wait before telling the user that some members are slow to respond.
 const QUIET: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(args: &DoctorArgs, context: &ClientContext) -> Result<(), Failure> {

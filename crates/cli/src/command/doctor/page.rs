@@ -7,10 +7,11 @@ use tls::{Security, Target, TlsFailure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// A metrics page has some tens of kilobytes.
+/// Maximum response size. A typical metrics page is tens of kilobytes.
 const PAGE_BYTES_MAX: u64 = 4 << 20;
 
-/// `line` is the method and the path. Uses HTTP/1.0, where the response ends with the connection.
+/// Sends a request and returns the response body, or `None` on failure. `line` contains the method
+/// and path. Uses HTTP/1.0, so the response ends when the connection closes.
 pub(in crate::command) async fn page(
     context: &ClientContext,
     endpoint: &str,
@@ -21,12 +22,13 @@ pub(in crate::command) async fn page(
     let request = format!("{line} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     socket.write_all(request.as_bytes()).await.ok()?;
     let mut response = Vec::new();
-    // A TLS connection may close without `close_notify`; the response is still complete.
+    // Ignore read errors, because a TLS connection may close without `close_notify` after a
+    // complete response.
     let _ = socket.take(PAGE_BYTES_MAX).read_to_end(&mut response).await;
     body(&String::from_utf8_lossy(&response))
 }
 
-/// Why a URL cannot be used from here, if DNS or TLS is the cause.
+/// Diagnoses why a URL is unreachable. Returns `None` unless the cause is DNS or TLS.
 pub(super) async fn obstacle(
     security: Option<&Security>,
     url: &str,
@@ -39,7 +41,7 @@ pub(super) async fn obstacle(
     let security = security.filter(|_| url.starts_with("https://"))?;
     let exchange = async {
         let mut socket = tls::dial_target(Some(security), &target).await?;
-        // Under TLS 1.3 only a read shows that the server has refused the certificate.
+        // With TLS 1.3, a rejected client certificate is only detected on the first read.
         socket.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
         socket.read_u8().await
     };

@@ -1,4 +1,4 @@
-//! `keyspace` and `shard`: manage keyspaces and the placement of their shards.
+//! Implements `keyspace` and `shard`, which manage keyspaces and shard placement.
 
 mod rebuild;
 pub(super) mod recover;
@@ -26,7 +26,8 @@ use diagnosis::size::{counted, limit};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long `create` waits for one more shard to elect a leader. The keyspace exists even after a timeout.
+/// How long `create` waits for the next shard to elect a leader. The keyspace still exists after a
+/// timeout.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(command: &KeyspaceCommand, context: &ClientContext) -> Result<(), Failure> {
@@ -58,7 +59,7 @@ pub(super) async fn run(command: &KeyspaceCommand, context: &ClientContext) -> R
     }
 }
 
-/// How many shards of a keyspace have their new number of replicas.
+/// Reports how many of a keyspace's shards have reached the new replica count.
 fn replica_progress(
     status: &ClusterStatus,
     name: &str,
@@ -78,12 +79,13 @@ fn replica_progress(
 async fn set_quota(name: &str, bytes: u64, context: &ClientContext) -> Result<(), Failure> {
     if name == "default" {
         return Err(Failure::arguments(
-            "the quota of default is the --quota-backend-bytes of the members",
+            "the quota of the default keyspace can only be set with the members' \
+             --quota-backend-bytes",
         ));
     }
     context.client.send(SetQuotaRequest { name: name.into(), bytes }).await?;
     let quota = if bytes == 0 { "--quota-backend-bytes".into() } else { limit(bytes) };
-    write(format!("{name}: the quota is {quota}\n"))
+    write(format!("{name}: quota set to {quota}\n"))
 }
 
 /// Restricts the status to one keyspace.
@@ -121,7 +123,8 @@ async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<()
     if let Some(bytes) = args.quota {
         context.client.send(SetQuotaRequest { name: name.into(), bytes }).await.map_err(|why| {
             Failure::error(format!(
-                "{name} was created, but its quota may not be set: {why}\n  try: trimaran keyspace set {name} --quota {bytes}"
+                "{name} was created, but setting its quota may have failed: {why}\n  \
+                 try: trimaran keyspace set {name} --quota {bytes}"
             ))
         })?;
     }
@@ -138,7 +141,8 @@ async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<()
         }
         if most_led.is_stuck(led, Instant::now()) {
             return Err(Failure::error(format!(
-                "{name} was created, but only {led} of its {count} shards have a leader so far\n  \
+                "{name} was created, but only {led} of its {count} shards have elected a leader \
+                 so far\n  \
                  try: trimaran shard list {name}"
             )));
         }
@@ -146,14 +150,15 @@ async fn create(args: &KeyspaceCreateArgs, context: &ClientContext) -> Result<()
     }
 }
 
-/// The highest number of shards with a leader so far, and when it was reached.
+/// The highest number of shards seen with a leader, and when that number was first reached.
 struct MostLed {
     led: usize,
     since: Instant,
 }
 
 impl MostLed {
-    /// Whether the number has stopped growing.
+    /// Records the current count, and returns true if it has not increased within the stall
+    /// timeout.
     fn is_stuck(&mut self, led: usize, now: Instant) -> bool {
         if led > self.led {
             *self = Self { led, since: now };
@@ -181,14 +186,15 @@ async fn remove(args: &KeyspaceRemoveArgs, context: &ClientContext) -> Result<()
         let them = if keys == 1 { "it" } else { "them" };
         let keys = counted(keys, "key");
         return Err(Failure::error(format!(
-            "{name} has {keys}\n  try: --yes to delete {them} permanently"
+            "{name} contains {keys}\n  try: add --yes to delete {them} permanently"
         )));
     }
     let shards = cluster_status.keyspace(&args.name).into_iter().flat_map(|it| &it.shards);
     let unknown = shards.filter(|shard| cluster_status.of(shard.group).is_none()).count();
     if unknown > 0 && !is_confirmed {
         return Err(Failure::error(format!(
-            "{} may have keys: no member reports on {unknown} of its shards\n  try: --yes to delete it permanently",
+            "{} may contain keys, because the status of {unknown} of its shards is unknown\n  \
+             try: add --yes to delete it permanently",
             args.name
         )));
     }
@@ -196,7 +202,7 @@ async fn remove(args: &KeyspaceRemoveArgs, context: &ClientContext) -> Result<()
     write(format!("deleted {}\n", args.name))
 }
 
-/// `shard`.
+/// Runs a `shard` subcommand.
 pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Result<(), Failure> {
     let all = cluster_status(context).await?;
     match command {
@@ -235,8 +241,10 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
             require_room(&all, shortfall_of_move(&all, shard, &to))?;
             if rebalance::would_undo(&all, shard.group, &to) {
                 return Err(Failure::error(format!(
-                    "nothing was moved: the cluster would move {name} {number} away again, to even out members or zones\n  \
-                     try: members with fewer shards (`trimaran member list`), or another --weight or --zone for them"
+                    "nothing was moved: the cluster would immediately move shard {number} of \
+                     {name} again to balance members or zones\n  \
+                     try: choose members with fewer shards (see `trimaran member list`), or \
+                     change their --weight or --zone"
                 )));
             }
             context.client.send(PlaceRequest { group: shard.group, members: to.clone() }).await?;
@@ -256,12 +264,12 @@ pub(super) async fn shard(command: &ShardCommand, context: &ClientContext) -> Re
     }
 }
 
-/// `/` or `/:2`.
+/// Parses a `--partition` value, such as `/` or `/:2`.
 fn partition(text: &str) -> Result<Partition, Failure> {
     let bad = || {
         Failure::arguments(format!(
-            "--partition {text:?}: expected one character, such as /, optionally with a count from 1 to 255, such \
-             as /:2"
+            "--partition {text:?}: expected a single character, optionally followed by a count \
+             from 1 to 255, such as / or /:2"
         ))
     };
     let (sign, depth) = match text.as_bytes() {
@@ -290,7 +298,8 @@ mod tests {
         assert_eq!((progress.line.as_str(), progress.done), ("orders: 2 of 2 in place", true));
     }
 
-    /// On a busy machine the command gave up on a thousand shards after half a minute, although they made progress.
+    /// Regression test: on a busy machine, creating a thousand shards used to time out after 30
+    /// seconds even though it was making progress.
     #[test]
     fn create_waits_as_long_as_shards_make_progress() {
         let begun = Instant::now();

@@ -1,4 +1,5 @@
-//! What `keyspace set`, `recover keyspace` and `recover shards` share: confirms, begins, follows and cancels a rebuild.
+//! Confirms, starts, monitors and cancels a rebuild, which copies a keyspace into new shards.
+//! Shared by `keyspace set`, `recover keyspace` and `recover shards`.
 
 use crate::args::ConsentArgs;
 use crate::command::context::{CURRENT_KEYSPACES, ClientContext};
@@ -22,31 +23,33 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// An operator must name a delay of locks that is longer than this.
+/// If the lock delay would be longer than this, the operator must set it explicitly with
+/// `--lock-delay`.
 const IMPLICIT_LOCK_DELAY_MS_MAX: u64 = 600_000;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a plan waits for a shard that has no leader.
+/// How long to wait for leaderless shards to elect a leader before planning a rebuild.
 const ELECTION_WAIT: Duration = Duration::from_secs(3);
-/// How long a call is repeated, as during an election, before the command gives up.
+/// How long to retry a request, for example during an election, before giving up.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A rebuild that an operator has asked for.
+/// A rebuild requested by the operator.
 pub(super) struct RebuildOrder {
     pub(super) shape: CreateKeyspaceRequest,
     pub(super) plan: RebuildPlan,
-    /// What the new shards will hold. The cluster refuses a rebuild that does not fit.
+    /// The amount of data that the new shards will hold. The cluster rejects a rebuild that does
+    /// not fit.
     pub(super) size: RebuildSize,
-    /// The data that is uploaded, if any.
+    /// The backup data to upload, if any.
     pub(super) upload: Option<(SavedKeyspace, UploadScope)>,
 }
 
-/// The data of the new shards.
+/// The amount of data in the new shards.
 #[derive(Clone, Copy, Default)]
 pub(super) struct RebuildSize {
     pub(super) all: DataSize,
-    /// That of the largest shard, if the keys stay in their shards.
+    /// The size of the largest shard. Only known if keys stay in the same shards.
     pub(super) largest: DataSize,
 }
 
@@ -67,7 +70,7 @@ impl RebuildSize {
     }
 }
 
-/// New shards like those of a keyspace.
+/// Returns a request for new shards with the same layout as `keyspace`.
 pub(super) fn shape_of(keyspace: &Keyspace) -> CreateKeyspaceRequest {
     let Keyspace { name, partition, shards, protocol, .. } = keyspace.clone();
     CreateKeyspaceRequest {
@@ -79,7 +82,8 @@ pub(super) fn shape_of(keyspace: &Keyspace) -> CreateKeyspaceRequest {
     }
 }
 
-/// What is `uploaded`, and the data of the old shards that are copied, without its history.
+/// Returns the size of the `uploaded` data plus the live data (excluding history) in the old shards
+/// that will be copied.
 pub(super) fn size_to_copy(
     status: &ClusterStatus,
     keyspace: &Keyspace,
@@ -95,7 +99,8 @@ pub(super) fn size_to_copy(
         };
         if held.is_some_and(|it| it.live.is_none()) {
             note!(
-                "Warning: it is not known whether shard {number} fits: its member has an older release."
+                "Warning: cannot check whether shard {number} will fit, because its member runs \
+                 an older release."
             );
         }
         size.add_shard(held.and_then(|it| it.live).unwrap_or_default());
@@ -103,7 +108,8 @@ pub(super) fn size_to_copy(
     size
 }
 
-/// For `--dry-run`: fails if the cluster would refuse the rebuild, above all for lack of room.
+/// For `--dry-run`, fails if the cluster would reject the rebuild, most likely for lack of free
+/// space.
 pub(super) async fn check_room(
     order: &RebuildOrder,
     status: &ClusterStatus,
@@ -123,7 +129,8 @@ pub(super) async fn check_room(
         Ok(_) => {}
         Err(Error::Rejected { code: client::Code::Unimplemented, .. }) => {
             note!(
-                "Warning: it is not known whether the new shards fit: this member has an older release."
+                "Warning: cannot check whether the new shards will fit, because this member \
+                 runs an older release."
             );
         }
         Err(why) => return Err(unchanged(&why.into())),
@@ -135,12 +142,13 @@ pub(super) fn first_group(keyspace: &Keyspace) -> u64 {
     keyspace.shards.first().map_or(0, |it| it.group)
 }
 
-/// Says that an error has come before the rebuild began.
+/// Marks an error as having occurred before the rebuild started.
 pub(super) fn unchanged(why: &Failure) -> Failure {
     Failure::error(format!("nothing was changed: {}", why.text()))
 }
 
-/// Prints the plan, and returns whether to carry it out. `risk` is what must be confirmed.
+/// Prints the plan, and returns true if it should be executed. If there is a `risk`, the user must
+/// confirm it with `--yes`.
 pub(super) fn consent_to(
     plan: &[String],
     risk: Option<&str>,
@@ -148,15 +156,15 @@ pub(super) fn consent_to(
 ) -> Result<bool, Failure> {
     write(format!("{}\n", plan.join("\n  ")))?;
     match risk {
-        Some(risk) if !consent.yes && !consent.dry_run => Err(Failure::error(format!(
-            "nothing was changed: {risk}\n  try: the same command with --yes"
-        ))),
+        Some(risk) if !consent.yes && !consent.dry_run => {
+            Err(Failure::error(format!("nothing was changed: {risk}\n  try: add --yes to proceed")))
+        }
         _ => Ok(!consent.dry_run),
     }
 }
 
-/// For how many milliseconds no lock will be granted. The cluster computes that again when it has stopped the writes, so a
-/// session that begins meanwhile can extend it.
+/// Estimates the lock delay in milliseconds. The cluster recomputes it after stopping writes, so a
+/// session created in the meantime can extend it.
 fn planned_lock_delay_ms(order: &RebuildOrder, status: &ClusterStatus, uploaded_ms: u64) -> u64 {
     if let Some(chosen) = order.plan.lock_delay_ms {
         return chosen;
@@ -170,8 +178,9 @@ fn planned_lock_delay_ms(order: &RebuildOrder, status: &ClusterStatus, uploaded_
     longest.max(uploaded_ms)
 }
 
-/// What clients notice if acknowledged writes may be lost. Fails if it needs `--lock-delay`, unless this is a
-/// dry run. `uploaded_ms` is the longest lifetime of a lock in the backup.
+/// Describes the effects on clients of a rebuild that may lose acknowledged writes. Fails if
+/// `--lock-delay` is required, unless this is a dry run. `uploaded_ms` is the longest lock lifetime
+/// in the backup.
 pub(super) fn describe_loss(
     order: &RebuildOrder,
     uploaded_ms: u64,
@@ -183,19 +192,32 @@ pub(super) fn describe_loss(
     let delay = span(delay_ms);
     let mut lines = vec![
         format!(
-            "Revisions continue {} higher, without history: watchers are told to read again.",
+            "Revisions will increase by {}, and the history will be discarded. Watchers will \
+             have to read the current state again.",
             plan.margin
         ),
-        "All its leases and sessions end, and their keys and ephemeral znodes are deleted.".into(),
-        format!("No lock is granted, and no key gets a lease, for {delay}."),
+        "All leases and sessions in the keyspace will expire, which deletes their keys and \
+         ephemeral znodes."
+            .into(),
+        format!("For {delay}, no locks will be granted and no keys can be attached to a lease."),
     ];
     if !config::is_sharded(name) {
-        lines.push("Warning: tokens and ACLs that were revoked in it may return.".into());
-        lines.push("Warning: sequence numbers, versions and lock indexes may repeat. Only zxids and modify indexes keep rising.".into());
+        lines.push(
+            "Warning: tokens and ACLs that were revoked in this keyspace may become valid again."
+                .into(),
+        );
+        lines.push(
+            "Warning: sequence numbers, versions and lock indexes may be reused. Only zxids and \
+             modify indexes are guaranteed to increase."
+                .into(),
+        );
     }
     if plan.lock_delay_ms.is_none() && delay_ms > IMPLICIT_LOCK_DELAY_MS_MAX {
         let obstacle = format!(
-            "{name} would grant no lock for {delay}, because a holder may count on its lock for so long\n  try: --lock-delay {delay}, or the longest TTL of the leases and sessions that guard locks"
+            "{name} would not grant locks for {delay}, because a client may believe it holds a \
+             lock for that long\n  \
+             try: pass --lock-delay {delay}, or the longest TTL among the leases and sessions \
+             used for locks"
         );
         if !consent.dry_run {
             return Err(Failure::error(format!("nothing was changed: {obstacle}")));
@@ -205,8 +227,8 @@ pub(super) fn describe_loss(
     Ok(lines)
 }
 
-/// The status, once all shards of this keyspace have leaders or [`ELECTION_WAIT`] has passed. A healthy shard has none for a
-/// moment whenever its leadership moves.
+/// Returns the cluster status once every shard in the keyspace has a leader, or after
+/// [`ELECTION_WAIT`]. Even a healthy shard is briefly leaderless during a leadership transfer.
 pub(super) async fn status_after_elections(
     name: &str,
     context: &ClientContext,
@@ -222,13 +244,15 @@ pub(super) async fn status_after_elections(
     }
 }
 
-/// Fails if a shard has no leader: a rebuild must first stop the writes of every shard.
+/// Fails if any shard has no leader, because a rebuild must first stop writes on every shard.
 pub(super) fn require_leaders(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
     let name = &keyspace.name;
     match keyspace.shards.len() - status.led(keyspace) {
         0 => Ok(()),
         count => Err(Failure::error(format!(
-            "nothing was changed: no leader for {} of {name}\n  try: trimaran status; if their quorum is lost for good: trimaran recover shards {name}",
+            "nothing was changed: no leader for {} of {name}\n  \
+             try: trimaran status; if quorum is permanently lost, run: trimaran recover shards \
+             {name}",
             counted(count, "shard")
         ))),
     }
@@ -238,7 +262,7 @@ fn running(status: &ClusterStatus) -> Option<&Rebuild> {
     status.rebuild.as_ref().filter(|it| it.stage() < Stage::Done)
 }
 
-/// Refuses to plan on shards that are being replaced, unless `order` continues that rebuild.
+/// Fails if another rebuild is in progress, unless `order` resumes that rebuild.
 pub(super) fn check_no_other(
     status: &ClusterStatus,
     order: Option<&RebuildOrder>,
@@ -250,7 +274,10 @@ pub(super) fn check_no_other(
         return Ok(());
     };
     Err(Failure::error(format!(
-        "nothing was changed, because one rebuild runs at a time\n  {}\n  try: again when `trimaran keyspace list` no longer lists {name}{STAGING}, or: trimaran keyspace cancel {name}",
+        "nothing was changed: only one rebuild can run at a time\n  \
+         {}\n  \
+         try: wait until {name}{STAGING} disappears from `trimaran keyspace list`, or run: \
+         trimaran keyspace cancel {name}",
         describe(other)
     )))
 }
@@ -278,7 +305,8 @@ fn is_begun(order: &RebuildOrder, rebuild: &Rebuild, status: &ClusterStatus) -> 
         && status.keyspace(&format!("{}{STAGING}", wanted.name)).is_some_and(has_shape)
 }
 
-/// Begins or continues a rebuild, and waits for its end. The result says which shards the keyspace has.
+/// Starts or resumes a rebuild, and waits for it to finish. The result tells the user whether the
+/// keyspace has its old or new shards.
 pub(super) async fn carry_out(
     order: RebuildOrder,
     status: &ClusterStatus,
@@ -294,13 +322,16 @@ pub(super) async fn carry_out(
     if let Some((saved, scope)) = order.upload.filter(|_| rebuild.stage() == Stage::Uploading)
         && let Err(why) = upload(saved, scope, &rebuild, context).await
     {
-        // If the end of the upload has arrived after all, the switch may be first.
+        // If the cluster did receive the end of the upload, it may switch shards before this
+        // cancellation arrives.
         let cancel = CancelRebuildRequest { rebuild: rebuild.id };
         if let Err(Error::Rejected { cause, .. }) = send_patiently(cancel, context).await
             && cause.is_denial()
         {
             return Err(Failure::error(format!(
-                "{}\n  try: the same command again as an administrator, or: trimaran keyspace cancel {name}",
+                "{}\n  \
+                 try: rerun the command as an administrator, or run: trimaran keyspace cancel \
+                 {name}",
                 why.text()
             )));
         }
@@ -311,7 +342,7 @@ pub(super) async fn carry_out(
     let new = new.ok_or_else(|| Failure::error(format!("{name} was deleted")))?;
     let seconds = began.elapsed().as_secs_f64();
     write(format!(
-        "{name} serves from its new shards: {} of {}, after {seconds:.1} s\n",
+        "{name} switched to its new shards ({}, {}) after {seconds:.1} s\n",
         counted(new.shards.len(), "shard"),
         new.protocol
     ))?;
@@ -321,7 +352,7 @@ pub(super) async fn carry_out(
     Ok(())
 }
 
-/// `earlier` is the id of the last rebuild before this one.
+/// Starts a rebuild. `earlier` is the ID of the previous rebuild.
 async fn begin(
     order: &RebuildOrder,
     earlier: u64,
@@ -342,10 +373,16 @@ async fn begin(
     let ours = listed
         .rebuild
         .filter(|it| it.id > earlier && it.name == *name && it.plan.as_ref() == Some(&order.plan));
-    ours.ok_or_else(|| Failure::error(format!("it is not known whether the rebuild of {name} will begin\n  try: the same command again")))
+    ours.ok_or_else(|| {
+        Failure::error(format!(
+            "the rebuild of {name} may or may not have started\n  \
+         try: run the command again"
+        ))
+    })
 }
 
-/// Sends a request that is safe to repeat, and says why it waits during an outage.
+/// Sends an idempotent request, retrying through an outage and periodically printing the reason for
+/// the wait.
 async fn send_patiently<C: Call + Clone>(
     request: C,
     context: &ClientContext,
@@ -362,7 +399,12 @@ async fn send_patiently<C: Call + Clone>(
 
 async fn list(name: &str, context: &ClientContext) -> Result<KeyspacesResponse, Failure> {
     let listed = send_patiently(CURRENT_KEYSPACES, context).await;
-    listed.map_err(|why| Failure::error(format!("it is not known whether {name} has its old or its new shards: {why}\n  try: trimaran keyspace list")))
+    listed.map_err(|why| {
+        Failure::error(format!(
+            "cannot determine whether {name} has switched to its new shards: {why}\n  \
+         try: trimaran keyspace list"
+        ))
+    })
 }
 
 async fn upload(
@@ -385,7 +427,7 @@ async fn upload(
     while let Some(page) = read.recv().await {
         let request = UploadRequest { rebuild: rebuild.id, page: page.bytes };
         match send_patiently(request, context).await {
-            // It was cancelled, or another command has completed the same upload.
+            // The rebuild was cancelled, or another command has completed the same upload.
             Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => return Ok(()),
             result => result?,
         };
@@ -402,7 +444,7 @@ async fn upload(
     Ok(send_patiently(end, context).await.map(drop)?)
 }
 
-/// Waits until a rebuild is done, and returns the keyspaces then.
+/// Waits for a rebuild to finish, and returns the resulting list of keyspaces.
 async fn follow(
     rebuild: &Rebuild,
     failed_upload: Option<String>,
@@ -413,24 +455,27 @@ async fn follow(
     let unchanged = if replaces == 0 {
         format!("{name} was not created")
     } else {
-        format!("{name} has its old shards and data")
+        format!("{name} still has its old shards and data")
     };
     let mut reported_at = Instant::now();
     loop {
         let listed = list(name, context).await?;
         let first = listed.keyspaces.iter().find(|it| it.name == *name).map_or(0, first_group);
         match listed.rebuild.as_ref().filter(|it| it.id == rebuild.id) {
-            // The next rebuild has begun since the last look.
+            // Another rebuild has started since the last poll.
             None if first == replaces => {
                 return Err(Failure::error(format!("cancelled: {unchanged}")));
             }
             None if first == rebuild.first_group => return Ok(listed),
             None => {
                 return Err(Failure::error(format!(
-                    "another command has replaced or deleted the shards of {name} meanwhile\n  try: trimaran keyspace list"
+                    "another command has replaced or deleted the shards of {name} in the \
+                     meantime\n  \
+                     try: trimaran keyspace list"
                 )));
             }
-            // A member reads the keyspaces before the stage, so they may be from before the switch.
+            // The member reads the keyspaces before the rebuild stage, so this list may predate the
+            // switch.
             Some(it) if it.stage() == Stage::Done && first == replaces => {
                 return list(name, context).await;
             }
@@ -458,19 +503,20 @@ fn describe(rebuild: &Rebuild) -> String {
     let Rebuild { name, copied, total, .. } = rebuild;
     match rebuild.stage() {
         Stage::Uploading => format!(
-            "{name}: its new shards wait for an upload; if that was interrupted, run its command again, or: trimaran keyspace cancel {name}"
+            "{name}: waiting for the backup upload; if it was interrupted, rerun the original \
+             command, or run: trimaran keyspace cancel {name}"
         ),
         Stage::Copying if *total > 0 => {
             format!("{name}: writes are paused; copied {copied} of {total} keys and sessions")
         }
-        Stage::Copying => format!("{name}: preparing and verifying its new shards"),
+        Stage::Copying => format!("{name}: preparing and verifying the new shards"),
         Stage::Switched | Stage::Done | Stage::Cancelled => {
-            format!("{name}: has switched to its new shards, which are being opened")
+            format!("{name}: switched to the new shards, which are starting up")
         }
     }
 }
 
-/// Reports the running rebuild, and the keyspaces that grant no locks.
+/// Prints the status of any running rebuild, and of keyspaces with an active lock delay.
 pub(super) fn note_state(status: &ClusterStatus) {
     running(status).iter().for_each(|it| note!("{}", describe(it)));
     status.keyspaces.iter().for_each(|it| note_lock_delay(status, it));
@@ -482,13 +528,13 @@ fn note_lock_delay(status: &ClusterStatus, keyspace: &Keyspace) {
     }
 }
 
-/// `keyspace allow-locks`.
+/// Implements `keyspace allow-locks`.
 pub(super) async fn allow_locks(name: &str, context: &ClientContext) -> Result<(), Failure> {
     context.client.send(AllowLocksRequest { name: name.into() }).await?;
-    write(format!("{name} grants locks\n"))
+    write(format!("{name} now grants locks\n"))
 }
 
-/// `keyspace cancel`.
+/// Implements `keyspace cancel`.
 pub(super) async fn cancel(name: &str, context: &ClientContext) -> Result<(), Failure> {
     let listed = context.client.send(CURRENT_KEYSPACES).await?;
     let Some(rebuild) = listed.rebuild.filter(|it| it.name == name && it.stage() < Stage::Done)
@@ -496,12 +542,12 @@ pub(super) async fn cancel(name: &str, context: &ClientContext) -> Result<(), Fa
         return Err(Failure::error(format!("{name} is not being rebuilt")));
     };
     match context.client.send(CancelRebuildRequest { rebuild: rebuild.id }).await {
-        Ok(_) => write(format!("cancelled: {name} keeps its shards and data\n")),
-        Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => {
-            Err(Failure::error(format!("too late: {name} has switched to its new shards")))
-        }
+        Ok(_) => write(format!("cancelled: {name} keeps its current shards and data\n")),
+        Err(Error::Rejected { code: client::Code::FailedPrecondition, .. }) => Err(Failure::error(
+            format!("too late to cancel: {name} has already switched to its new shards"),
+        )),
         Err(why) => Err(Failure::error(format!(
-            "it is not known whether the rebuild is cancelled: {why}\n  try: trimaran keyspace list"
+            "the rebuild may or may not have been cancelled: {why}\n  try: trimaran keyspace list"
         ))),
     }
 }

@@ -1,4 +1,4 @@
-//! `recover shards`.
+//! Implements `recover shards`, which rebuilds shards that have permanently lost quorum.
 
 use super::rebuild::{
     RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
@@ -24,20 +24,26 @@ use diagnosis::size::{counted, size};
 use offline::upload::{SavedKeyspace, ShardSubset, UploadScope};
 use std::collections::BTreeSet;
 
-const OF_METADATA: &str = "the metadata and `default` are not recovered in a running cluster\n  try: start their voters; if those are lost for good: trimaran recover quorum --help";
+const OF_METADATA: &str = "the metadata group and `default` cannot be recovered in a running cluster\n  \
+     try: restart their voters; if the voters are permanently lost, see: trimaran recover \
+     quorum --help";
 
-/// A shard without a quorum, and where its data comes from.
+/// A shard that has lost quorum, and the source from which it will be recovered.
 struct LostShardSource {
     number: usize,
     plan: LostShard,
-    /// Its holders that are members, and report no replica that votes.
+    /// The members assigned to the shard that do not report a voting replica.
     missing: Vec<u64>,
-    /// What it gets and what may be lost; `None` if it has no source.
+    /// A description of the data source and of what may be lost, or `None` if there is no source.
     source: Option<String>,
 }
 
 fn without_metadata(why: &Failure) -> Failure {
-    Failure::error(format!("{}\n  If no member answers or has a leader: {OF_METADATA}", why.text()))
+    Failure::error(format!(
+        "{}\n  \
+         If no member is responding or has a leader, note that {OF_METADATA}",
+        why.text()
+    ))
 }
 
 pub(in crate::command) async fn run(
@@ -63,7 +69,9 @@ pub(in crate::command) async fn run(
         .collect();
     if lost.is_empty() {
         return Err(Failure::error(format!(
-            "nothing was changed: a majority of the holders of each shard of {name} answers\n  try: trimaran status"
+            "nothing was changed: every shard of {name} has a majority of its replicas \
+             responding\n  \
+             try: trimaran status"
         )));
     }
     let (mut plan, missing) = plan_recovery(args, status, old, &lost);
@@ -80,12 +88,15 @@ pub(in crate::command) async fn run(
     let mut lines = describe(old, &lost, &names);
     if let Some((saved, _)) = &upload {
         lines.extend(
-            is_foreign
-                .then(|| "Warning: the backup is of another cluster, or in etcd's format.".into()),
+            is_foreign.then(|| {
+                "Warning: the backup is from another cluster or is in etcd format.".into()
+            }),
         );
         lines.extend(warnings(saved));
     } else if args.from.is_some() {
-        lines.push("The backup is not used: it has no newer copy of these shards.".into());
+        lines.push(
+            "The backup will not be used, because it has no newer copy of these shards.".into(),
+        );
     }
     let survey = upload.as_ref().map(|(saved, scope)| saved.survey(scope, old)).transpose();
     let survey = survey.map_err(failure)?.unwrap_or_default();
@@ -127,12 +138,14 @@ fn plan_recovery(
     (plan, missing)
 }
 
-/// The copy could be cancelled, after the missing holders have been removed.
+/// Returns an error message if a shard exceeds its quota. This is checked up front, because the
+/// copy could otherwise be cancelled after the missing members have already been removed.
 fn over_quota(status: &ClusterStatus, keyspace: &Keyspace) -> Option<String> {
     let share = status.quota(keyspace)? / keyspace.shards.len().max(1) as u64;
     let largest = status.shards_of(keyspace).map(|it| it.stored).max().filter(|it| *it > share)?;
     Some(format!(
-        "a shard has {}, and its part of the quota is {}\n  try: trimaran keyspace set {} --quota {}",
+        "a shard uses {}, but its share of the quota is only {}\n  \
+         try: trimaran keyspace set {} --quota {}",
         size(largest),
         size(share),
         keyspace.name,
@@ -140,7 +153,8 @@ fn over_quota(status: &ClusterStatus, keyspace: &Keyspace) -> Option<String> {
     ))
 }
 
-/// What the operator has yet to say. `names` are those of the `missing` holders.
+/// Returns an error message if the operator still needs to pass a flag. `names` lists the names of
+/// the `missing` members.
 fn obstacle(
     args: &RecoverShardsArgs,
     status: &ClusterStatus,
@@ -148,30 +162,35 @@ fn obstacle(
     missing: &BTreeSet<u64>,
     names: &str,
 ) -> Option<String> {
-    // Those that an earlier recovery has removed may be named again.
+    // Allow --remove to include members that an earlier recovery has already removed.
     let is_named = |it: &&Member| args.remove.iter().any(|word| is_called(it, word));
     let stopped: BTreeSet<u64> = status.members.iter().filter(is_named).map(|it| it.id).collect();
     if lost.iter().any(|it| it.source.is_none()) && !args.allow_missing_shards {
-        Some("a shard would start empty\n  try: --from BACKUP, or --allow-missing-shards".into())
+        Some(
+            "a shard has no surviving data and would start empty\n  \
+             try: pass --from BACKUP or --allow-missing-shards"
+                .into(),
+        )
     } else if stopped != *missing {
         let flag = if missing.is_empty() {
-            "without --remove, and with".into()
+            "without --remove and with".into()
         } else {
             format!("with --remove {names}")
         };
         Some(format!(
-            "--remove must name exactly the missing holders\n  try: make sure that they are stopped for good, and run the same command {flag} --yes"
+            "--remove must list exactly the missing members that hold these shards\n  \
+             try: make sure they are permanently stopped, then rerun the command {flag} --yes"
         ))
     } else {
         None
     }
 }
 
-/// `names` are those of the missing holders.
+/// Describes the recovery plan. `names` lists the names of the missing members.
 fn describe(old: &Keyspace, lost: &[LostShardSource], names: &str) -> Vec<String> {
-    let none = "no replica has survived, and no backup has it. ALL ITS KEYS ARE LOST.";
+    let none = "no surviving replica and no backup. ALL ITS KEYS WILL BE LOST.";
     let mut lines = vec![format!(
-        "{}: recover {} without a quorum, of {}",
+        "{}: recover {} without a quorum (out of {})",
         old.name,
         counted(lost.len(), "shard"),
         old.shards.len()
@@ -181,19 +200,28 @@ fn describe(old: &Keyspace, lost: &[LostShardSource], names: &str) -> Vec<String
             .map(|it| format!("Shard {}: {}", it.number, it.source.as_deref().unwrap_or(none))),
     );
     if !names.is_empty() {
-        lines.push(format!("To be removed for good, even if this is cancelled: {names}. They must never start again with their data."));
+        lines.push(format!(
+            "These members will be removed permanently, even if the recovery is cancelled: \
+             {names}. Never restart them with their old data."
+        ));
     }
-    lines.push("Shards with a quorum lose no write. All are copied into new shards, and writes pause meanwhile.".into());
+    lines.push(
+        "Shards that still have a quorum will not lose any writes. All shards will be copied \
+         into new ones, and writes will pause during the copy."
+            .into(),
+    );
     lines
 }
 
-/// A member with the last replica of another keyspace's shard stays until that is recovered too.
+/// Reports which of the missing members were removed. A member that holds the last replica of a
+/// shard in another keyspace is kept until that shard is also recovered.
 async fn report_removal(missing: &BTreeSet<u64>, before: &ClusterStatus, context: &ClientContext) {
     let Ok(members) = context.members().await else { return };
     for id in missing {
         match members.iter().any(|it| it.id == *id) {
             true => note!(
-                "{} is still a member, and must stay stopped; `trimaran status` shows the shards that name it",
+                "{} is still a member and must remain stopped; run `trimaran status` to see \
+                 which shards are still assigned to it",
                 before.name(*id)
             ),
             false => note!("{} was removed from the cluster", before.name(*id)),
@@ -204,11 +232,14 @@ async fn report_removal(missing: &BTreeSet<u64>, before: &ClusterStatus, context
 fn check_settled(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
     let Some(number) = unsettled_shard(status, keyspace) else { return Ok(()) };
     Err(Failure::error(format!(
-        "nothing was changed: shard {number} has a leader, but most of its holders do not answer this command\n  try: again in some seconds, where all running members can be reached"
+        "nothing was changed: shard {number} has a leader, but most of its replicas are not \
+         responding to this command\n  \
+         try: wait a few seconds, then retry from a machine that can reach all running members"
     )))
 }
 
-/// A holder that only this command cannot reach is not lost, and may have the newest data.
+/// Fails if a member is unreachable from here but still in contact with the cluster. Such a member
+/// is not lost, and may have the most recent data.
 fn check_silent(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failure> {
     for member in status.members.iter().filter(|it| is_unheard_holder(status, keyspace, it)) {
         let name = &member.name;
@@ -216,12 +247,15 @@ fn check_silent(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failu
             Liveness::Silent => {}
             Liveness::Unknown => {
                 note!(
-                    "Warning: {name} does not answer this command, and it is unknown whether it runs."
+                    "Warning: {name} is not responding to this command, but it may still be \
+                     running."
                 );
             }
             Liveness::Heard => {
                 return Err(Failure::error(format!(
-                    "nothing was changed: {name} does not answer this command, but other members hear it\n  try: again where all running members can be reached"
+                    "nothing was changed: {name} is not responding to this command, but other \
+                     members can reach it\n  \
+                     try: retry from a machine that can reach all running members"
                 )));
             }
         }
@@ -229,7 +263,8 @@ fn check_silent(status: &ClusterStatus, keyspace: &Keyspace) -> Result<(), Failu
     Ok(())
 }
 
-/// `None` if enough holders answer to elect a leader.
+/// Chooses the recovery source for a shard. Returns `None` if enough replicas are responding to
+/// elect a leader.
 fn source_if_lost(
     status: &ClusterStatus,
     keyspace: &Keyspace,
@@ -244,7 +279,7 @@ fn source_if_lost(
     let plan = choose_source(status, shard, SavedCopy { log_end, is_complete });
     let source = match status.best_survivor(*group) {
         _ if plan.uploaded => {
-            Some("from the backup. All writes since it was saved are lost.".into())
+            Some("restore from the backup. All writes made after the backup will be lost.".into())
         }
         Some((id, held)) => Some(describe_survivor(status, id, held)),
         None => None,
@@ -252,16 +287,16 @@ fn source_if_lost(
     Some(LostShardSource { number, plan, missing, source })
 }
 
-/// What a recovery from the replica `held` of member `id` keeps, and what it may lose.
+/// Describes what is kept and what may be lost when recovering from replica `held` on member `id`.
 fn describe_survivor(status: &ClusterStatus, id: u64, held: &Held) -> String {
     let mut text = format!(
-        "from the replica of {}. Kept: {} at revision {}",
+        "recover from the replica on {}. Kept: {} at revision {}",
         status.name(id),
         counted(held.keys, "key"),
         held.revision
     );
     match held.survivor {
-        // Release 0.2 does not count its entries.
+        // Release 0.2 does not report the number of log entries.
         None => text += ", and the rest of its log, which may never have been committed",
         Some(log) if log.entries > 0 => {
             let kind = if log.quarantined { "quarantined log" } else { "log" };
@@ -273,10 +308,11 @@ fn describe_survivor(status: &ClusterStatus, id: u64, held: &Held) -> String {
         }
         Some(_) => {}
     }
-    text += ". May be lost: any write after that, even if it was acknowledged.";
+    text += ". Any later writes may be lost, even if they were acknowledged.";
     if let Some(newer) = newer_unusable_survivor(status, held.group) {
         text += &format!(
-            " Warning: {} has a newer log, which this command cannot use before `trimaran upgrade finish` or from a replaced disk. `recover quorum` can.",
+            " Warning: {} has a more recent log, but this command cannot use it until `trimaran \
+             upgrade finish` has run, or if its disk was replaced. `recover quorum` can use it.",
             status.name(newer)
         );
     }

@@ -1,4 +1,4 @@
-//! `keyspace set --shards`, `--partition` and `--protocol`.
+//! Implements `keyspace set` with `--shards`, `--partition` or `--protocol`.
 
 use super::rebuild::{
     RebuildOrder, carry_out, check_no_other, check_room, consent_to, first_group, require_leaders,
@@ -15,18 +15,21 @@ use client::own::{CreateKeyspaceRequest, Keyspace, RebuildPlan};
 use diagnosis::cluster_status::{ClusterStatus, STAGING};
 use diagnosis::size::{counted, size};
 
-/// What a copy manages in a second on a small machine (docs/guides/rebuilds.md).
+/// Approximate copy throughput on a small machine (see docs/guides/rebuilds.md).
 const KEYS_PER_SECOND: u64 = 50_000;
 const BYTES_PER_SECOND: u64 = 30 << 20;
 
-/// Sets the quota too: a higher one before the copy, which may need it, and a lower one only when that has succeeded.
+/// Reshapes a keyspace and updates its quota. A higher quota is applied before the copy, which may
+/// need it. A lower quota is applied only after the copy succeeds.
 pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Result<(), Failure> {
     let KeyspaceSetArgs { name, quota, consent, .. } = args;
     let mut quota = *quota;
     if args.shards.is_some() || args.protocol.is_some() || args.partition.is_some() {
         if name == "default" {
             return Err(Failure::arguments(
-                "default has one shard, and the protocol of the cluster\n  try: trimaran recover keyspace default --from FILE --as NEW",
+                "the default keyspace always has one shard and uses the cluster's protocol\n  \
+                 try: copy it to a new keyspace with: trimaran recover keyspace default --from \
+                 FILE --as NEW",
             ));
         }
         let status = status_after_elections(name, context).await?;
@@ -42,14 +45,14 @@ pub(super) async fn run(args: &KeyspaceSetArgs, context: &ClientContext) -> Resu
             carry_out(order, &status, context).await?;
         } else {
             let shards = counted(old.shards.len(), "shard");
-            write(format!("{name} has {shards} of {} already\n", old.protocol))?;
+            write(format!("{name} already has {shards} using {}\n", old.protocol))?;
         }
     }
     let Some(bytes) = quota else { return Ok(()) };
     set_quota(name, bytes, context).await
 }
 
-/// `None` if the keyspace has these shards, and keeps them.
+/// Plans the rebuild. Returns `None` if the keyspace already has the requested layout.
 fn order(
     args: &KeyspaceSetArgs,
     status: &ClusterStatus,
@@ -71,7 +74,7 @@ fn order(
     }
     if shape.shards > 1 && !config::is_sharded(&old.name) {
         return Err(Failure::arguments(format!(
-            "{} has one shard: only the keyspaces of etcd's API can have several",
+            "{} must have a single shard, because only etcd API keyspaces can be sharded",
             old.name
         )));
     }
@@ -87,22 +90,25 @@ fn order(
     let left = GROUPS_MAX.saturating_sub(others.map(|it| it.shards.len()).sum());
     if order.shape.shards as usize > left {
         return Err(Failure::error(format!(
-            "nothing was changed: the cluster can hold {} beside the present ones",
+            "nothing was changed: the cluster only has capacity for {} in addition to the \
+             existing ones",
             counted(left, "new shard")
         )));
     }
     Ok(Some(order))
 }
 
-/// What clients can no longer do afterwards.
+/// Describes the guarantee that clients would lose with the new layout, if any.
 fn risk(old: &Keyspace, shape: &CreateKeyspaceRequest) -> Option<&'static str> {
     if shape.shards > 1 && old.shards.len() == 1 {
         Some(
-            "several shards give up etcd's exact semantics: they share no revision, and no transaction, watch or lock spans them",
+            "a keyspace with multiple shards does not have exact etcd semantics: each shard has \
+             its own revisions, and transactions, watches and locks cannot span shards",
         )
     } else if shape.shards > 1 && shape.partition != old.partition {
         Some(
-            "another partition separates keys that transactions, watches or locks may need in one shard",
+            "changing the partition rule may separate keys that transactions, watches or locks \
+             need in the same shard",
         )
     } else {
         None
@@ -120,14 +126,32 @@ fn describe(
     let seconds = 1 + (keys / KEYS_PER_SECOND).max(bytes / BYTES_PER_SECOND);
     let name = &old.name;
     let mut lines = vec![
-        format!("{name}: from {} of {} to {} of {}", counted(old.shards.len(), "shard"), old.protocol, counted(shape.shards, "shard"), shape.protocol),
-        format!("It has {} in {}. The members need space for a second copy until the switch.", counted(keys, "key"), size(bytes)),
-        format!("Reads go on. Writes wait, or are refused as not done, for an estimated {seconds} s."),
-        "Leases and sessions stay. History does not: a watcher may be told to read again, and a client of etcd that waits for a lock may fail.".into(),
-        format!("Until the switch: trimaran keyspace cancel {name}"),
+        format!(
+            "{name}: change from {} ({}) to {} ({})",
+            counted(old.shards.len(), "shard"),
+            old.protocol,
+            counted(shape.shards, "shard"),
+            shape.protocol
+        ),
+        format!(
+            "It contains {} ({}). The members need space for a second copy until the switch.",
+            counted(keys, "key"),
+            size(bytes)
+        ),
+        format!(
+            "Reads will continue. Writes will be delayed or rejected for an estimated {seconds} \
+             s."
+        ),
+        "Leases and sessions are preserved, but history is not. Watchers may have to read the \
+         current state again, and etcd clients waiting for a lock may fail."
+            .into(),
+        format!("To cancel before the switch, run: trimaran keyspace cancel {name}"),
     ];
     lines.extend((shape.partition != old.partition).then(|| {
-        format!("The hashed part of a key becomes: {}.", print::partition(shape.partition.as_ref()))
+        format!(
+            "New partition rule (the part of each key that is hashed): {}.",
+            print::partition(shape.partition.as_ref())
+        )
     }));
     lines.extend(risk.map(|it| format!("Warning: {it}.")));
     lines

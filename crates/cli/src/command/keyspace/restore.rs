@@ -1,4 +1,4 @@
-//! `recover keyspace`.
+//! Implements `recover keyspace`, which restores one keyspace from a backup into a running cluster.
 
 use super::rebuild::{
     RebuildOrder, RebuildSize, carry_out, check_no_other, check_room, consent_to, describe_loss,
@@ -27,13 +27,16 @@ pub(in crate::command) async fn run(
     let name = args.new_name.as_ref().unwrap_or(&args.name);
     if name == "default" {
         return Err(Failure::arguments(
-            "default cannot be replaced in a running cluster\n  try: --as NEW, or `trimaran recover cluster` for a new cluster",
+            "the default keyspace cannot be replaced in a running cluster\n  \
+             try: restore it under another name with --as NEW, or create a new cluster with \
+             `trimaran recover cluster`",
         ));
     }
     let saved = find(&args.from, &args.decryption, &args.name, name)?;
     if let Some(number) = saved.missing().first() {
         return Err(Failure::error(format!(
-            "nothing was changed: the backup lacks shard {number} of {}\n  try: a complete backup",
+            "nothing was changed: the backup is missing shard {number} of {}\n  \
+             try: use a complete backup",
             args.name
         )));
     }
@@ -45,36 +48,26 @@ pub(in crate::command) async fn run(
     shape.name.clone_from(name);
     let mut plan =
         with_backup(plan_of(Kind::Restore, old.map_or(0, first_group), &args.loss), &saved, &scope);
-    // No client has seen a revision under a new name.
+    // Revisions do not need to be raised under a new name, because no client has seen any yet.
     let is_new_name = old.is_none() && *name != args.name;
     if !is_new_name || args.loss.bump_revision.is_some_and(RevisionBump::raises) {
         plan.margin = margin(&args.loss, &status, old, &plan)?;
     }
-    let keys = counted(saved.parts.iter().map(|it| it.keys).sum::<u64>(), "key");
-    let mut lines = vec![format!(
-        "{name}: restore {} from {}, which has {keys} of it, into {}",
-        args.name,
-        args.from.display(),
-        counted(shape.shards, "shard")
-    )];
-    if let Some(PastShard { number, revision }) = scope.past {
-        lines.push(format!(
-            "Shard {number} is taken as it was at revision {revision}, except for keys whose leases ended before the backup was saved."
-        ));
-    }
-    lines.extend(warnings(&saved));
+    let mut lines = describe_source(args, name, &saved, &scope, shape.shards);
     if old.is_some() && is_repeated(&status, name, &plan) {
-        lines.push("Warning: an earlier command has restored this backup already.".into());
+        lines.push("Warning: this backup has already been restored by an earlier command.".into());
     }
     let risk = old.map(|it| {
-        format!("this replaces all data of {name}, which has {}", counted(status.keys(it), "key"))
+        format!(
+            "this replaces all data in {name}, which contains {}",
+            counted(status.keys(it), "key")
+        )
     });
-    lines.extend(
-        risk.iter()
-            .map(|it| format!("Warning: {it}. It serves them until the upload is complete.")),
-    );
+    lines.extend(risk.iter().map(|it| {
+        format!("Warning: {it}. The current data is served until the upload is complete.")
+    }));
     let survey = saved.survey(&scope, old.unwrap_or(&saved.shape)).map_err(failure)?;
-    // Without its hashing rule, the copy would split partitions differently from the original.
+    // The copy needs the original's hashing rule, or it would partition keys differently.
     let has_new_hashing = shape.partition.is_some_and(|it| it.skips_leading_delimiter);
     check_version(survey.needed_version.max(if has_new_hashing { 3 } else { 0 }), context).await?;
     lines.extend(check_acls(args, &survey, old, &status, context).await?);
@@ -84,30 +77,68 @@ pub(in crate::command) async fn run(
     if order.plan.margin > 0 {
         lines.extend(describe_loss(&order, survey.lock_lifetime_ms, &status, &args.consent)?);
     } else {
-        lines.push(format!("It goes on with the revisions and leases of the backup. If clients have used a deleted keyspace named {name}, add --bump-revision {}.", offline::safe_bump()));
+        lines.push(format!(
+            "The keyspace will keep the revisions and leases from the backup. If clients have \
+             used a deleted keyspace named {name}, add --bump-revision {}.",
+            offline::safe_bump()
+        ));
     }
-    lines.extend(
-        old.is_none()
-            .then(|| "No permissions are restored: if there are users, grant them again.".into()),
-    );
+    if old.is_none() {
+        lines.push(format!(
+            "Role permissions are not restored with the keyspace. If authentication is enabled, \
+             grant each role access with: trimaran --keyspace {name} auth role grant-permission"
+        ));
+    }
     if !consent_to(&lines, risk.as_deref(), &args.consent)? {
         return check_room(&order, &status, context).await;
     }
     carry_out(order, &status, context).await
 }
 
-/// Rejects a backup with data that members of the previous release could not read, as long as a rollback is possible.
+/// Describes the data that will be restored as keyspace `name`, and any problems with the backup.
+fn describe_source(
+    args: &RecoverKeyspaceArgs,
+    name: &str,
+    saved: &SavedKeyspace,
+    scope: &UploadScope,
+    shards: u32,
+) -> Vec<String> {
+    let keys = counted(saved.parts.iter().map(|it| it.keys).sum::<u64>(), "key");
+    let mut lines = vec![format!(
+        "{name}: restore {} from {} ({keys}) into {}",
+        args.name,
+        args.from.display(),
+        counted(shards, "shard")
+    )];
+    if let Some(PastShard { number, revision }) = scope.past {
+        lines.push(format!(
+            "Shard {number} will be restored to revision {revision}, except for keys whose \
+             leases expired before the backup was taken."
+        ));
+    }
+    lines.extend(warnings(saved));
+    lines
+}
+
+/// Rejects a backup that contains data the previous release cannot read, while a rollback to that
+/// release is still possible.
 async fn check_version(needed: u32, context: &ClientContext) -> Result<(), Failure> {
     if needed > 1 && context.client.send(UpgradeStatusRequest {}).await?.cluster_version < needed {
         return Err(Failure::error(format!(
-            "nothing was changed: the backup has data that needs cluster version {needed}\n  try: trimaran upgrade finish"
+            "nothing was changed: the backup contains data that requires cluster version \
+             {needed}\n  \
+             try: trimaran upgrade finish"
         )));
     }
     Ok(())
 }
 
-/// Refuses a backup whose ACLs are weaker or would protect nothing, or returns a warning. `--yes` is not enough, because every
-/// restore needs that. The members guard only Consul's bootstrap and default policy, and only from cluster version 2 on.
+/// Rejects a backup whose ACLs are weaker than the current ones or would not be enforced. With
+/// `--allow-weaker-acls`, returns a warning instead. `--yes` is not sufficient, because every
+/// restore requires it.
+///
+/// The members themselves only check Consul's ACL bootstrap state and default policy, and only from
+/// cluster version 2.
 async fn check_acls(
     args: &RecoverKeyspaceArgs,
     survey: &UploadSurvey,
@@ -124,8 +155,10 @@ async fn check_acls(
     let is_open = |it: &Exposure| it.enforced() == Level::Open && !it.has_open_flag;
     if survey.has_acls() && status.exposures.values().any(is_open) && !has_users(context).await {
         return refuse(
-            "the backup has ACLs, but the cluster is open, so anybody could back the keyspace up or delete it",
-            "restart the members with --consul-acl-default-policy, with ZooKeeper's API or with --open (TRIMARAN_OPEN=true); or --allow-weaker-acls",
+            "the backup has ACLs, but the cluster is open, so any client could back up or \
+             delete the keyspace",
+            "restart the members with --consul-acl-default-policy, with the ZooKeeper API \
+             enabled, or with --open (TRIMARAN_OPEN=true); or pass --allow-weaker-acls",
         );
     }
     let Some(old) = old else { return Ok(None) };
@@ -134,8 +167,10 @@ async fn check_acls(
         return Ok(None);
     }
     refuse(
-        "the backup has no ACLs or weaker ones, and may open the keyspace to callers without credentials, or lock its clients out",
-        "a later backup, or --allow-weaker-acls; if the default policy is allow already, a CONSUL_HTTP_TOKEN that may read it",
+        "the backup has no ACLs or weaker ones, so restoring it may expose the keyspace to \
+         unauthenticated clients or lock out existing clients",
+        "use a more recent backup, or pass --allow-weaker-acls; if the default policy is \
+         already allow, set CONSUL_HTTP_TOKEN to a token that can read the policy",
     )
 }
 
@@ -143,7 +178,7 @@ async fn has_users(context: &ClientContext) -> bool {
     context.client.send(AuthStatusRequest {}).await.is_ok_and(|it| it.enabled)
 }
 
-/// Whether the last rebuild has restored the same backup under this name.
+/// Returns true if the most recent rebuild restored the same backup under this name.
 fn is_repeated(status: &ClusterStatus, name: &str, plan: &RebuildPlan) -> bool {
     let is_same = |it: &Rebuild| it.plan.as_ref().is_some_and(|it| it.upload == plan.upload);
     status
@@ -152,7 +187,7 @@ fn is_repeated(status: &ClusterStatus, name: &str, plan: &RebuildPlan) -> bool {
         .is_some_and(|it| it.name == name && it.stage() == Stage::Done && is_same(it))
 }
 
-/// Verifies a backup, whose keyspace `name` is to become `target`.
+/// Verifies a backup and finds keyspace `name` in it, which will be restored as `target`.
 pub(super) fn find(
     path: &Path,
     decryption: &IdentityArgs,
@@ -164,20 +199,22 @@ pub(super) fn find(
     let saved = found.map_err(|why| unchanged(&failure(why)))?;
     if !saved.fits(target) {
         return Err(Failure::error(format!(
-            "nothing was changed: {name} in the backup is of another API than a keyspace named {target}"
+            "nothing was changed: {name} in the backup cannot be restored as {target}, because \
+             the two keyspaces belong to different APIs"
         )));
     }
     Ok(saved)
 }
 
-/// What is wrong with a backup.
+/// Returns warnings about the state of a backup.
 pub(super) fn warnings(saved: &SavedKeyspace) -> impl Iterator<Item = String> {
-    let partial = "Warning: the backup is partial, and may lack writes from before it was saved.";
+    let partial = "Warning: the backup is partial, and may be missing writes that were made before it was \
+         taken.";
     let is_partial = saved.parts.iter().any(|it| it.partial);
     saved.remarks.iter().cloned().chain(is_partial.then(|| partial.into()))
 }
 
-/// A plan after which acknowledged writes may be missing.
+/// Creates a plan for a rebuild that may lose acknowledged writes.
 pub(super) fn plan_of(kind: Kind, replaces: u64, loss: &LossArgs) -> RebuildPlan {
     let lock_delay_ms = loss.lock_delay.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
     RebuildPlan { kind: kind.into(), replaces, lock_delay_ms, ..RebuildPlan::default() }
@@ -226,10 +263,10 @@ fn past(args: &RecoverKeyspaceArgs, saved: &SavedKeyspace) -> Result<Option<Past
     let number = args.shard.or((count == 1).then_some(0)).filter(|it| *it < count);
     match number {
         _ if !saved.is_etcd() => Err(Failure::arguments(
-            "--to-revision needs a history, which only the keyspaces of etcd's API have",
+            "--to-revision requires key history, which only etcd API keyspaces have",
         )),
         None => Err(Failure::arguments(format!(
-            "each shard has its own revisions\n  try: --shard with a number from 0 to {}",
+            "each shard has its own revisions\n  try: select one with --shard, from 0 to {}",
             count - 1
         ))),
         Some(number) => {

@@ -1,4 +1,4 @@
-//! `compaction`: drop the history before a revision.
+//! Implements `compaction`, which discards the history before a revision.
 
 use crate::args::CompactionArgs;
 use crate::command::context::ClientContext;

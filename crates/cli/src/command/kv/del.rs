@@ -1,4 +1,4 @@
-//! `del`: delete a key or a range of keys.
+//! Implements `del`, which deletes a key or a range of keys.
 
 use crate::args::DelArgs;
 use crate::args::key_range::KeyRange;
@@ -10,7 +10,8 @@ use client::wire::DeleteRangeRequest;
 use flags::Program;
 use std::time::Duration;
 
-/// The time that etcdctl leaves to cancel a deletion with two arguments, which may be a key with a space.
+/// How long etcdctl waits before a two-argument deletion, so that the user can cancel it. The
+/// arguments may have been meant as a single key containing a space.
 const RANGE_DELAY: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(args: &DelArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -22,7 +23,8 @@ pub(crate) async fn run(args: &DelArgs, context: &ClientContext) -> Result<(), F
     context.limits.check_request(&request)?;
     if args.words.len() == 2 && !args.range && Program::current() == Program::Etcdctl {
         note!(
-            "Warning: this deletes every key from {} up to {} in 2 s. Press Ctrl-C to keep them; --range does not wait.",
+            "Warning: every key from {} up to {} will be deleted in 2 s. Press Ctrl-C to \
+             cancel, or use --range to skip this delay.",
             print::quoted(&request.key),
             print::quoted(&request.range_end)
         );
@@ -33,7 +35,7 @@ pub(crate) async fn run(args: &DelArgs, context: &ClientContext) -> Result<(), F
     write(printer.delete(&response))
 }
 
-/// Reports every shard, and fails unless all have deleted their keys.
+/// Deletes the range from each shard and reports the results. Fails unless every shard succeeds.
 async fn each_shard(
     DeleteRangeRequest { key, range_end, .. }: DeleteRangeRequest,
     context: &ClientContext,
@@ -48,8 +50,9 @@ async fn each_shard(
         return Ok(());
     }
     Err(Failure::error(format!(
-        "{failed} of {all} shards may still have such keys; keys deleted in the others: {}\n  \
-         try: the same command again, once the cause is gone",
+        "the deletion failed in {failed} of {all} shards, which may still contain matching \
+         keys; keys deleted in the other shards: {}\n  \
+         try: fix the cause, then run the command again",
         done.deleted()
     )))
 }

@@ -1,4 +1,4 @@
-//! `get`: read a key or a range of keys.
+//! Implements `get`, which reads a key or a range of keys.
 
 use crate::args::key_range::KeyRange;
 use crate::args::{GetArgs, consistency};
@@ -57,25 +57,25 @@ pub(crate) fn request(args: &GetArgs) -> Result<RangeRequest, Failure> {
     })
 }
 
-/// Refuses bounds on a revision between which there is none.
+/// Rejects a minimum revision that is greater than the maximum.
 fn check_bounds(kind: &str, min: i64, max: i64) -> Result<(), Failure> {
     if max > 0 && min > max {
         return Err(Failure::feature(format!(
-            "--min-{kind}-rev {min} is above --max-{kind}-rev {max}"
+            "--min-{kind}-rev {min} is greater than --max-{kind}-rev {max}"
         )));
     }
     Ok(())
 }
 
-/// Tells on stderr how a read was served, if the format has no field for that.
+/// Prints to stderr how a read was served, if the output format has no field for it.
 pub(super) fn note_served(printer: Printer, served: Option<&Served>) {
     if let (Lines::Simple, Some(served)) = (printer.format, served) {
         note!("{}", served::note(served));
     }
 }
 
-/// The default order is ascending. Keys already ascend, so that order is not requested, and the server can stop at the
-/// limit.
+/// Parses the sort flags. The default order is ascending. Keys are already stored in ascending
+/// order, so that case requests no sorting, which lets the server stop at the limit.
 fn sorting(order: &str, target: &str) -> Result<(SortOrder, SortTarget), Failure> {
     let sorted = !order.is_empty() || !target.is_empty();
     let order = match order.to_uppercase().as_str() {

@@ -1,4 +1,4 @@
-//! `lease`: grant, revoke, timetolive, list, keep-alive.
+//! Implements the `lease` subcommands.
 
 use crate::args::LeaseCommand;
 use crate::command::context::ClientContext;
@@ -15,7 +15,8 @@ use client::wire::{
 use flags::Program;
 use std::time::Duration;
 
-/// etcd's client renews a lease three times per TTL, so that two renewals may be lost, and at most twice a second.
+/// Like the etcd client, renew a lease three times per TTL, which tolerates two lost renewals, but
+/// at most twice per second.
 const RENEWALS_PER_TTL: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
@@ -61,7 +62,8 @@ async fn show_ttl(words: &[String], keys: bool, context: &ClientContext) -> Resu
     write(lease::time_to_live(printer, &response, keys))
 }
 
-/// With `--once`, a missing lease exits with the connection error code, as in etcdctl.
+/// Renews a lease. As in etcdctl, `--once` exits with the connection error code if the lease does
+/// not exist.
 async fn keep_alive(words: &[String], once: bool, context: &ClientContext) -> Result<(), Failure> {
     let id = id_of(words, "lease keep-alive command needs lease ID as argument")?;
     let printer = context.printer()?;
@@ -88,7 +90,7 @@ async fn keep_alive(words: &[String], once: bool, context: &ClientContext) -> Re
     }
 }
 
-/// etcdctl has one exit code for every error of the commands that read or renew leases.
+/// Matches etcdctl, which uses the same exit code for all errors from reading or renewing leases.
 fn as_connection_failure(error: client::Error) -> Failure {
     let failure = Failure::from(error);
     if Program::current() == Program::Etcdctl { Failure { code: 2, ..failure } } else { failure }

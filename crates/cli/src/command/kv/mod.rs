@@ -1,4 +1,4 @@
-//! Runs the commands for keys, leases and history.
+//! Implements the key, lease and history commands.
 
 pub(crate) mod compaction;
 pub(crate) mod del;

@@ -1,4 +1,4 @@
-//! `put`: write a key.
+//! Implements `put`, which writes a key.
 
 use crate::args::PutArgs;
 use crate::command::context::ClientContext;

@@ -1,4 +1,4 @@
-//! Carries a session token from one command to the next, in the file of `--session-file`.
+//! Stores a session token in the `--session-file`, so that it carries over between commands.
 
 use crate::failure::Failure;
 use client::{Client, SessionToken};
@@ -7,14 +7,15 @@ use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// More than the longest token, so that a wrong file is not read to its end.
+/// Read limit. It exceeds the largest token, and avoids reading all of an unrelated file.
 const BYTES_MAX: u64 = 16 << 10;
 
-/// Merges the file's token into the client's session, writes the result back and returns it. A missing or empty file
-/// begins a session. The file is locked meanwhile, so that concurrent commands lose nothing.
+/// Merges the file's token into the client's session, then writes the result back and returns it. A
+/// missing or empty file starts a new session. The file is locked throughout, so that concurrent
+/// commands do not overwrite each other's updates.
 ///
-/// `merged` is the result of an earlier call. It is not merged again, because the client may since have replaced
-/// positions from before a restore.
+/// `merged` is the result of a previous call. That token is not merged a second time, because the
+/// client may since have discarded positions that predate a restore.
 pub(crate) fn merge(
     path: &Path,
     client: &Client,
@@ -29,11 +30,12 @@ pub(crate) fn merge(
     if !old.trim().is_empty() {
         let token = old.trim().parse::<SessionToken>().map_err(|_| {
             Failure::input(format!(
-                "{} holds no session token and was not changed\n  try: another file, to begin a new session",
+                "{} does not contain a session token and was not changed\n  \
+                 try: use a different file to start a new session",
                 path.display()
             ))
         })?;
-        // A command in another keyspace must not end the file's session.
+        // A command that uses a different keyspace must not discard the file's session.
         let is_same_keyspace =
             client.session_token().is_some_and(|it| it.keyspace == token.keyspace);
         if merged != Some(&token) || !is_same_keyspace {

@@ -1,4 +1,4 @@
-//! `bench`: measures the throughput and latency of puts or gets.
+//! Implements `bench`, which measures the throughput and latency of puts or gets.
 
 use super::shares::{Counts, Shares, percentages};
 use super::{LoadStats, Workload};
@@ -14,10 +14,10 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connections that the requests share.
+/// Number of connections that requests are spread over.
 const CONNECTIONS: u64 = 16;
 
-/// The reported quantiles.
+/// The latency quantiles to report.
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
 
 pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Result<(), Failure> {
@@ -47,7 +47,7 @@ pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Resu
     let stats = match *command {
         BenchCommand::Put(_) => load.run(put(Arc::clone(&shares))).await?,
         BenchCommand::Get { serializable, consistency, .. } => {
-            note!("writing {keys} keys to read");
+            note!("writing {keys} keys for the read benchmark");
             let writers = usize::try_from(args.clients).unwrap_or(1);
             stream::iter(0..keys)
                 .map(Ok)
@@ -84,8 +84,8 @@ pub(crate) async fn run(command: &BenchCommand, context: &ClientContext) -> Resu
     }
 }
 
-/// One client that balances by the policy. Without a policy, clients with separate connections, assigned to the
-/// endpoints round-robin.
+/// Creates the clients. With a policy, there is a single load-balancing client. Otherwise, each
+/// client has its own connection, and endpoints are assigned round-robin.
 fn clients(args: &BenchArgs, context: &ClientContext) -> Result<Arc<[Client]>, Failure> {
     if let Some(policy) = args.policy {
         return Ok(Arc::new([context.balanced(policy)?]));
@@ -104,7 +104,7 @@ fn clients(args: &BenchArgs, context: &ClientContext) -> Result<Arc<[Client]>, F
 
 fn pick(clients: &[Client], number: u64) -> Client {
     let at = usize::try_from(number).unwrap_or_default() % clients.len().max(1);
-    clients.get(at).cloned().expect("there is one for each endpoint")
+    clients.get(at).cloned().expect("there is at least one client")
 }
 
 fn key(number: u64) -> bytes::Bytes {

@@ -1,4 +1,5 @@
-//! `check`: checks that the cluster sustains a steady load of puts, or measures the memory for a number of keys.
+//! Implements `check`, which verifies that the cluster can sustain a steady rate of puts, or
+//! measures the memory used by a given number of keys.
 
 use super::{LoadStats, Workload};
 use crate::args::{CheckCommand, CheckDatascaleArgs, CheckPerfArgs, CleanupArgs};
@@ -13,10 +14,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const VALUE_BYTES: usize = 1024;
-/// The size of a key, without its prefix, and of a value in `check datascale`.
+/// Size of each key (excluding its prefix) and each value in `check datascale`.
 const DATASCALE_BYTES: usize = 512;
 const MEMORY_METRIC: &str = "process_resident_memory_bytes";
-/// Pass thresholds: share of the target rate, maximum latency and standard deviation.
+/// Thresholds for passing: the fraction of the target rate, and the maximum latency and standard
+/// deviation in seconds.
 const RATE_SHARE: f64 = 0.9;
 const SLOWEST: f64 = 0.5;
 const SPREAD: f64 = 0.1;
@@ -74,7 +76,7 @@ async fn datascale(args: &CheckDatascaleArgs, context: &ClientContext) -> Result
     write(format!("PASS: Approximate system memory used : {megabytes:.2} MB.\n"))
 }
 
-/// The resident memory of the first endpoint, in bytes.
+/// Returns the resident memory of the first endpoint, in bytes.
 async fn memory(context: &ClientContext) -> Result<f64, Failure> {
     let endpoint = context.endpoints.first().map_or("", String::as_str);
     let metrics = timeout(context.timeouts.command, page(context, endpoint, "GET /metrics"));
@@ -86,11 +88,11 @@ async fn memory(context: &ClientContext) -> Result<f64, Failure> {
     })
 }
 
-/// What a value of `--load` stands for.
+/// The parameters selected by `--load`.
 struct NamedLoad {
-    /// The puts per second of `perf`.
+    /// Puts per second for `perf`.
     rate: u64,
-    /// The number of keys of `datascale`.
+    /// Number of keys for `datascale`.
     keys: u64,
     clients: u64,
 }
@@ -114,7 +116,7 @@ async fn refuse_if_taken(prefix: &str, context: &ClientContext) -> Result<(), Fa
     )))
 }
 
-/// The report in etcdctl's wording, and whether the check passed.
+/// Returns the report, in etcdctl's wording, and whether the check passed.
 fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
     let per_second = stats.took.len() as f64 / seconds.max(1) as f64;
     let slowest = stats.took.max() as f64 / 1e9;
@@ -144,7 +146,7 @@ fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
     (out, passed)
 }
 
-/// The lines for the failed requests, if there are any.
+/// Formats the failed requests, if there are any.
 fn errors(stats: &LoadStats) -> String {
     let lines =
         stats.failed.iter().map(|(error, count)| format!("FAIL: ERROR({error}) -> {count}\n"));

@@ -15,17 +15,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The significant digits of a recorded latency.
+/// Number of significant digits in a recorded latency.
 const DIGITS: u8 = 4;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The concurrency, rate and duration of a load.
+/// The concurrency, rate and duration of a workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
     /// The maximum number of concurrent requests.
     pub(crate) clients: u64,
-    /// Requests per second; `None` for a closed loop.
+    /// Requests per second, or `None` for a closed loop.
     pub(crate) rate: Option<u64>,
     pub(crate) time: Duration,
 }
@@ -40,7 +40,7 @@ pub(crate) struct LoadStats {
 
 impl Default for LoadStats {
     fn default() -> Self {
-        let took = Histogram::new(DIGITS).expect("so many digits can be kept");
+        let took = Histogram::new(DIGITS).expect("the histogram precision is valid");
         Self { took, failed: BTreeMap::new() }
     }
 }
@@ -59,7 +59,7 @@ impl LoadStats {
 }
 
 impl Workload {
-    /// Sends consecutively numbered requests until the time is over.
+    /// Sends consecutively numbered requests until the duration has elapsed.
     pub(crate) async fn run<F>(
         self,
         request: impl Fn(u64) -> F + Clone + Send + 'static,
@@ -69,7 +69,8 @@ impl Workload {
     {
         let began = Instant::now();
         let next = Arc::new(AtomicU64::new(0));
-        // A histogram takes megabytes. With one for each client, allocating them would delay the first requests.
+        // Share one histogram. Each takes megabytes, so allocating one per client would delay the
+        // first requests.
         let stats = Arc::new(Mutex::new(LoadStats::default()));
         let client = |_| {
             let request = request.clone();
@@ -93,7 +94,8 @@ impl Workload {
         Ok(std::mem::take(&mut *stats.lock()))
     }
 
-    /// The number of the next request, and when it is due.
+    /// Returns the next request's sequence number and scheduled time, or `None` when the run is
+    /// over.
     fn next(self, began: Instant, next: &AtomicU64) -> Option<(u64, Instant)> {
         let Some(rate) = self.rate else {
             let now = Instant::now();
@@ -117,8 +119,10 @@ impl Workload {
     }
 }
 
-/// Returns the time from which a request's latency counts. If it is overdue, it has waited for a free client, which
-/// counts. Otherwise only the timer is late, by up to a millisecond, which does not.
+/// Waits until `due`, and returns the time from which to measure the request's latency.
+///
+/// If the request is already overdue, it was waiting for a free client, and that wait counts as
+/// latency. Otherwise, the timer may fire up to a millisecond late, which does not count.
 async fn wait_until(due: Instant) -> Instant {
     if due <= Instant::now() {
         return due;

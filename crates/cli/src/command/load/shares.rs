@@ -1,4 +1,4 @@
-//! Counts which nodes answered the requests of `bench`, and at which consistency levels.
+//! Counts the responses to `bench` requests by member and by consistency level.
 
 use client::Level;
 use client::wire::{Member, ResponseHeader};
@@ -6,22 +6,23 @@ use diagnosis::cluster_status::member_name;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// The number of responses for each name.
+/// Response counts, keyed by member name or level name.
 pub(super) type Counts = BTreeMap<String, u64>;
 
-/// The counts of one run, shared by its clients.
+/// The response counts for one run, shared by all of its clients.
 #[derive(Default)]
 pub(super) struct Shares(Mutex<Tally>);
 
 #[derive(Default)]
 struct Tally {
     by_member: BTreeMap<u64, u64>,
-    /// There are as many entries as the levels that were asked for.
+    /// Has at most one entry per requested level.
     by_level: Vec<(Level, u64)>,
 }
 
 impl Shares {
-    /// Counts a response. Its header names the node, also behind a proxy. A write has no level.
+    /// Counts a response. The header identifies the member that served it, even through a proxy.
+    /// Writes have no level.
     pub(super) fn add(&self, header: Option<&ResponseHeader>, level: Option<Level>) {
         let mut tally = self.0.lock();
         *tally.by_member.entry(header.map_or(0, |it| it.member_id)).or_default() += 1;
@@ -32,7 +33,7 @@ impl Shares {
         }
     }
 
-    /// The counts of all `members` by name, and of other nodes by id.
+    /// Returns the counts for all `members`, keyed by name. Other responders are keyed by ID.
     pub(super) fn nodes(&self, members: &[Member]) -> Counts {
         let named = members.iter().filter(|member| !member.name.is_empty());
         let mut counts: Counts = named.map(|member| (member.name.clone(), 0)).collect();
@@ -47,7 +48,8 @@ impl Shares {
     }
 }
 
-/// `n1 75.0 %, n2 25.0 %`; `None` if nothing was counted.
+/// Formats counts as percentages, such as `n1 75.0 %, n2 25.0 %`. Returns `None` if there were no
+/// responses.
 pub(super) fn percentages(counts: &Counts) -> Option<String> {
     let all = counts.values().sum::<u64>() as f64;
     let share =

@@ -1,9 +1,9 @@
-//! Formats the errors of reading a backup.
+//! Formats errors from reading a backup.
 
 use crate::failure::Failure;
 use offline::backup::{BackupFault, ShardOf};
 
-/// Every shard by name: `shards 3, 17 of orders; shard 0 of users`.
+/// Formats a list of shards, such as `shards 3, 17 of orders; shard 0 of users`.
 pub(super) fn shard_names(shards: &[ShardOf]) -> String {
     let of_keyspace = |shards: &[ShardOf]| {
         let numbers: Vec<String> = shards.iter().map(|it| it.number.to_string()).collect();
@@ -17,8 +17,9 @@ pub(super) fn shard_names(shards: &[ShardOf]) -> String {
 pub(in crate::command) fn failure(fault: BackupFault) -> Failure {
     Failure::error(match fault {
         BackupFault::Incomplete(missing) => format!(
-            "the backup lacks {}; nothing was restored\n  try: a complete backup, --keyspace NAME, or \
-             --allow-missing-shards to start these shards empty",
+            "the backup is missing {}; nothing was restored\n  \
+             try: use a complete backup, restore a single keyspace with --keyspace NAME, or \
+             pass --allow-missing-shards to start these shards empty",
             shard_names(&missing)
         ),
         fault => fault.to_string(),

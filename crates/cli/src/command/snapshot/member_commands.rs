@@ -1,7 +1,8 @@
-//! Prints the restore command of each member of a new cluster.
+//! Prints the restore command for each member of a new cluster.
 //!
-//! The members restore separately but must continue at the same revision, and that revision must differ between two restores of
-//! one backup. No member can derive such a value alone, so one invocation chooses it for all of them.
+//! Members are restored separately but must all start at the same revision, and restoring the same
+//! backup twice must produce different revisions. A member cannot derive such a value on its own,
+//! so a single invocation chooses it for all of them.
 
 use crate::args::RestoreArgs;
 use crate::failure::Failure;
@@ -9,7 +10,7 @@ use crate::output::write;
 use std::fmt::Write;
 use std::path::Path;
 
-/// The names in the value of `--initial-cluster`, each with its peer URLs.
+/// Parses `--initial-cluster` into member names and their peer URLs.
 pub(super) fn listed_members(initial_cluster: &str) -> Vec<(&str, Vec<&str>)> {
     let mut members: Vec<(&str, Vec<&str>)> = Vec::new();
     for (name, url) in initial_cluster.split(',').filter_map(|it| it.trim().split_once('=')) {
@@ -21,7 +22,8 @@ pub(super) fn listed_members(initial_cluster: &str) -> Vec<(&str, Vec<&str>)> {
     members
 }
 
-/// Always fails, because nothing was restored and a script must not start the member.
+/// Prints the commands. Always returns an error, because nothing has been restored and a script
+/// must not go on to start the member.
 pub(super) fn print(args: &RestoreArgs) -> Result<(), Failure> {
     if let Some(file) = args.words.first().map(Path::new) {
         file.metadata().map_err(|why| Failure::file("read", file, &why))?;
@@ -41,12 +43,13 @@ pub(super) fn print(args: &RestoreArgs) -> Result<(), Failure> {
     }
     write(text)?;
     Err(Failure::error(
-        "nothing was restored yet, because all members must continue at the same revision\n  \
-         try: run the commands above. For a later restore, generate new ones",
+        "nothing has been restored yet, because all members must start at the same revision\n  \
+         try: run the commands above. Do not reuse them for a later restore; generate new ones \
+         instead",
     ))
 }
 
-/// This process's command line, without credentials and the flags that differ between members.
+/// Returns this process's command line, without credentials or member-specific flags.
 fn shared_command_line() -> String {
     const OMITTED: [&str; 5] =
         ["--name", "--initial-advertise-peer-urls", "--user", "--password", "--auth-jwt-token"];

@@ -1,4 +1,5 @@
-//! `snapshot` and `recover cluster`: create, inspect and restore backups, and migrate data.
+//! Implements `snapshot` and `recover cluster`, which create, inspect and restore backups and
+//! migrate data.
 
 mod export;
 pub(super) mod fault;
@@ -29,7 +30,7 @@ pub(super) async fn run(command: &SnapshotCommand, context: &ClientContext) -> R
     match command {
         SnapshotCommand::Save(args) => save(args, context).await,
         SnapshotCommand::Schedule(args) => schedule::run(args, context).await,
-        // The simple format is etcd's, which has no headings.
+        // The simple format matches etcd's and has no headings, so show a table on a terminal.
         SnapshotCommand::Status(args)
             if context.format == Format::Lines(Lines::Simple) && stdout().is_terminal() =>
         {
@@ -63,13 +64,13 @@ pub(super) async fn run_ctl(
     }
 }
 
-/// etcdctl has one exit code for every failure of a backup.
+/// Matches etcdctl, which uses the same exit code for all backup failures.
 fn save_failure(failure: Failure) -> Failure {
     if Program::current() == Program::Etcdctl { Failure { code: 5, ..failure } } else { failure }
 }
 
-/// Narrows several endpoints to the first that has a quorum, or else to the first that responds. A backup from a member that is
-/// cut off would be partial.
+/// Picks the first endpoint that has a quorum, or failing that, the first that responds. A backup
+/// from a partitioned member would be partial.
 async fn choose_source(context: &ClientContext) -> Result<ClientContext, Failure> {
     if context.endpoints.len() == 1 {
         return Ok(context.clone());
@@ -83,7 +84,7 @@ async fn choose_source(context: &ClientContext) -> Result<ClientContext, Failure
             }
         }
     }
-    // The attempt to save reports why it fails.
+    // No endpoint responded. Use the first one, so that the save reports the error.
     context.at(context.endpoints.first().map_or("", String::as_str))
 }
 
@@ -114,7 +115,8 @@ async fn save(args: &SaveArgs, context: &ClientContext) -> Result<(), Failure> {
     warning.map_or(Ok(()), |warning| Err(Failure::interrupted(warning)))
 }
 
-/// A backup has none of the encryption of the members' disks.
+/// Warns if the cluster uses encryption at rest but the backup is unencrypted. Backups do not
+/// inherit the members' encryption.
 async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
     if !recipients.encrypt_to.is_empty() {
         return;
@@ -122,19 +124,23 @@ async fn warn_if_plain(context: &ClientContext, recipients: &RecipientArgs) {
     let listed = context.try_send(&context.client, KNOWN_KEYSPACES).await;
     if listed.and_then(|it| it.encryption).is_some_and(|it| it.master_key != 0) {
         note!(
-            "Warning: the cluster encrypts its data, and this backup is not encrypted.\n  try: --encrypt-to RECIPIENT"
+            "Warning: the cluster encrypts its data at rest, but this backup is not \
+             encrypted.\n  \
+             try: --encrypt-to RECIPIENT"
         );
     }
 }
 
-/// Tells the members of a stored backup, if it has all keyspaces. One that does not answer reports an earlier backup.
+/// Notifies the members that a backup was stored, if it covers all keyspaces. A member that misses
+/// the notification keeps reporting the previous backup.
 async fn confirm(context: &ClientContext, format: FileFormat) {
     let Some(listed) = context.try_send(&context.client, KNOWN_KEYSPACES).await else { return };
     let is_one = format == FileFormat::Etcd || context.keyspace.is_some();
     if is_one && !listed.keyspaces.is_empty() {
         return;
     }
-    // The members' own addresses may not be reachable from here.
+    // Notify the endpoint first, since the members' advertised addresses may not be reachable from
+    // here.
     context.try_send(&context.client, ConfirmBackupRequest {}).await;
     let request = MemberListRequest { linearizable: false };
     let Some(list) = context.try_send(&context.client, request).await else { return };
@@ -153,5 +159,5 @@ fn status(args: &FileArgs, format: Format) -> Result<(), Failure> {
     if backup.missing.is_empty() {
         return Ok(());
     }
-    Err(Failure::interrupted(format!("the backup lacks {}", shard_names(&backup.missing))))
+    Err(Failure::interrupted(format!("the backup is missing {}", shard_names(&backup.missing))))
 }

@@ -1,4 +1,4 @@
-//! The file of a backup that is being saved, plain or encrypted.
+//! Writes a backup file, optionally encrypted.
 
 use offline::backup::{self, Backup, EncryptingWriter};
 use std::fs::File;
@@ -10,12 +10,12 @@ pub(super) struct BackupOutput<'a> {
     path: &'a Path,
     recipients: &'a [String],
     encrypting: Option<EncryptingWriter>,
-    /// The plain bytes so far.
+    /// Number of plaintext bytes written so far.
     pub(super) length: u64,
 }
 
 impl<'a> BackupOutput<'a> {
-    /// It is encrypted if there are recipients.
+    /// Creates the output. It is encrypted if `recipients` is not empty.
     pub(super) fn new(file: File, path: &'a Path, recipients: &'a [String]) -> Self {
         Self { file, path, recipients, encrypting: None, length: 0 }
     }
@@ -31,7 +31,8 @@ impl<'a> BackupOutput<'a> {
         }
     }
 
-    /// Whether it can drop all but so many bytes. An encrypted file can only begin again.
+    /// Returns true if the output can be truncated to `length` bytes. An encrypted file can only be
+    /// restarted from the beginning.
     pub(super) const fn can_truncate(&self, length: u64) -> bool {
         self.encrypting.is_none() || length == 0 || length == self.length
     }
@@ -46,7 +47,7 @@ impl<'a> BackupOutput<'a> {
         self.file.seek(SeekFrom::Start(length)).map(drop)
     }
 
-    /// Makes the file durable. Returns what an encrypted one holds.
+    /// Syncs the file. If it is encrypted, returns a summary of its contents.
     pub(super) fn finish(&mut self) -> io::Result<Option<Backup>> {
         let contents = self.encrypting.take().map(EncryptingWriter::finish).transpose()?;
         self.file.sync_all().map(|()| contents)

@@ -1,4 +1,5 @@
-//! `recover cluster` and `import`: create a member's data directory from a backup or another store's data.
+//! Implements `recover cluster` and `snapshot import`, which create a member's data directory from
+//! a backup or from another system's data.
 
 use super::fault::{failure, shard_names};
 use super::member_commands;
@@ -16,14 +17,15 @@ use offline::backup::{self, Backup, Restored, Selection, Stage};
 use std::path::Path;
 use std::time::Instant;
 
-/// How a restore was asked for.
+/// The command that requested the restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::command) enum Purpose {
-    /// `recover cluster`, which raises the revisions by default. Without --initial-cluster it makes a cluster of one.
+    /// `recover cluster`, which raises revisions by default. Without --initial-cluster, it creates
+    /// a single-member cluster.
     Recover,
-    /// The same with the defaults of etcd's tools.
+    /// `ctl snapshot restore` or `etcdutl snapshot restore`, which use etcd's defaults.
     Etcd,
-    /// The whole cluster is to go on here.
+    /// `snapshot import`, which migrates an entire existing cluster.
     Import,
 }
 
@@ -47,13 +49,15 @@ pub(in crate::command) fn run(
     if !founds && has_node(&config.data_dir) {
         let directory = config.data_dir.display();
         return Err(Failure::error(format!(
-            "{directory} belongs to an earlier cluster\n  try: move it away; this server then gets the tree from the others"
+            "{directory} belongs to a previous cluster\n  \
+             try: move it aside; this server will then get the data from the other members"
         )));
     }
     if !founds {
         let name = &config.name;
         return write(format!(
-            "Nothing to import for {name}: it is no founder, and gets the tree from the others at its start\n"
+            "Nothing to import for {name}: it is not an initial member, and will get the data \
+             from the other members when it starts\n"
         ));
     }
     check_zookeeper_settings(&config)?;
@@ -66,7 +70,7 @@ pub(in crate::command) fn run(
     };
     if args.wal_dir.as_ref().is_some_and(|it| !it.is_empty()) {
         return Err(Failure::feature(
-            "--wal-dir is refused: the log is always in the data directory",
+            "--wal-dir is not supported, because the log is always stored in the data directory",
         ));
     }
     if needs_bump && config.initial_cluster.len() > 1 {
@@ -76,7 +80,9 @@ pub(in crate::command) fn run(
         if needs_bump { offline::safe_bump() } else { args.bump_revision.unwrap_or_default() };
     let marks_compacted = args.mark_compacted.unwrap_or(purpose != Purpose::Etcd && bump.raises());
     if bump.raises() != marks_compacted {
-        return Err(Failure::arguments("--bump-revision and --mark-compacted need each other"));
+        return Err(Failure::arguments(
+            "--bump-revision and --mark-compacted must be used together",
+        ));
     }
     let selection = Selection {
         keyspace: context.keyspace.as_deref(),
@@ -99,13 +105,16 @@ pub(in crate::command) fn run(
 
 /// Rejects a `zoo.cfg` from which the data directory cannot be created safely.
 fn check_zookeeper_settings(config: &ServerConfig) -> Result<(), Failure> {
-    // A running node asks the others. All directories of an import must name the same members from the start.
+    // A running node could get this address from its peers, but every imported directory must list
+    // the same members from the start.
     if let Some(ServerFile { own, .. }) =
         config.server_file.as_ref().filter(|it| it.lacks_own_address())
     {
         return Err(Failure::arguments(format!(
-            "server.{} does not say at which address the other servers reach this one\n  \
-             try: --initial-advertise-peer-urls {}, with the HOST that their files have",
+            "server.{} does not specify an address at which the other servers can reach this \
+             one\n  \
+             try: pass --initial-advertise-peer-urls {}, where HOST is the address in the other \
+             servers' configuration",
             own.number,
             own.peer_url.replace("0.0.0.0", "HOST").replace("[::]", "HOST")
         )));
@@ -129,65 +138,80 @@ fn print_summary(restored: &Restored, config: &ServerConfig) -> Result<(), Failu
     ))
 }
 
-/// Says what the operator must know before the start of a cluster of `count` members.
+/// Prints what the operator needs to know before starting the restored cluster of `count` members.
 fn advise(restored: &Restored, count: usize, bump: RevisionBump, path: &Path) {
     let Backup { parts, missing, remarks, members, .. } = &restored.backup;
     remarks.iter().for_each(|remark| note!("{remark}"));
     if count > 1 {
         note!(
-            "Restore every member from this same source. The first start needs all of them: leave \
-             a lost machine out of --initial-cluster."
+            "Restore every member from this same source. All members are required for the first \
+             start, so leave any lost machine out of --initial-cluster."
         );
     } else if *members > 1 {
         note!(
-            "The old cluster had {members} members. Other directories that are restored like this are clusters of their own."
+            "The old cluster had {members} members, but this one has only one. Restoring other \
+             directories the same way would create separate clusters."
         );
     }
     if *members > 1 && path.is_dir() {
         note!(
-            "If other members ran longer than this one, they hold acknowledged writes that it lacks.\n  \
-             try: `trimaran snapshot status DIR` on each, and import the one with the highest revision"
+            "If other members kept running after this one stopped, they may have acknowledged \
+             writes that it is missing.\n  \
+             try: run `trimaran snapshot status DIR` on each member, and import the one with \
+             the highest revision"
         );
     }
     if let RevisionBump::To(revision) = bump {
-        note!("Revisions continue at {revision} or above, and all earlier ones are compacted.");
+        note!(
+            "Revisions continue from {revision} or higher, and all earlier revisions are \
+             compacted."
+        );
     } else if bump.raises() {
         note!(
-            "Revisions continue {bump} higher, and all earlier ones are compacted. They repeat if the old cluster has added \
-             more since this snapshot, as any restore or recovery may have (docs/guides/backup.md)."
+            "Revisions were raised by {bump}, and all earlier revisions are compacted. \
+             Revisions will still be reused if the old cluster advanced by more than that after \
+             this snapshot, which any restore or recovery can cause (see docs/guides/backup.md)."
         );
     } else if !path.is_dir() {
         note!(
-            "If the old cluster took writes after this snapshot, their revisions will be used again: watchers such as \
-             Kubernetes' then miss changes without an error, and fencing tokens repeat.\n  \
-             try: `trimaran recover cluster` without --bump-revision, which chooses a safe value"
+            "If the old cluster accepted writes after this snapshot, their revisions will be \
+             reused. Watchers such as Kubernetes will then silently miss changes, and fencing \
+             tokens will repeat.\n  \
+             try: run `trimaran recover cluster` without --bump-revision, so that it chooses a \
+             safe value"
         );
     }
     if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {
         match bump {
             RevisionBump::By(0) => {
-                note!("Without that, a ZooKeeper client that has seen a later zxid cannot connect.")
+                note!(
+                    "Unless revisions are raised, ZooKeeper clients that have seen a later zxid \
+                     cannot connect."
+                )
             }
             _ => note!(
-                "The sessions of ZooKeeper's clients have ended, and their ephemeral znodes go at the start."
+                "All ZooKeeper sessions have expired, and their ephemeral znodes will be \
+                 deleted at startup."
             ),
         }
     }
     if parts.iter().any(|part| part.partial) {
-        note!("The snapshot is partial: writes that were acknowledged after it may be missing.");
+        note!("The snapshot is partial, so some acknowledged writes may be missing.");
     }
     if !missing.is_empty() {
-        note!("Not in the snapshot, and now empty: {}.", shard_names(missing));
+        note!("Missing from the snapshot, and restored as empty: {}.", shard_names(missing));
     }
     if restored.lost_users {
         note!(
-            "The old cluster had users, but the new one has none: anyone who can reach it can read and change what only they protected.\n  \
-             try: --root-password-file at its first start"
+            "The old cluster had users, but the new one has none. Anyone who can reach it can \
+             read and modify data that was only protected by authentication.\n  \
+             try: pass --root-password-file when you first start it"
         );
     }
 }
 
-/// Is silent for the first second. After that it reports once a second, and each stage that has no measure.
+/// Returns a progress callback. It prints nothing for the first second, and then prints once per
+/// second and at the start of each stage that has no byte count.
 pub(in crate::command) fn progress() -> impl FnMut(Stage) {
     let began = Instant::now();
     let mut reported_at = began;
@@ -201,7 +225,7 @@ pub(in crate::command) fn progress() -> impl FnMut(Stage) {
             Stage::Hashing { done, total } => note!("checking: {} of {}", size(done), size(total)),
             Stage::Reading { done, total } => note!("reading: {} of {}", size(done), size(total)),
             Stage::Writing => note!("writing the data directory"),
-            Stage::Verifying => note!("reading it back"),
+            Stage::Verifying => note!("verifying the data directory"),
         }
     }
 }

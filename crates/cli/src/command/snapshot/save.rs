@@ -1,4 +1,5 @@
-//! `snapshot save`: writes all keyspaces to one file, fetching each shard from a member that holds it.
+//! Implements `snapshot save`, which writes all keyspaces to one file, fetching each shard from a
+//! member that holds it.
 
 use super::output::BackupOutput;
 use crate::args::{FileFormat, RecipientArgs};
@@ -18,35 +19,36 @@ use std::time::{Duration, Instant};
 
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often an encrypted backup begins, if members fail in the middle of their shards.
+/// Maximum number of attempts for an encrypted backup, which must restart if a member fails partway
+/// through a shard.
 const BEGINNINGS_MAX: u32 = 4;
 
-/// The group of the keyspace `default`.
+/// The group ID of the `default` keyspace.
 const DEFAULT_GROUP: u64 = 1;
 
-/// A part of the backup that is complete only up to `revision`.
+/// A part of the backup that is only complete up to `revision`.
 pub(super) struct Partial {
     what: String,
     revision: u64,
 }
 
-/// A backup that was written.
+/// The result of saving a backup.
 #[derive(Default)]
 pub(super) struct Saved {
     pub(super) path: PathBuf,
-    /// The version that the server has sent with the data; etcd 3.5 sends none.
+    /// The server version sent with the data. Empty for etcd 3.5, which does not send one.
     pub(super) server_version: String,
-    /// What it holds, if it was verified before its encryption.
+    /// A summary of the contents, if the backup was verified before being encrypted.
     pub(super) contents: Option<Backup>,
-    /// The parts that may lack writes.
+    /// The parts that may be missing writes.
     partial: Vec<Partial>,
-    /// The shards that no member provided.
+    /// The shards that could not be fetched from any member.
     pub(super) missing: Vec<ShardOf>,
-    /// The last error for one of the missing shards.
+    /// The most recent error from fetching a missing shard.
     last_error: String,
 }
 
-/// Saves to a temporary file and renames it once it is complete and synced.
+/// Saves a backup to a temporary file, and renames it once it is complete and synced.
 pub(super) async fn save(
     context: &ClientContext,
     path: &Path,
@@ -54,7 +56,7 @@ pub(super) async fn save(
     recipients: &RecipientArgs,
 ) -> Result<Saved, Failure> {
     if format == FileFormat::Etcd && !recipients.encrypt_to.is_empty() {
-        return Err(Failure::arguments("--encrypt-to needs --format trimaran"));
+        return Err(Failure::arguments("--encrypt-to requires --format trimaran"));
     }
     // The final rename would replace a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
@@ -63,7 +65,7 @@ pub(super) async fn save(
     }
     let part = beside(path, ".part");
     let saving = Saving::begin(context, &part, &recipients.encrypt_to)?;
-    // The lock must last until the file has its name.
+    // Hold the file lock until after the rename.
     let _lock = saving.output.file.try_clone().map_err(|why| saving.fault(&why))?;
     let named = saving.run(format).await.and_then(|saved| {
         let path = saved.final_name(path)?;
@@ -73,41 +75,43 @@ pub(super) async fn save(
         }
     });
     if named.is_err() {
-        // The original error is returned.
+        // Ignore cleanup errors, and return the original one.
         let _ = fs::remove_file(&part);
     }
     named
 }
 
 impl Saved {
-    /// Only a complete backup replaces a file: an older one may be the only copy of what this one lacks.
+    /// Chooses the file name. Only a complete backup may replace an existing file, which could be
+    /// the only copy of the data that this backup is missing.
     fn final_name(&self, wanted: &Path) -> Result<PathBuf, Failure> {
         let Some(warning) = self.warning() else { return Ok(wanted.to_owned()) };
         let other = incomplete_beside(wanted);
         let free = [wanted, &other].into_iter().find(|it| fs::symlink_metadata(it).is_err());
         free.map(Path::to_owned).ok_or_else(|| {
             Failure::interrupted(format!(
-                "nothing was saved, because only a complete backup replaces {} or {}: {warning}, or choose \
-                 another name",
+                "nothing was saved, because an incomplete backup cannot replace {} or {}: \
+                 {warning}; or choose another file name",
                 wanted.display(),
                 other.display()
             ))
         })
     }
 
-    /// How many parts are missing or may lack writes.
+    /// Returns the number of parts that are missing or partial.
     pub(super) const fn incomplete_parts(&self) -> usize {
         self.partial.len() + self.missing.len()
     }
 
-    /// What the backup lacks or may lack, if anything.
+    /// Describes the data that is or may be missing from the backup. Returns `None` if it is
+    /// complete.
     pub(super) fn warning(&self) -> Option<String> {
         let Self { partial, missing, last_error, .. } = self;
         let mut lines = Vec::new();
         if !missing.is_empty() {
             let names = super::fault::shard_names(missing);
             lines.push(format!(
-                "the backup lacks {names}: no member provided a copy ({last_error})"
+                "the backup is missing {names}: no member provided a copy ({last_error})"
             ));
         }
         if !partial.is_empty() {
@@ -122,12 +126,13 @@ impl Saved {
                 first.join(", ")
             ));
         }
-        let remedy = "try: correct the causes above, and save again; `trimaran status` names members that are down";
+        let remedy = "try: fix the problems above and save again; `trimaran status` shows which members \
+             are down";
         (!lines.is_empty()).then(|| format!("{}\n  {remedy}", lines.join("\n  ")))
     }
 }
 
-/// Where a backup that is not complete goes if `path` exists.
+/// Returns the path to use for an incomplete backup if `path` already exists.
 pub(super) fn incomplete_beside(path: &Path) -> PathBuf {
     beside(path, ".incomplete")
 }
@@ -138,7 +143,8 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// A file whose name the user has not given is replaced only if this command can have written it.
+/// Fails if `path` exists and could not have been written by this command. The user did not choose
+/// this name, so an unrelated file must not be overwritten.
 fn refuse_other_file(path: &Path) -> Result<(), Failure> {
     let Ok(known) = fs::symlink_metadata(path) else { return Ok(()) };
     if known.is_file() && (known.len() == 0 || backup::is_backup(path)) {
@@ -154,22 +160,23 @@ pub(super) fn sync_parent(path: &Path) -> std::io::Result<()> {
     path.canonicalize()?.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-/// A file that is being written.
+/// A backup in progress.
 struct Saving<'a> {
     context: &'a ClientContext,
     path: &'a Path,
     output: BackupOutput<'a>,
-    /// The backup of the metadata group.
+    /// The serialized snapshot of the metadata group.
     directory: Vec<u8>,
-    /// A part was cut off, and the file cannot be truncated.
+    /// Set if a part was interrupted and the file cannot be truncated.
     must_begin_again: bool,
     /// The result so far.
     saved: Saved,
-    /// The revision of the list of keyspaces, if a later one may name more.
+    /// The revision of the keyspace list, if it was read without a quorum and may be missing
+    /// keyspaces.
     partial_list: Option<u64>,
     /// The number of parts in the file.
     count: u64,
-    /// The clients of the members, by URL.
+    /// Member clients, keyed by URL.
     members: BTreeMap<String, Client>,
     search: CopySearch,
 }
@@ -181,11 +188,13 @@ impl<'a> Saving<'a> {
         recipients: &'a [String],
     ) -> Result<Self, Failure> {
         refuse_other_file(path)?;
-        // The other command would give this unfinished file its final name.
+        // If another command is writing this file, it would rename our unfinished backup to the
+        // final name.
         if File::open(path).is_ok_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock))) {
             return Err(Failure::error(format!("another command is writing {}", path.display())));
         }
-        // The file holds all data and the password hashes. A leftover of a killed process may be readable by others.
+        // Always create a new file, because it will hold all data and the password hashes. A file
+        // left by a killed process might be readable by other users.
         let _ = fs::remove_file(path);
         let file = OpenOptions::new()
             .write(true)
@@ -193,7 +202,7 @@ impl<'a> Saving<'a> {
             .mode(0o600)
             .open(path)
             .map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;
-        // A file system without locks can still hold a backup.
+        // Ignore errors, so that backups also work on file systems without locking.
         let _ = file.try_lock();
         Ok(Self {
             context,
@@ -219,7 +228,8 @@ impl<'a> Saving<'a> {
         }
         written?;
         let contents = self.output.finish().map_err(|why| self.fault(&why))?;
-        // A majority may have come back since the list was read.
+        // Even if every shard is complete, the keyspace list may have been read before the quorum
+        // returned.
         if let Some(revision) = self.partial_list.filter(|_| self.saved.partial.is_empty()) {
             self.saved.partial.push(Partial { what: "the list of keyspaces".to_owned(), revision });
         }
@@ -232,24 +242,24 @@ impl<'a> Saving<'a> {
             self.append(self.context.client.etcd_snapshot().await, only.unwrap_or(DEFAULT))
                 .await??;
         } else if only == Some(DEFAULT) || !self.shards(only).await? {
-            // A backup of only `default` is a single part.
+            // A backup that only contains `default` consists of a single part.
             self.back_to(0)?;
             self.receive(DEFAULT_GROUP, DEFAULT).await?;
         }
         Ok(())
     }
 
-    /// Saves the metadata group, then all keyspaces or only the requested one. Returns false if there is only
-    /// `default`, in an open cluster without users.
+    /// Saves the metadata group, followed by all keyspaces or just the requested one. Returns false
+    /// if the cluster is open, has no users, and only has the `default` keyspace.
     async fn shards(&mut self, only: Option<&str>) -> Result<bool, Failure> {
-        let head = self.receive(DIRECTORY.0, "the directory").await?;
+        let head = self.receive(DIRECTORY.0, "the metadata group").await?;
         let directory = head.filter(|head| head.keyspace == DIRECTORY);
         let partial = directory.as_ref().filter(|head| head.partial && only != Some(DEFAULT));
         self.partial_list = partial.map(|head| head.revision.0);
         let (mut shards, is_protected) = match directory {
             Some(_) => backup::shards(self.path, std::mem::take(&mut self.directory))
                 .map_err(super::fault::failure)?,
-            // The server is not Trimaran, and has sent its own format.
+            // The server is not Trimaran, and has sent a snapshot in its own format.
             None => (Vec::new(), false),
         };
         shards.retain(|shard| only.is_none_or(|only| shard.keyspace == only));
@@ -276,8 +286,8 @@ impl<'a> Saving<'a> {
         Ok(true)
     }
 
-    /// Saves a shard from any of its replicas, or records that it is missing. The shard is complete if some replica
-    /// reaches a majority.
+    /// Saves a shard from any of its replicas, or records it as missing. The copy is complete if
+    /// the replica can reach a quorum.
     async fn shard(&mut self, shard: &ShardOf) -> Result<(), Failure> {
         let what = format!("shard {} of {}", shard.number, shard.keyspace);
         let mut why = None;
@@ -292,7 +302,8 @@ impl<'a> Saving<'a> {
             self.members.insert(holder.clone(), client.clone());
             let mut received =
                 self.append(client.snapshot(group, accepts_partial).await, &what).await?;
-            // A holder of release 0.1 takes no tunnel from a socket. The member that was named relays the shard.
+            // Members running release 0.1 do not accept connections tunneled from an administration
+            // socket. Have the endpoint's member relay the shard instead.
             if received.as_ref().is_err_and(client::Error::is_denied) {
                 self.back_to(begin)?;
                 let relayed = self.context.client.snapshot(group, accepts_partial).await;
@@ -302,7 +313,7 @@ impl<'a> Saving<'a> {
                 self.search.on_served(holder);
                 return Ok(());
             };
-            note!("{what}: no copy from {holder}: {error}");
+            note!("{what}: failed to fetch from {holder}: {error}");
             why = Some(error.to_string());
             self.search.on_failed(holder, error.call_cause());
             self.back_to(begin)?;
@@ -320,7 +331,8 @@ impl<'a> Saving<'a> {
         if !self.output.can_truncate(end) {
             self.must_begin_again = true;
             return Err(Failure::error(
-                "nothing was saved: members have failed in the middle of their shards\n  try: trimaran status",
+                "nothing was saved: members failed partway through sending their shards\n  \
+                 try: trimaran status",
             ));
         }
         self.output.truncate(end).map_err(|why| self.fault(&why))?;
@@ -333,13 +345,15 @@ impl<'a> Saving<'a> {
         Ok(())
     }
 
-    /// Appends the named member's copy of a group. Returns its header, or `None` if the server is not Trimaran.
+    /// Appends the endpoint's snapshot of a group. Returns its header, or `None` if the server is
+    /// not Trimaran.
     async fn receive(&mut self, group: u64, what: &str) -> Result<Option<Head>, Failure> {
         let opened = self.context.client.snapshot(group, true).await;
         Ok(self.append(opened, what).await??)
     }
 
-    /// The inner error is the member's, so another one may succeed; the outer one is that of the file.
+    /// Appends a snapshot stream to the file. The inner error comes from the member, so another
+    /// member may succeed. The outer error comes from writing the file.
     async fn append(
         &mut self,
         opened: Result<Snapshot, client::Error>,

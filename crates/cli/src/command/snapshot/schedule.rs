@@ -1,7 +1,9 @@
-//! `snapshot schedule`: saves backups to a directory, verifies each, and deletes the oldest.
+//! Implements `snapshot schedule`, which periodically saves and verifies backups in a directory and
+//! deletes the oldest.
 //!
-//! Only a complete, verified backup gets a name like `backup-20261227T010203Z.snap`. While shards have no quorum, the other
-//! keyspaces are still saved, as `incomplete-20261227T010203Z.snap`. Those files never take the place of a complete one.
+//! Only complete, verified backups get a name like `backup-20261227T010203Z.snap`. If some shards
+//! have no quorum, the remaining data is still saved, as `incomplete-20261227T010203Z.snap`.
+//! Incomplete backups never cause a complete one to be deleted.
 
 use super::fault::failure;
 use super::{confirm, save, warn_if_plain};
@@ -26,23 +28,25 @@ use tokio::process::Command;
 use tokio::time::timeout;
 use tokio::time::{Instant, sleep_until};
 
-/// A failed backup is repeated after this time, which doubles with each failure, unless the next one is due sooner.
+/// Initial delay before retrying a failed backup. It doubles after each failure, but never extends
+/// past the next scheduled backup.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// The names of two backups differ by their seconds.
+/// Minimum interval between backups. File names have one-second resolution.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// A backup that is not verified yet.
+/// File name of a backup that has not been verified yet.
 const UNVERIFIED: &str = "unverified";
 
-/// Has the revision of each keyspace in the newest backup, if that is encrypted.
+/// Name of the file that records each keyspace's revision in the latest backup. It is only used for
+/// encrypted backups, which cannot be read back.
 const REVISIONS: &str = "revisions";
 
 /// A verified backup in the directory.
 struct StoredBackup {
     path: PathBuf,
     contents: Backup,
-    /// What it lacks or may lack.
+    /// A description of the data that is or may be missing.
     warning: Option<String>,
 }
 
@@ -56,7 +60,8 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
         .is_some_and(|it| !["$1", "${1", "$@"].iter().any(|file| it.contains(file)))
     {
         return Err(Failure::arguments(
-            "--upload gets the file as \"$1\", and this command does not use it\n  try: --upload 'rclone copy \"$1\" remote:backups'",
+            "the --upload command must use \"$1\", which is the path of the backup\n  \
+             try: --upload 'rclone copy \"$1\" remote:backups'",
         ));
     }
     let _lock = lock(&args.directory).map_err(|why| Failure::file("use", &args.directory, &why))?;
@@ -69,14 +74,16 @@ pub(super) async fn run(args: &ScheduleArgs, context: &ClientContext) -> Result<
     }
 }
 
-/// Returns only without `--every`.
+/// Saves backups on schedule. Only returns if `--every` is not set.
 async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Failure> {
     let mut retry = RETRY;
-    // A complete backup that was not handed over. A new one in its place would push out older ones.
+    // A complete backup whose upload failed. Retry it instead of taking a new one, which would
+    // cause older backups to be pruned.
     let mut unsent: Option<(StoredBackup, Instant)> = None;
     let context = &mut context.clone();
     loop {
-        // The node may have started, or its cluster may have closed, since the last backup.
+        // Search for the socket again, since the node may have started or the cluster may have been
+        // closed since the last backup.
         let hints = context.find_socket().await?;
         let began = Instant::now();
         let is_current = |(_, at): &(_, Instant)| args.every > Some(began - *at);
@@ -85,7 +92,7 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Fail
             None => store(args, context).await.map(|it| (it, began)),
         };
         if stored.is_err() && args.every.is_some() && !hints.is_empty() {
-            note!("no administration socket is in use{hints}");
+            note!("not using an administration socket{hints}");
         }
         let mut due_from = began;
         let outcome = match stored {
@@ -101,13 +108,14 @@ async fn repeat(args: &ScheduleArgs, context: &ClientContext) -> Result<(), Fail
         let next =
             if outcome.is_ok() { due_from + every } else { (due_from + every).min(began + retry) };
         retry = if outcome.is_ok() { RETRY } else { (retry * 2).min(every) };
-        // Backups go on if nobody reads the output.
+        // Keep taking backups even if stdout has been closed.
         outcome.and_then(write).unwrap_or_else(|failure| note!("{}", failure.words()));
         sleep_until(next).await;
     }
 }
 
-/// Two schedules in one directory would delete each other's files.
+/// Creates and locks the directory. Two schedules sharing a directory would delete each other's
+/// files.
 fn lock(directory: &Path) -> io::Result<File> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let lock = File::open(directory)?;
@@ -115,12 +123,13 @@ fn lock(directory: &Path) -> io::Result<File> {
     Ok(lock)
 }
 
-/// Saves and verifies a backup. One that is not complete is taken only if no endpoint gives a better one.
+/// Saves and verifies a backup. An incomplete backup is only kept if no endpoint provides a better
+/// one.
 async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBackup, Failure> {
     let unverified = args.directory.join(UNVERIFIED);
     let candidates = [unverified.clone(), save::incomplete_beside(&unverified)];
     candidates.iter().for_each(|leftover| drop(fs::remove_file(leftover)));
-    let mut best = Err(Failure::arguments("no endpoint is given"));
+    let mut best = Err(Failure::arguments("no endpoints were given"));
     for endpoint in &context.endpoints {
         let saved =
             save::save(&context.at(endpoint)?, &unverified, args.format, &args.recipients).await;
@@ -162,7 +171,8 @@ async fn store(args: &ScheduleArgs, context: &ClientContext) -> Result<StoredBac
     Ok(StoredBackup { path, contents, warning })
 }
 
-/// Uploads a backup and deletes the oldest. Returns a line that describes it, if it is good.
+/// Uploads a backup and prunes old ones. Returns a summary line if the backup is complete and was
+/// uploaded.
 async fn hand_over(
     stored: &StoredBackup,
     args: &ScheduleArgs,
@@ -173,7 +183,8 @@ async fn hand_over(
         Some(command) => upload(command, path, args.upload_timeout).await,
         None => Ok(()),
     };
-    // While uploads fail, the local files are the only ones, but the disk must not fill.
+    // While uploads are failing, the local files are the only copies. Keep twice as many, but no
+    // more, so that the disk does not fill up.
     let keep = usize::from(args.keep) * if uploaded.is_ok() { 1 } else { 2 };
     let deleted = prune(path, keep).map_err(|why| Failure::io("delete an old backup", &why))?;
     uploaded.map_err(|why| {
@@ -185,20 +196,20 @@ async fn hand_over(
     let done =
         if args.upload.is_some() { "Saved, verified and uploaded" } else { "Saved and verified" };
     let line = format!(
-        "{done} {}: {}; deleted {deleted} older",
+        "{done} {}: {}; old backups deleted: {deleted}",
         path.display(),
         print::restored(&contents.parts)
     );
     if let Some(warning) = warning {
         return Err(Failure::interrupted(format!(
-            "{line}\n  It does not count as a backup of the whole cluster: {warning}"
+            "{line}\n  This is not a complete backup of the cluster: {warning}"
         )));
     }
     confirm(context, args.format).await;
     Ok(line + "\n")
 }
 
-/// Kills a process group when it is dropped.
+/// Kills the upload command's process group when dropped.
 struct UploadGuard(Option<Pid>);
 
 impl Drop for UploadGuard {
@@ -217,13 +228,13 @@ async fn upload(command: &str, path: &Path, time_limit: Duration) -> io::Result<
         .process_group(0);
     let mut child = shell.spawn()?;
     let mut guard = UploadGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-    let late = |_| io::Error::other("the command has not ended within --upload-timeout");
+    let late = |_| io::Error::other("the upload command did not finish within --upload-timeout");
     let status = timeout(time_limit, child.wait()).await.map_err(late)??;
     guard.0 = None;
     if status.success() {
         Ok(())
     } else {
-        Err(io::Error::other(format!("the command has ended with {status}")))
+        Err(io::Error::other(format!("the upload command failed with {status}")))
     }
 }
 
@@ -236,7 +247,8 @@ fn name(kind: &str, now: OffsetDateTime, extension: &str) -> String {
     )
 }
 
-/// The highest revision of each keyspace. It does not fall when a keyspace gets fewer shards.
+/// The highest shard revision in each keyspace. Unlike a sum, it does not decrease when the shard
+/// count is reduced.
 type RevisionByKeyspace = BTreeMap<String, u64>;
 
 fn revisions(backup: &Backup) -> RevisionByKeyspace {
@@ -248,12 +260,12 @@ fn revisions(backup: &Backup) -> RevisionByKeyspace {
     revisions
 }
 
-/// Whether a keyspace is missing now, or is at a lower revision.
+/// Returns true if any keyspace has disappeared or moved to a lower revision.
 fn has_fallen(before: &RevisionByKeyspace, now: &RevisionByKeyspace) -> bool {
     before.iter().any(|(keyspace, revision)| now.get(keyspace) < Some(revision))
 }
 
-/// The files in the directory of `newest`, in the order of their names.
+/// Lists the files in the same directory as `newest`, sorted by name.
 fn files_beside(newest: &Path) -> io::Result<Vec<PathBuf>> {
     let directory = fs::read_dir(newest.parent().unwrap_or(newest))?;
     let mut files: Vec<PathBuf> = directory.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
@@ -261,7 +273,7 @@ fn files_beside(newest: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Whether a file is an earlier backup of the kind and format of `newest`.
+/// Returns true if `file` is an earlier backup of the same kind and format as `newest`.
 fn precedes(file: &Path, newest: &Path) -> bool {
     let shape = |path: &Path| {
         path.file_name().map(|it| it.to_string_lossy().replace(|it: char| it.is_ascii_digit(), "0"))
@@ -269,10 +281,13 @@ fn precedes(file: &Path, newest: &Path) -> bool {
     file < newest && shape(file) == shape(newest)
 }
 
-/// Keeps the last backup for good if the one that is to be named `next` has less: a cluster that has lost its disks must
-/// not push out the only copy of its data. This precedes the naming, so that no interruption can skip it.
+/// Keeps the previous backup permanently if the new one, which will be named `next`, appears to
+/// have lost data. Otherwise, backups of a cluster that lost its disks would eventually replace the
+/// only copy of its data.
+///
+/// This runs before the new backup is renamed, so that an interruption cannot skip it.
 fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
-    let fault = |why| Failure::io("compare the backup with the last one", &why);
+    let fault = |why| Failure::io("compare the backup with the previous one", &why);
     let files = files_beside(next).map_err(fault)?;
     let last_kept = files.iter().rfind(|it| it.extension().is_some_and(|it| it == "kept"));
     let last = files.iter().rfind(|it| precedes(it, next) && Some(*it) > last_kept);
@@ -283,7 +298,8 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
         last.and_then(|it| backup::look(it, None).map(|it| revisions(&it)).ok().or_else(recorded));
     if last.is_some() && before.is_none() {
         note!(
-            "The revisions of the last backup cannot be read, so a loss of data since then cannot be detected."
+            "Cannot read the previous backup's revisions, so any data loss since then will go \
+             undetected."
         );
     }
     if let Some(last) = last
@@ -292,7 +308,8 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
         let kept = format!("{}.kept", last.display());
         fs::rename(last, &kept).and_then(|()| save::sync_parent(kept.as_ref())).map_err(fault)?;
         note!(
-            "This backup lacks a keyspace of the last one, or its revision has fallen: data may have been lost. {kept} is never deleted."
+            "Data may have been lost: since the previous backup, a keyspace has disappeared or \
+             its revision has decreased. The previous backup is kept permanently as {kept}."
         );
     }
     if next.extension().is_some_and(|it| it == "age") {
@@ -301,7 +318,8 @@ fn keep_last_copy(next: &Path, contents: &Backup) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Deletes the oldest backups of the format of `newest`, so that `keep` remain. Those with a later time do not count.
+/// Deletes the oldest backups in the same format as `newest` until `keep` remain. Backups with a
+/// later timestamp are ignored.
 fn prune(newest: &Path, keep: usize) -> io::Result<usize> {
     let mut older = files_beside(newest)?;
     older.retain(|it| precedes(it, newest));

@@ -1,4 +1,5 @@
-//! Creates the certificates, the master key and the root password of a dev cluster with TLS, if they are missing or expire soon.
+//! Creates the certificates, master key and root password for a secure dev cluster, and renews
+//! certificates that are about to expire.
 
 use super::node::CLIENT;
 use crate::failure::Failure;
@@ -7,13 +8,13 @@ use crate::os::key_file;
 use std::path::Path;
 use std::{fs, io};
 
-/// The file with the password of the user root.
+/// Name of the file that holds the root user's password.
 pub(crate) const PASSWORD: &str = "root.password";
 
-/// The file with the key that encrypts the nodes' directories.
+/// Name of the file that holds the master key for encryption at rest.
 const MASTER_KEY: &str = "encryption.master.key";
 
-/// A certificate that expires sooner is replaced.
+/// Certificates that expire within this many days are renewed.
 const DAYS_LEFT_MIN: i64 = 7;
 
 /// Ensures that the CA, client and node certificates exist.
@@ -28,7 +29,7 @@ pub(crate) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
         store.client(CLIENT, DAYS, true)?;
     }
     if !lasts(node) {
-        // A dev cluster needs only the loopback hosts, which are always added.
+        // A dev cluster only needs the loopback addresses, which every certificate includes.
         store.node(node, Vec::new(), DAYS, true)?;
     }
     let master_key = store.dir.join(MASTER_KEY);
@@ -39,7 +40,7 @@ pub(crate) fn prepare(store: &CertStore, node: &str) -> Result<(), Failure> {
     if password.exists() { Ok(()) } else { key_file::replace(&password, &random_password()?) }
 }
 
-/// Removes the certificates, keys and password, and the directory if nothing else is in it.
+/// Deletes the certificates, keys and password, and then the directory if it is empty.
 pub(crate) fn delete(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -62,7 +63,7 @@ fn random_password() -> Result<String, Failure> {
     Ok(text + "\n")
 }
 
-/// The server flags that name these files.
+/// Returns the server flags that point to these files.
 pub(crate) fn flags(dir: &Path, node: &str) -> [(&'static str, String); 9] {
     let file = |name: String| dir.join(name).display().to_string();
     let certificate = file(format!("{node}.crt"));

@@ -1,4 +1,4 @@
-//! Describes the network faults of a dev cluster: slow nodes and a partition.
+//! Describes the network faults in a dev cluster: delayed nodes and a partition.
 
 use crate::failure::Failure;
 use serde::{Deserialize, Serialize};
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The faults that `slow` and `partition` have injected. Nodes are named as in `ps`.
+/// The faults injected by `slow` and `partition`. Nodes are identified by name.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Faults {
-    /// How late each slow node receives its data.
+    /// The delay added to each slow node's incoming traffic.
     pub(crate) slow: BTreeMap<String, Duration>,
     /// The sides of the partition; empty if there is none.
     pub(crate) sides: Vec<Vec<String>>,
@@ -20,14 +20,14 @@ impl Faults {
         self.slow.is_empty() && self.sides.is_empty()
     }
 
-    /// Whether the partition lies between these nodes.
+    /// Returns true if the two nodes are on different sides of the partition.
     pub(crate) fn separates(&self, one: &str, other: &str) -> bool {
         let side = |node: &str| self.sides.iter().position(|side| side.iter().any(|it| it == node));
         side(one).zip(side(other)).is_some_and(|(one, other)| one != other)
     }
 }
 
-/// `partition n1 / n2 n3, slow n2 50ms`.
+/// Formats the faults as, for example, `partition n1 / n2 n3, slow n2 50ms`.
 impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sides: Vec<String> = self.sides.iter().map(|side| side.join(" ")).collect();
@@ -37,7 +37,8 @@ impl fmt::Display for Faults {
     }
 }
 
-/// Parses `n1 / n2 n3`, which must name each of `nodes` once. Without a slash, the other nodes are the second side.
+/// Parses a partition such as `n1 / n2 n3`, which must list each of `nodes` exactly once. If there
+/// is no slash, the unlisted nodes form the second side.
 pub(crate) fn parse_sides(text: &str, nodes: &[&str]) -> Result<Vec<Vec<String>>, Failure> {
     let bad = |why: String| Failure::arguments(format!("{why}\n  try: `partition n1 / n2 n3`"));
     let names = |side: &str| side.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
@@ -46,10 +47,10 @@ pub(crate) fn parse_sides(text: &str, nodes: &[&str]) -> Result<Vec<Vec<String>>
     for name in sides.iter().flatten() {
         if !nodes.contains(&name.as_str()) {
             let all = nodes.join(" ");
-            return Err(bad(format!("node {name:?} does not exist; the nodes are {all}")));
+            return Err(bad(format!("member {name:?} does not exist; the members are {all}")));
         }
         if !rest.contains(&name.as_str()) {
-            return Err(bad(format!("{name} is named twice")));
+            return Err(bad(format!("{name} is listed more than once")));
         }
         rest.retain(|it| it != name);
     }
@@ -57,10 +58,12 @@ pub(crate) fn parse_sides(text: &str, nodes: &[&str]) -> Result<Vec<Vec<String>>
         sides.push(rest.drain(..).map(str::to_owned).collect());
     }
     if sides.iter().any(Vec::is_empty) {
-        return Err(bad("a partition needs two or more sides, each with a node".into()));
+        return Err(bad(
+            "a partition needs two or more sides, each with at least one member".into()
+        ));
     }
     match rest.first() {
-        Some(name) => Err(bad(format!("{name} is on no side"))),
+        Some(name) => Err(bad(format!("{name} is not assigned to a side"))),
         None => Ok(sides),
     }
 }
@@ -89,9 +92,9 @@ mod tests {
             ("", "two or more sides"),
             ("n1 n2 n3", "two or more sides"),
             ("n1 / / n2 n3", "two or more sides"),
-            ("n1 / n2", "n3 is on no side"),
-            ("n1 / n1 n2 n3", "n1 is named twice"),
-            ("n1 / n9", "the nodes are n1 n2 n3"),
+            ("n1 / n2", "n3 is not assigned to a side"),
+            ("n1 / n1 n2 n3", "n1 is listed more than once"),
+            ("n1 / n9", "the members are n1 n2 n3"),
         ] {
             assert!(parsed(text).is_err_and(|words| words.contains(part)), "{text}");
         }

@@ -1,4 +1,4 @@
-//! `dev logs`: prints the end of the nodes' log files.
+//! Implements `dev logs`, which prints the tail of each node's log file.
 
 use super::state::ClusterDir;
 use crate::failure::Failure;
@@ -8,9 +8,9 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::time::Duration;
 
-/// How many earlier lines of each node are printed.
+/// Number of existing lines to print for each node.
 const TAIL_LINES: usize = 20;
-/// At most this much of a file is read at once, from its end.
+/// Maximum number of bytes to read at once, counted from the end of the file.
 const READ_BYTES_MAX: u64 = 1 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -47,16 +47,16 @@ pub(crate) async fn print(
     }
 }
 
-/// The time of a JSON log line, in a format that sorts correctly as text.
+/// Extracts the timestamp from a JSON log line. Timestamps sort chronologically as strings.
 fn timestamp(line: &str) -> Option<&str> {
     line.split_once("\"ts\":\"")?.1.split('"').next()
 }
 
-/// Reads the complete lines after `offset`, and advances it.
+/// Reads the complete lines after `offset`, and advances `offset` past them.
 fn read_lines(path: &Path, offset: &mut u64) -> io::Result<String> {
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
-    // A shorter file was truncated or replaced.
+    // If the file has shrunk, it was truncated or replaced, so start from the beginning.
     let start =
         if length < *offset { 0 } else { *offset }.max(length.saturating_sub(READ_BYTES_MAX));
     file.seek(SeekFrom::Start(start))?;

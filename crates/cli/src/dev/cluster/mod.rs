@@ -1,4 +1,5 @@
-//! Describes, stores, starts and probes the nodes of a dev cluster. Uses nothing else of `dev`.
+//! Configures, starts and probes the nodes of a dev cluster, and persists its state. Uses no other
+//! part of `dev`.
 
 pub(crate) mod certificates;
 pub(crate) mod faults;

@@ -4,14 +4,15 @@ use super::node::DevNode;
 use super::ports;
 use crate::failure::Failure;
 
-/// How many nodes may vote.
+/// Maximum size of a new dev cluster, which is the maximum number of voters.
 const NODES_MAX: usize = 7;
 
-/// Plans `count` nodes, on etcd's ports by default.
+/// Assigns names and ports to `count` nodes. Uses the etcd ports by default.
 pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Failure> {
     if !(1..=NODES_MAX).contains(&count) {
         return Err(Failure::arguments(format!(
-            "-n {count}: a cluster has 1 to {NODES_MAX} nodes; 3 nodes tolerate one failure, and 5 tolerate two"
+            "-n {count}: the cluster must have 1 to {NODES_MAX} members; 3 members tolerate one \
+             failure, and 5 tolerate two"
         )));
     }
     let ports = match given {
@@ -23,7 +24,8 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Fa
     Ok(ports.into_iter().zip(1..).map(|(pair, number)| node(number, pair, &mut planned)).collect())
 }
 
-/// Plans a node without TLS. Its further ports are none of `planned`, and are added to those.
+/// Configures a node without TLS. Picks ZooKeeper, Consul and DNS ports that are not in `planned`,
+/// and adds them to it.
 fn node(number: usize, (client_port, peer_port): ports::Pair, planned: &mut Vec<u16>) -> DevNode {
     let [zookeeper_port, consul_port, dns_port] = ports::further(client_port, planned);
     DevNode {
@@ -37,7 +39,7 @@ fn node(number: usize, (client_port, peer_port): ports::Pair, planned: &mut Vec<
     }
 }
 
-/// Plans one more node, with an unused name and the next ports.
+/// Configures an additional node with an unused name and the next available ports.
 pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     let number = nodes.iter().filter_map(DevNode::number).max().unwrap_or_default() + 1;
     let taken: Vec<u16> = nodes.iter().map(|node| node.client_port).collect();
@@ -54,7 +56,7 @@ pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     Ok(DevNode { certificates, ..node(number, (client_port, peer_port), &mut planned) })
 }
 
-/// The client addresses, separated by commas.
+/// Returns the nodes' client addresses as a comma-separated list.
 pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
     nodes.iter().map(DevNode::client).collect::<Vec<_>>().join(",")
 }

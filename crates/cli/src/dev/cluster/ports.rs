@@ -4,28 +4,31 @@ use super::node::DevNode;
 use crate::failure::Failure;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
-/// Client and peer port of one node.
+/// A node's client port and peer port.
 pub(crate) type Pair = (u16, u16);
 
-/// The default client ports; each peer port is one higher. The first three are those of etcd's local cluster.
-/// All are below 32768, where Linux's ephemeral ports begin: any outgoing connection can occupy one of those, and
-/// keeps it for a minute after it has closed.
+/// The default client ports. Each peer port is the client port plus one. The first three match
+/// etcd's local cluster.
+///
+/// All are below 32768, the start of the Linux ephemeral port range. Any outgoing connection can
+/// take an ephemeral port and hold it for a minute after closing.
 const USUAL: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
-/// The default ports of the first node for ZooKeeper's clients, Consul's clients and DNS; the other nodes count up.
+/// The first node's default ZooKeeper, Consul and DNS ports. Each subsequent node adds one.
 const USUAL_FURTHER: [u16; 3] = [2181, 8500, 8600];
-/// The range for free ports. It is below the ephemeral ports, so that a restarted node finds its ports still free.
+/// The range to search for free ports. It is below the ephemeral range, so that a node's ports are
+/// still free when it restarts.
 const FREE_FROM: u16 = 11_000;
 const FREE_TO: u16 = 32_000;
 
-/// The default ports of the first `count` nodes.
+/// Returns the default ports for the first `count` nodes.
 pub(crate) fn usual(count: usize) -> Vec<Pair> {
     USUAL.into_iter().take(count).map(|client| (client, client + 1)).collect()
 }
 
-/// `C1,P1,C2,P2,…`.
+/// Parses a port list of the form `C1,P1,C2,P2,…`.
 pub(crate) fn read(count: usize, list: &str) -> Result<Vec<Pair>, Failure> {
     let bad =
-        || Failure::arguments(format!("--ports {list}: expected `auto` or two ports per node"));
+        || Failure::arguments(format!("--ports {list}: expected `auto` or two ports per member"));
     let ports: Vec<u16> =
         list.split(',').map(str::parse).collect::<Result<_, _>>().map_err(|_| bad())?;
     if ports.len() != 2 * count {
@@ -35,7 +38,8 @@ pub(crate) fn read(count: usize, list: &str) -> Result<Vec<Pair>, Failure> {
     ports.chunks(2).map(pair).collect::<Option<_>>().ok_or_else(bad)
 }
 
-/// The range for free ports. Each process starts at another offset, so that concurrent clusters rarely collide.
+/// Returns the candidate ports. Each process starts at a different offset, so that concurrent
+/// clusters rarely collide.
 fn candidates() -> impl Iterator<Item = u16> {
     let span = u32::from(FREE_TO - FREE_FROM);
     let start = std::process::id().wrapping_mul(37) % span;
@@ -43,8 +47,8 @@ fn candidates() -> impl Iterator<Item = u16> {
     offsets.map(|offset| FREE_FROM + offset)
 }
 
-/// Finds ports for ZooKeeper's clients, Consul's clients and DNS that are not `planned`, and adds them to those. A node
-/// on a default client port prefers the default ports.
+/// Picks ZooKeeper, Consul and DNS ports that are not in `planned`, and adds them to it. A node
+/// that uses a default client port gets the default ports if they are free.
 pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>; 3] {
     let is_free = |port: u16| {
         let address = (Ipv4Addr::LOCALHOST, port);
@@ -63,10 +67,10 @@ pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>;
 pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
     let mut free = candidates().filter(|it| TcpListener::bind((Ipv4Addr::LOCALHOST, *it)).is_ok());
     let pairs: Option<_> = (0..count).map(|_| free.next().zip(free.next())).collect();
-    pairs.ok_or_else(|| Failure::error("no port is free"))
+    pairs.ok_or_else(|| Failure::error("no free ports are available"))
 }
 
-/// Fails with the first port that is in use.
+/// Checks that all the nodes' ports are free, and reports the first one that is in use.
 pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
     for node in nodes {
         for (port, what) in node.ports() {

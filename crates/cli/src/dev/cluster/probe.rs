@@ -8,10 +8,10 @@ use client::{Cause, Client, Error, Level};
 use diagnosis::health::newest_with_leader;
 use std::time::Duration;
 
-/// A key that is never in use: it is not valid text and no tool creates it.
+/// A key that is assumed not to exist, since it contains NUL bytes and no tool creates it.
 const PROBE_KEY: &[u8] = b"\0trimaran\0probe";
 
-/// A client of one node alone.
+/// A client that only contacts a single node.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {
     pub(crate) node: DevNode,
@@ -19,7 +19,7 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// `timeout` applies to each request.
+    /// Creates a probe. `timeout` applies to each request.
     pub(crate) fn new(node: &DevNode, timeout: Duration) -> Self {
         let client = node.transport().ok().and_then(|transport| {
             let builder = Client::builder([node.client()]).transport(transport);
@@ -28,20 +28,22 @@ impl Probe {
         Self { node: node.clone(), client }
     }
 
-    /// The node's status; `None` if it does not respond.
+    /// Returns the node's status, or `None` if it does not respond.
     pub(crate) async fn status(&self) -> Option<StatusResponse> {
         self.client.as_ref()?.send(StatusRequest {}).await.ok().map(|it| it.response)
     }
 
-    /// Whether it refuses the probe, because somebody has enabled authentication in a cluster without `--secure`.
+    /// Returns true if the node rejects the probe as unauthenticated. This happens if the user
+    /// enabled authentication on a cluster that was started without `--secure`.
     pub(crate) async fn is_refused(&self) -> bool {
         let Some(client) = &self.client else { return false };
         let read = client.get(PROBE_KEY).consistency(Level::Eventual).count_only().await;
         matches!(read, Err(Error::Rejected { cause: Cause::NoUser, .. }))
     }
 
-    /// Whether it answers a read that needs the leader, knows the client URLs of all members, and votes where it should, so
-    /// that another node may stop.
+    /// Returns true if the node is ready, so that it is safe to stop another node. A ready node
+    /// serves linearizable reads, has the client URLs of all members, and votes in every group
+    /// where it should.
     pub(crate) async fn is_ready(&self) -> bool {
         let Some(client) = &self.client else { return false };
         let has_urls =
@@ -51,8 +53,8 @@ impl Probe {
             && client.send(KNOWN_KEYSPACES).await.is_ok_and(|report| !report.joining)
     }
 
-    /// Whether it accepts a write. The probe deletes a key that does not exist, so it goes through the log but creates
-    /// no revision and no watch event.
+    /// Returns true if the node accepts a write. The probe deletes a nonexistent key, which goes
+    /// through the log but does not create a revision or a watch event.
     pub(crate) async fn writes(self) -> bool {
         let Some(client) = &self.client else { return false };
         client.txn().then(client.delete(PROBE_KEY)).await.is_ok()
@@ -66,8 +68,8 @@ pub(crate) struct LeaderInfo {
     pub(crate) term: u64,
 }
 
-/// The leader according to the responding nodes. A status holds only ids, so the name comes from matching the
-/// responses.
+/// Returns the leader reported by the nodes that respond. Status responses only contain member IDs,
+/// so the leader's name is found by matching its ID against the responses.
 pub(crate) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
     let all = join_all(probes.iter().map(Probe::status)).await;
     let newest = newest_with_leader(all.iter().flatten())?;

@@ -6,11 +6,11 @@ use crate::failure::Failure;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// The polling interval.
+/// Interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The timeout of one request.
+/// Timeout for a single request.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// The overall timeout. It is generous, because a slow machine is not an error.
+/// Overall timeout. It is generous so that slow machines do not cause failures.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Waits until each node [is ready](Probe::is_ready).
@@ -39,10 +39,10 @@ pub(crate) async fn wait(
 fn failure(home: &ClusterDir, member: &DevMember, what: &str) -> Failure {
     let name = &member.node.name;
     let path = home.log(&member.node);
-    Failure::error(format!("{name} {what}; the last lines of {}:\n{}", path.display(), tail(&path)))
+    Failure::error(format!("{name} {what}; last lines of {}:\n{}", path.display(), tail(&path)))
 }
 
-/// The last lines of a log.
+/// Returns the last lines of a log file.
 fn tail(path: &std::path::Path) -> String {
     const LINES: usize = 10;
     let text = std::fs::read(path).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Starts the process of one node.
+//! Spawns the server process for a node.
 
 use super::certificates;
 use super::node::{BEHIND_RELAY, DevNode};
@@ -11,7 +11,8 @@ use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-/// Starts a node. It exits with the foreground process if there is one, and otherwise runs in its own session.
+/// Starts a node. If there is a foreground process, the node exits when that process does.
+/// Otherwise, it runs in its own session.
 pub(crate) fn node(
     home: &ClusterDir,
     state: &DevState,
@@ -45,15 +46,17 @@ pub(crate) fn node(
         command.spawn().map_err(|error| Failure::io(&format!("start {}", node.name), &error))?;
     let process = Process::of(child.id())
         .ok_or_else(|| Failure::error(format!("{} exited immediately", node.name)))?;
-    // Reap the child, or it stays a zombie.
+    // Reap the child so that it does not become a zombie.
     std::thread::spawn(move || child.wait());
     Ok(process)
 }
 
-/// Log segments are zero-filled before use. Small ones let several disposable nodes on one disk start faster.
+/// Log segment size. Segments are zero-filled before use, so small segments speed up startup when
+/// several nodes share a disk.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// The nodes must not inherit the settings of this command.
+/// Removes etcd and Trimaran environment variables, so that nodes do not inherit this command's
+/// settings.
 fn without_own_variables(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if ["ETCD_", "TRIMARAN_"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
@@ -65,7 +68,7 @@ fn without_own_variables(command: &mut Command) {
 fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
     let member = |node: &DevNode| format!("{}={}://{}", node.name, node.scheme(), node.peer());
     let nodes = state.plan();
-    // After a membership change the initial cluster is obsolete.
+    // After a membership change, the initial cluster list is out of date.
     let others: Vec<DevNode> = nodes.iter().filter(|other| *other != node).cloned().collect();
     let cluster = match state.changed {
         false => ("initial-cluster", nodes.iter().map(member).collect::<Vec<_>>().join(",")),

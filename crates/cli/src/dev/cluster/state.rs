@@ -1,7 +1,7 @@
-//! Persists the state of a dev cluster between commands, in one JSON file.
+//! Persists the state of a dev cluster in a JSON file.
 //!
-//! `DIR/cluster` is replaced as a whole under the lock `DIR/cluster.lock`, so
-//! that a prompt and other terminals can act on the same cluster.
+//! `DIR/cluster` is replaced atomically while holding `DIR/cluster.lock`, so that the prompt and
+//! commands in other terminals can operate on the same cluster.
 
 use super::faults::Faults;
 use super::node::DevNode;
@@ -17,29 +17,29 @@ const FILE: &str = "cluster";
 const LOCK: &str = "cluster.lock";
 const UP_LOCK: &str = "up.lock";
 
-/// The directory of one dev cluster.
+/// The directory that holds a dev cluster's state, data and logs.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterDir {
     pub(crate) dir: PathBuf,
 }
 
-/// The cluster as it was last known.
+/// The persisted state of a dev cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DevState {
-    /// The foreground process, if any. The nodes exit with it.
+    /// The foreground process, if any. The nodes exit when it does.
     pub(crate) foreground: Option<Process>,
-    /// Heartbeat and election, in milliseconds.
+    /// The heartbeat interval and election timeout, in milliseconds.
     pub(crate) times: (u64, u64),
-    /// Further flags of every node, without their dashes.
+    /// Additional server flags for every node, without the leading dashes.
     pub(crate) more: Vec<String>,
-    /// The zones that the nodes get in turn.
+    /// The zones, which are assigned to nodes in round-robin order.
     #[serde(default)]
     pub(crate) zones: Vec<String>,
-    /// Whether nodes joined or left since the cluster began.
+    /// Whether any node has joined or left since the cluster was created.
     pub(crate) changed: bool,
     /// Whether the cluster uses TLS.
     pub(crate) secure: bool,
-    /// Whether each node is behind a relay, which applies `faults`.
+    /// Whether each node runs behind a relay that applies `faults`.
     #[serde(default)]
     pub(crate) relayed: bool,
     #[serde(default)]
@@ -50,7 +50,7 @@ pub(crate) struct DevState {
     pub(crate) nodes: Vec<DevMember>,
 }
 
-/// A node and its last process.
+/// A node and its most recent process.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DevMember {
     pub(crate) node: DevNode,
@@ -58,24 +58,25 @@ pub(crate) struct DevMember {
 }
 
 impl DevMember {
-    /// Its process, if that still lives.
+    /// Returns the node's process if it has not exited.
     pub(crate) fn alive(&self) -> Option<Process> {
         self.process.filter(|process| process.alive())
     }
 }
 
 impl DevState {
-    /// The configured protocol, if any.
+    /// Returns the configured protocol, if any.
     pub(crate) fn protocol(&self) -> Option<&str> {
         self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))
     }
 
-    /// Whether the whole cluster was stopped. A killed node has left its process behind in the state.
+    /// Returns true if the whole cluster was stopped. Killing a node does not count, because its
+    /// process remains recorded in the state.
     pub(crate) fn is_stopped(&self) -> bool {
         self.nodes.iter().all(|member| member.process.is_none()) && self.foreground().is_none()
     }
 
-    /// The nodes' `--ui`.
+    /// Returns the nodes' `--ui` setting.
     pub(crate) fn ui(&self) -> &str {
         let has_gateway = !self.more.iter().any(|flag| flag == "enable-grpc-gateway=false");
         let given = self.more.iter().rev().find_map(|flag| flag.strip_prefix("ui="));
@@ -98,17 +99,17 @@ impl DevState {
         self.nodes.iter().any(|member| member.alive().is_some())
     }
 
-    /// The member of this name.
+    /// Looks up a member by name.
     pub(crate) fn member(&self, name: &str) -> Result<&DevMember, Failure> {
         self.nodes.iter().find(|member| member.node.name == name).ok_or_else(|| {
             let names = self.names().join(" ");
-            Failure::arguments(format!("node {name:?} does not exist; the nodes are {names}"))
+            Failure::arguments(format!("member {name:?} does not exist; the members are {names}"))
         })
     }
 }
 
 impl ClusterDir {
-    /// Uses the given directory, or the user's default one.
+    /// Uses the given directory, or the user's default directory if there is none.
     pub(crate) fn new(given: Option<&Path>) -> Result<Self, Failure> {
         let dir = given.map(Path::to_path_buf).or_else(usual_dir).ok_or_else(|| {
             Failure::arguments("neither HOME nor XDG_STATE_HOME is set\n  try: --dir DIR")
@@ -117,7 +118,8 @@ impl ClusterDir {
         Ok(Self { dir })
     }
 
-    /// The command line for this cluster, with `--dir` unless it is in the default directory.
+    /// Formats a `trimaran dev` command line for this cluster, adding `--dir` unless it uses the
+    /// default directory.
     pub(crate) fn command(&self, words: &str) -> String {
         if usual_dir().is_some_and(|dir| dir == self.dir) {
             format!("trimaran dev {words}")
@@ -134,7 +136,8 @@ impl ClusterDir {
         self.dir.join(format!("{}.log", node.name))
     }
 
-    /// Refuses to give a new node the data or the log of something else: `dev remove` would delete them.
+    /// Fails if a new node's data directory or log file already exists. `dev remove` would
+    /// otherwise delete files that `dev` did not create.
     pub(crate) fn check_unused(&self, node: &DevNode) -> Result<(), Failure> {
         let data = self.data(node);
         let log = self.log(node);
@@ -151,12 +154,12 @@ impl ClusterDir {
     pub(crate) fn occupied(path: &Path) -> Failure {
         Failure::error(format!(
             "{} already exists and does not belong to this dev cluster\n  \
-             try: move it, or --dir with another directory",
+             try: move it, or choose another directory with --dir",
             path.display()
         ))
     }
 
-    /// Loads the state; `None` if the directory has no cluster.
+    /// Loads the state. Returns `None` if the directory does not contain a cluster.
     pub(crate) fn load(&self) -> Result<Option<DevState>, Failure> {
         let path = self.dir.join(FILE);
         let text = match fs::read_to_string(&path) {
@@ -167,7 +170,7 @@ impl ClusterDir {
         let mut state: DevState = serde_json::from_str(&text).map_err(|_| {
             Failure::error(format!(
                 "{} was not written by this version of `trimaran dev`\n  \
-                 try: --dir with another directory",
+                 try: choose another directory with --dir",
                 path.display()
             ))
         })?;
@@ -177,7 +180,7 @@ impl ClusterDir {
         Ok(Some(state))
     }
 
-    /// The certificates of a cluster with TLS.
+    /// Returns the certificate store used by a secure cluster.
     pub(crate) fn certificates(&self) -> CertStore {
         CertStore { dir: self.dir.join("certs") }
     }
@@ -189,24 +192,25 @@ impl ClusterDir {
         }
     }
 
-    /// Loads the state; fails if there is no cluster.
+    /// Loads the state, and fails if there is no cluster.
     pub(crate) fn load_existing(&self) -> Result<DevState, Failure> {
         self.load()?.ok_or_else(|| {
             Failure::error(format!(
-                "there is no dev cluster in {}\n  try: `trimaran dev`, or --dir DIR",
+                "there is no dev cluster in {}\n  \
+                 try: start one with `trimaran dev`, or choose another directory with --dir",
                 self.dir.display()
             ))
         })
     }
 
-    /// Takes the lock for a change; it is held until the file is dropped.
+    /// Locks the state for modification. The lock is held until the returned file is dropped.
     pub(crate) fn lock(&self) -> Result<File, Failure> {
         let file = self.lock_file(LOCK)?;
         file.lock().map_err(|error| Failure::file("lock", &self.dir, &error))?;
         Ok(file)
     }
 
-    /// Takes the lock of the one `dev` that starts or keeps this cluster.
+    /// Acquires the lock that ensures only one `dev` process starts or supervises this cluster.
     pub(crate) fn lock_up(&self) -> Result<File, Failure> {
         fs::create_dir_all(&self.dir)
             .map_err(|error| Failure::file("create", &self.dir, &error))?;
@@ -221,14 +225,15 @@ impl ClusterDir {
     pub(crate) fn running(&self) -> Failure {
         Failure::error(format!(
             "a dev cluster is already running in {}\n  \
-             try: `{}`, `{}`, or `--dir DIR --ports auto` for a second cluster",
+             try: inspect it with `{}`, stop it with `{}`, or start a second cluster with \
+             `--dir DIR --ports auto`",
             self.dir.display(),
             self.command("list"),
             self.command("stop"),
         ))
     }
 
-    /// Replaces the state as a whole. The lock must be held.
+    /// Atomically replaces the state file. The caller must hold the lock.
     pub(crate) fn store(&self, _lock: &File, state: &DevState) -> Result<(), Failure> {
         let fresh = self.dir.join(format!("{FILE}.new"));
         fs::write(&fresh, serde_json::json!(state).to_string())
@@ -236,7 +241,7 @@ impl ClusterDir {
             .map_err(|error| Failure::file("write to", &self.dir, &error))
     }
 
-    /// Every file that `dev` makes here besides what belongs to a node.
+    /// Returns the files that `dev` creates in this directory, excluding per-node files.
     pub(crate) fn own_files(&self) -> [PathBuf; 4] {
         [FILE, LOCK, UP_LOCK, "cluster.new"].map(|name| self.dir.join(name))
     }

@@ -13,21 +13,22 @@ use placement::tolerance::majority;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// A fault and the remaining nodes.
+/// An injected fault and the nodes that remain.
 pub(super) struct Loss<'a> {
-    /// The time of the failure.
+    /// When the fault was injected.
     pub(super) at: Instant,
-    /// The previous leader.
+    /// The leader before the fault.
     pub(super) before: Option<LeaderInfo>,
-    /// The nodes that run.
+    /// The nodes that are still running.
     pub(super) left: Vec<DevNode>,
-    /// How many nodes the cluster has.
+    /// The total number of nodes in the cluster.
     pub(super) size: usize,
     pub(super) state: &'a DevState,
 }
 
 impl Loss<'_> {
-    /// The largest group of running nodes that reach each other. Of equal ones, that of the previous leader.
+    /// Returns the largest set of running nodes that can reach each other. Ties go to the side with
+    /// the previous leader.
     fn largest_side(&self) -> Vec<DevNode> {
         let side = |node: &DevNode| {
             let reaches = |other: &&DevNode| !self.state.faults.separates(&node.name, &other.name);
@@ -39,7 +40,7 @@ impl Loss<'_> {
     }
 }
 
-/// Prints when a new leader is elected and when writes are accepted again.
+/// Reports how long it takes until a write succeeds, and whether the leader has changed.
 pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
     let side = loss.largest_side();
     let lives = |leader: &LeaderInfo| side.iter().any(|node| node.name == leader.name);
@@ -50,11 +51,11 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
         let (are, remedy) = if left < loss.left.len() {
             ("connected", "`heal`")
         } else {
-            ("running", "`start` one")
+            ("running", "`start MEMBER`")
         };
         return write(format!(
-            "          writes are unavailable: {left} of {size} nodes are {are} and {needed} are needed; \
-             {remedy}\n"
+            "          writes are unavailable: {left} of {size} members are {are}, but a quorum \
+             requires {needed}; try {remedy}\n"
         ));
     }
     let probes: Vec<Probe> = side.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
@@ -64,13 +65,14 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
         let tries: Vec<_> = own.iter().map(|probe| || probe.clone().writes()).collect();
         first_write(&tries, at).await
     });
-    // With authentication, the status does not name the leader either.
+    // With authentication enabled, the status request fails too, so the previous leader is unknown.
     if let Some(probe) = probes.first().filter(|_| loss.before.is_none())
         && probe.is_refused().await
     {
         writes.abort();
         return write(
-            "          the outage is not measured: authentication is on, and only `dev --secure` has a user\n",
+            "          cannot measure the outage: authentication is enabled, and `dev` only has \
+             credentials with --secure\n",
         );
     }
     let leads = match loss.before {
@@ -78,7 +80,8 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
         ref before => timeout(LIMIT, next_leader(&probes, before.as_ref())).await.ok(),
     };
     let led_at = loss.at.elapsed();
-    let leads = leads.map(|LeaderInfo { name, term }| format!("{name} leads (term {term})"));
+    let leads =
+        leads.map(|LeaderInfo { name, term }| format!("{name} is the leader (term {term})"));
     match (writes.await.ok().flatten(), leads) {
         (Some(took), Some(leads)) if took < led_at => {
             // The leader was observed after the first write, so the time of its election is unknown.
@@ -89,14 +92,17 @@ pub(super) async fn report_recovery(loss: Loss<'_>) -> Result<(), Failure> {
                 write(format!("{} {leads}\n", stamp(led_at)))?;
             }
             match took {
+                Some(took) if loss.before.as_ref().is_some_and(lives) => {
+                    write(format!("{} writes accepted; the leader was not affected\n", stamp(took)))
+                }
                 Some(took) => write(format!("{} writes accepted again\n", stamp(took))),
-                None => write(format!("{} no write was accepted so far\n", stamp(at.elapsed()))),
+                None => write(format!("{} no write has succeeded yet\n", stamp(at.elapsed()))),
             }
         }
     }
 }
 
-/// Waits for a leader other than the one before.
+/// Waits until the leader or term differs from `before`.
 async fn next_leader(probes: &[Probe], before: Option<&LeaderInfo>) -> LeaderInfo {
     loop {
         match leader(probes).await {
@@ -106,7 +112,7 @@ async fn next_leader(probes: &[Probe], before: Option<&LeaderInfo>) -> LeaderInf
     }
 }
 
-/// The elapsed time, such as `+331 ms`, padded to a fixed width.
+/// Formats an elapsed time, such as `+331 ms`, padded to a fixed width.
 pub(super) fn stamp(took: Duration) -> String {
     format!("{:<9}", format!("+{} ms", took.as_millis()))
 }

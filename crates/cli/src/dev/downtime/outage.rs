@@ -5,16 +5,16 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Each node gets a new write at this interval, regardless of earlier ones: a node may hold a write until it knows a
-/// leader, or lose it with the old leader.
+/// Interval between writes to each node. New writes do not wait for earlier ones, because a node
+/// may block a write until there is a leader, or lose it when the old leader fails.
 pub(crate) const TRY_EVERY: Duration = Duration::from_millis(10);
-/// How long one try may take.
+/// Timeout for a single write.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
-/// When to stop looking.
+/// How long to keep trying before giving up.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
-/// From `at` until the first write that began after it is accepted by anybody,
-/// if one is in time. There is one of `tries` for each node.
+/// Returns the time from `at` until any node accepts a new write, or `None` if none does within
+/// [`LIMIT`]. `tries` has one write function per node.
 pub(crate) async fn first_write<T, F>(tries: &[T], at: Instant) -> Option<Duration>
 where
     T: Fn() -> F,
@@ -48,7 +48,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    /// A node that accepts all but its first writes.
+    /// Simulates a node that rejects its first `deaf` writes and accepts the rest.
     fn deaf_at_first(deaf: u64, asked: &Arc<AtomicU64>) -> impl Fn() -> std::future::Ready<bool> {
         let asked = Arc::clone(asked);
         move || std::future::ready(asked.fetch_add(1, Ordering::Relaxed) >= deaf)

@@ -1,4 +1,4 @@
-//! Implements `slow`, `partition` and `heal`, for the prompt and for other terminals.
+//! Implements `slow`, `partition` and `heal`, both at the prompt and as `trimaran dev` subcommands.
 
 use super::relay;
 use crate::dev::actions::{current_leader, removed, running};
@@ -10,27 +10,29 @@ use crate::output::write;
 use flags::duration;
 use std::time::{Duration, Instant};
 
-/// The longest delay. A longer one cannot be told from a partition.
+/// Maximum delay. Anything longer is indistinguishable from a partition.
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
-/// Delays everything that a node receives, from clients and from other nodes. A delay of zero ends that.
+/// Delays all traffic to a node, from both clients and other nodes. A zero delay removes the fault.
 pub(crate) async fn slow(home: &ClusterDir, name: &str, delay: &str) -> Result<(), Failure> {
     let by = duration::parse(delay).map_err(Failure::arguments)?;
     if by > DELAY_MAX {
         return Err(Failure::arguments(format!(
-            "{delay} is too long; the longest delay is {DELAY_MAX:?}\n  try: `pause {name}`"
+            "{delay} is too long; the maximum delay is {}s\n  try: `pause {name}`",
+            DELAY_MAX.as_secs()
         )));
     }
     home.load_existing()?.member(name)?;
     if by.is_zero() {
         change(home, |faults| faults.slow.retain(|node, _| node != name)).await?;
-        return write(format!("{name} is not slow any more\n"));
+        return write(format!("traffic to {name} is no longer delayed\n"));
     }
     change(home, |faults| faults.slow.extend([(name.to_owned(), by)])).await?;
-    write(format!("{name} receives everything {} ms late\n", by.as_millis()))
+    write(format!("traffic to {name} is now delayed by {} ms\n", by.as_millis()))
 }
 
-/// Replaces the partition, and reports how long writes were unavailable on its largest side.
+/// Replaces any existing partition, and reports how long writes were unavailable on the largest
+/// side.
 pub(crate) async fn partition(home: &ClusterDir, sides: &str) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let sides = parse_sides(sides, &state.names())?;
@@ -42,7 +44,7 @@ pub(crate) async fn partition(home: &ClusterDir, sides: &str) -> Result<(), Fail
     downtime::report_recovery(Loss { at, before, left: running(&state), size, state: &state }).await
 }
 
-/// Ends the partition and all delays.
+/// Heals the partition and removes all delays.
 pub(crate) async fn heal(home: &ClusterDir) -> Result<(), Failure> {
     if home.load_existing()?.faults.is_empty() {
         return write("the network has no faults\n");
@@ -51,18 +53,20 @@ pub(crate) async fn heal(home: &ClusterDir) -> Result<(), Failure> {
     write("the network is healed\n")
 }
 
-/// Stores other faults, and returns once the relays of the running nodes apply them.
+/// Updates the stored faults, and waits until the relays of all running nodes have applied them.
 async fn change(home: &ClusterDir, edit: impl FnOnce(&mut Faults)) -> Result<DevState, Failure> {
     let lock = home.lock()?;
     let mut state = home.load_existing()?;
     if !state.any_alive() {
         let start = home.command("-d");
-        return Err(Failure::error(format!("no node is running\n  try: `{start}` first")));
+        return Err(Failure::error(format!(
+            "the cluster is not running\n  try: run `{start}` first"
+        )));
     }
     if !state.relayed {
         return Err(Failure::error(format!(
-            "this cluster runs without relays, so its network cannot be disturbed\n  \
-             try: `{}`, then start it without --direct",
+            "cannot inject network faults because this cluster runs without relays\n  \
+             try: run `{}`, then start the cluster without --direct",
             home.command("stop")
         )));
     }

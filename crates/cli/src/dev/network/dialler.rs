@@ -1,4 +1,5 @@
-//! Finds the node that opened a connection. The kernel is asked, because TLS hides the handshake from a relay.
+//! Identifies which node opened a connection. TLS hides the peer handshake from the relay, so this
+//! uses the kernel's socket table instead.
 
 use crate::dev::cluster::state::DevState;
 use std::collections::BTreeMap;
@@ -8,16 +9,18 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Mutex;
 
-/// The kernel's table can omit a socket while others open and close.
+/// Number of scans per lookup. The kernel's table can miss a socket while other sockets are being
+/// opened and closed.
 const ATTEMPTS: usize = 2;
 
-/// The node, if any, behind each source port that is connected to one listener.
+/// Maps the source port of each connection to a listener to the node that owns the port, if any.
 type BySourcePort = BTreeMap<u16, Option<String>>;
 
-/// The diallers of one listener. Reading the kernel's table takes milliseconds, so connections share a scan.
+/// Tracks which nodes are connected to a listener. Scanning the kernel's table takes milliseconds,
+/// so the result is shared between connections.
 pub(super) struct Diallers {
     port: u16,
-    /// The last scan, and when it began.
+    /// The start time and result of the most recent scan.
     last: Mutex<(Instant, BySourcePort)>,
 }
 
@@ -26,7 +29,8 @@ impl Diallers {
         Self { port, last: Mutex::new((Instant::now(), BTreeMap::new())) }
     }
 
-    /// The name of the node whose connection from the port `from` was `accepted` then, if it is a node's.
+    /// Returns the name of the node that opened the connection from source port `from`, which was
+    /// accepted at time `accepted`. Returns `None` if the connection is not from a node.
     pub(super) async fn find(
         &self,
         state: &Arc<DevState>,
@@ -35,7 +39,8 @@ impl Diallers {
     ) -> Option<String> {
         let mut last = self.last.lock().await;
         for _ in 0..ATTEMPTS {
-            // In an earlier scan the port may have been another process's.
+            // Ignore scans that predate the connection, since the port may have belonged to another
+            // process then.
             if last.0 > accepted && last.1.contains_key(&from) {
                 break;
             }

@@ -1,5 +1,6 @@
-//! Injects network faults without privileges: `slow`, `partition` and `heal`. The commands store the faults with the
-//! cluster's state, and the `relay` in front of each node applies them. Uses `cluster`, `actions` and `downtime`.
+//! Injects network faults without root privileges. The `slow`, `partition` and `heal` commands
+//! record faults in the cluster state, and the `relay` in front of each node applies them. Uses
+//! `cluster`, `actions` and `downtime`.
 
 pub(super) mod commands;
 mod dialler;

@@ -1,4 +1,5 @@
-//! Carries the data of one connection to a node: at once, late, or not until a partition ends.
+//! Forwards a connection's data to a node, delaying it if the node is slow and holding it back
+//! during a partition.
 
 use super::dialler::Diallers;
 use crate::dev::cluster::state::DevState;
@@ -11,26 +12,28 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep_until};
 
-/// The size of one read.
+/// Maximum size of a single read.
 pub(super) const CHUNK_BYTES: usize = 16 << 10;
-/// The reads that wait for their delay: 16 MiB at most. With so many the relay stops reading, and TCP slows the sender.
+/// Maximum number of delayed chunks to buffer (16 MiB in total). At this limit, the relay stops
+/// reading and TCP flow control slows the sender.
 const CHUNKS_MAX: usize = 1024;
 
-/// The way of one connection to its node.
+/// The path from an incoming connection to its destination node.
 pub(super) struct Route {
     pub(super) states: watch::Receiver<Arc<DevState>>,
-    /// The name of the node.
+    /// Name of the destination node.
     pub(super) node: Arc<str>,
     pub(super) source_port: u16,
     pub(super) accepted: std::time::Instant,
-    /// `None` at the client port, which no partition affects.
+    /// `None` for the client port, which partitions do not affect.
     pub(super) diallers: Option<Arc<Diallers>>,
-    /// The node that opened the connection, which is looked up at the first partition.
+    /// The node that opened the connection. It is looked up lazily, when the first partition
+    /// occurs.
     pub(super) dialler: OnceCell<Option<String>>,
 }
 
 impl Route {
-    /// Waits while a partition cuts the connection, and returns its delay then.
+    /// Waits until the connection is not blocked by a partition, then returns its current delay.
     pub(super) async fn open(&mut self) -> Duration {
         loop {
             let state = Arc::clone(&self.states.borrow_and_update());
@@ -59,13 +62,14 @@ impl Route {
         }
     }
 
-    /// Forwards data until its end. A partition holds the data and its end back, as TCP would retransmit them.
+    /// Forwards data until EOF. During a partition, data and EOF are held back instead of dropped,
+    /// because TCP would retransmit them.
     pub(super) async fn forward(
         mut self,
         mut from: ReadHalf<'_>,
         to: &mut WriteHalf<'_>,
     ) -> io::Result<()> {
-        // An empty chunk is the end of the data.
+        // An empty chunk marks EOF.
         let mut waiting: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
         let mut buffer = Vec::with_capacity(CHUNK_BYTES);
         loop {
@@ -80,7 +84,7 @@ impl Route {
             }
             let has_ended = waiting.back().is_some_and(|(_, chunk)| chunk.is_empty());
             tokio::select! {
-                // After an error the buffer is empty, too.
+                // A read error also leaves the buffer empty, so it is treated as EOF.
                 _ = from.read_buf(&mut buffer), if !has_ended && waiting.len() < CHUNKS_MAX => {
                     waiting.push_back((Instant::now(), buffer.clone()));
                     buffer.clear();

@@ -1,7 +1,8 @@
-//! Listens at the addresses of a dev node, and passes each connection on to the node's hidden address.
+//! Listens on a dev node's advertised addresses, and forwards each connection to the node's actual
+//! address.
 //!
-//! The relay is a thread of the node's process. It is killed, paused and restarted with the node, so those faults look
-//! the same with and without it.
+//! The relay runs as a thread in the node's process. It is therefore killed, paused and restarted
+//! along with the node, and those faults behave the same with or without a relay.
 
 use super::dialler::Diallers;
 use super::pipe::{CHUNK_BYTES, Route};
@@ -19,15 +20,17 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{sleep, timeout};
 
-/// How long a new connection waits for a partition to end or for the node to listen. Its dialler gives up sooner.
+/// How long a new connection waits for a partition to heal or for the node to start listening. The
+/// connecting side times out sooner.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a failure to accept or to connect.
+/// Delay before retrying a failed accept or connect.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// How long a relay may take to apply other faults.
+/// How long to wait for a relay to apply a change to the faults.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the process lives on after the node has stopped, so that its last responses are passed on.
+/// How long the process keeps running after the node has stopped, so that the relay can forward its
+/// final responses.
 const LINGER: Duration = Duration::from_millis(50);
-/// Connections that wait to be accepted, for example while the node is paused.
+/// Size of the listen backlog, which holds connections while the node is paused.
 const BACKLOG: u32 = 4096;
 
 /// A running relay. Drop it after the node has stopped.
@@ -39,11 +42,12 @@ impl Drop for Relay {
     }
 }
 
-/// Starts the relay of the node `name` of the dev cluster in `dir`.
+/// Starts the relay for node `name` in the dev cluster stored in `dir`.
 pub(crate) fn start(dir: &Path, name: &str) -> Result<Relay, Failure> {
-    let fault = |error| Failure::io(&format!("start the relay of {name}"), &error);
+    let fault = |error| Failure::io(&format!("start the relay for {name}"), &error);
     let home = ClusterDir::new(Some(dir))?;
-    // `dev` holds the lock until it has stored this node. No fault is stored until the relay can be told of it.
+    // `dev` holds the lock until it has saved this node in the state. Holding it here also prevents
+    // fault changes until the relay is ready to be notified.
     let _lock = home.lock()?;
     let state = home.load_existing()?;
     let node = state.member(name)?.node.clone();
@@ -63,22 +67,24 @@ pub(crate) fn start(dir: &Path, name: &str) -> Result<Relay, Failure> {
     Ok(Relay(()))
 }
 
-/// Tells a node's relay to load the faults again, and waits for that if the node runs. A paused node loads them when
-/// it resumes, and one that is down when it starts.
+/// Notifies a node's relay to reload the faults, and waits for the reload if the node is running. A
+/// paused node reloads them when it resumes, and a stopped node loads them at startup.
 pub(super) async fn reload(node: &DevNode, is_running: bool) -> Result<(), Failure> {
     let Ok(mut control) = UnixStream::connect(control_address(node)).await else { return Ok(()) };
     if is_running && timeout(RELOAD_TIMEOUT, control.read(&mut [0])).await.is_err() {
-        return Err(Failure::error(format!("the relay of {} does not answer", node.name)));
+        return Err(Failure::error(format!("the relay for {} is not responding", node.name)));
     }
     Ok(())
 }
 
-/// An abstract socket (unix(7)): like a port, it has no file and ends with its process.
+/// Returns the address of the relay's control socket. It is an abstract socket (see unix(7)), so it
+/// has no file and disappears when the process exits.
 fn control_address(node: &DevNode) -> String {
     format!("\0trimaran-dev-relay-{}", node.peer_port)
 }
 
-/// A connection is the request, and closing it is the response.
+/// Reloads the faults whenever a client connects to the control socket. Closing the connection
+/// acknowledges the reload.
 async fn reload_on_request(
     control: UnixListener,
     home: ClusterDir,
@@ -126,7 +132,7 @@ async fn accept(
     }
 }
 
-/// Relays one connection until the node closes it. Faults apply only to what the node receives.
+/// Relays a connection until the node closes it. Faults only apply to the node's incoming traffic.
 async fn serve(mut outside: TcpStream, port: u16, mut route: Route) -> io::Result<()> {
     let mut inside = timeout(CONNECT_TIMEOUT, connect(port, &mut route)).await?;
     outside.set_nodelay(true)?;
@@ -145,7 +151,8 @@ async fn serve(mut outside: TcpStream, port: u16, mut route: Route) -> io::Resul
     }
 }
 
-/// The node listens a moment later than its relay.
+/// Connects to the node, with retries, because the node starts listening slightly later than its
+/// relay.
 async fn connect(port: u16, route: &mut Route) -> TcpStream {
     route.open().await;
     loop {

@@ -1,4 +1,5 @@
-//! Runs the commands behind the page's buttons. Each is the very command line that the page shows, in a process of its own.
+//! Implements the dashboard's fault controls. Each button runs exactly the command line that the
+//! page displays, in a separate process.
 
 use super::forward;
 use crate::args::TlsArgs;
@@ -25,18 +26,19 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// The commands of `dev` that have a button.
+/// The `dev` commands that have a button.
 const VERBS: [&str; 7] = ["kill", "start", "pause", "resume", "slow", "partition", "heal"];
 
-/// A light load that ends by itself.
+/// A light background load that stops automatically after 15 minutes.
 const LOAD: &str =
     "bench put --rate 300 --seconds 900 --keys 500 --val-size 32 --policy round-robin";
 
-/// The bounds of a body, and of a node's answer.
+/// Size and time limits for request bodies and node responses.
 const BODY_BYTES_MAX: usize = 4 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Commands that run at one time. One may wait for long, such as `start` for a quorum.
+/// Maximum number of concurrent commands. A command can block for a long time, such as when `start`
+/// waits for a quorum.
 const COMMANDS_MAX: usize = 8;
 
 pub(super) struct Controls {
@@ -46,7 +48,8 @@ pub(super) struct Controls {
     access: Mutex<Access>,
 }
 
-/// What the nodes have last said about users. It lets root start a node when none runs.
+/// The authentication state most recently reported by a node. Caching it allows root to start a
+/// node when none is running.
 #[derive(Default)]
 struct Access {
     has_users: bool,
@@ -77,13 +80,10 @@ impl Controls {
             return site::json(self.describe(&state).to_string());
         }
         if state.ui() == "read-only" {
-            return site::error(
-                StatusCode::FORBIDDEN,
-                "the dashboard of this cluster is read-only",
-            );
+            return site::error(StatusCode::FORBIDDEN, "this cluster's dashboard is read-only");
         }
         if !self.is_allowed(&state, parts.headers.get(AUTHORIZATION)).await {
-            return site::error(StatusCode::FORBIDDEN, "only root may use the fault controls");
+            return site::error(StatusCode::FORBIDDEN, "only root can use the fault controls");
         }
         let words: Vec<String> = json_of(body).await.unwrap_or_default();
         let is_plain = |word: &String| {
@@ -92,11 +92,11 @@ impl Controls {
         let (command, outcome) = match Vec::from_iter(words.iter().map(String::as_str))[..] {
             ["load", "on"] => (
                 load_line(&state),
-                self.start_load(&state).map(|()| (true, "the load runs\n".into())),
+                self.start_load(&state).map(|()| (true, "load started\n".into())),
             ),
             ["load", "off"] => {
                 self.stop_load();
-                (load_line(&state), Ok((true, "the load is stopped, as by Ctrl-C\n".into())))
+                (load_line(&state), Ok((true, "load stopped\n".into())))
             }
             [verb, ..] if VERBS.contains(&verb) && words.iter().all(is_plain) => {
                 (self.home.command(&words.join(" ")), self.run(&words).await)
@@ -104,7 +104,7 @@ impl Controls {
             _ => {
                 return site::error(
                     StatusCode::BAD_REQUEST,
-                    "expected the words of a command, such as [\"kill\", \"n1\"]",
+                    "expected a command as a JSON array, such as [\"kill\", \"n1\"]",
                 );
             }
         };
@@ -132,7 +132,8 @@ impl Controls {
         })
     }
 
-    /// Whether the cluster has no users, or the token is root's. If no node can tell, the last answer holds.
+    /// Returns true if the cluster has no users or the token belongs to root. If no node can
+    /// confirm this, uses the last known state.
     async fn is_allowed(&self, state: &DevState, token: Option<&HeaderValue>) -> bool {
         let session = self.session(token).await.filter(|it| it.is_confirmed);
         let mut known = self.access.lock();
@@ -155,7 +156,7 @@ impl Controls {
         json_of(response.into_body()).await
     }
 
-    /// Whether the command succeeded, and what it printed.
+    /// Runs a `dev` command, and returns whether it succeeded along with its output.
     async fn run(&self, words: &[String]) -> io::Result<(bool, String)> {
         let slot = Arc::clone(&self.commands).try_acquire_owned();
         let slot = slot.map_err(|_| io::Error::other("too many commands are running"))?;
@@ -168,7 +169,7 @@ impl Controls {
         ))
     }
 
-    /// The process of the load, if it still runs.
+    /// Returns the load generator process if it is still running.
     fn load(&self) -> MutexGuard<'_, Option<Child>> {
         let mut load = self.load.lock();
         load.take_if(|child| !matches!(child.try_wait(), Ok(None)));

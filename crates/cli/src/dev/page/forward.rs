@@ -1,4 +1,4 @@
-//! Passes the calls of the page to a node that can answer them.
+//! Forwards the dashboard's API requests to an available node.
 
 use crate::dev::actions::running;
 use crate::dev::cluster::node::DevNode;
@@ -16,25 +16,26 @@ use std::error::Error;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often a call that is under way looks whether its node still runs.
+/// How often an in-flight request checks that its node is still running.
 const LOOK: Duration = Duration::from_millis(250);
 
 type RequestBody = Either<Full<Bytes>, Incoming>;
 
-/// Sends a request once, to the best node. It fails, or its response ends, when that node is paused or killed.
+/// Sends a request to the best available node, without retries. If that node is paused or killed,
+/// the request fails or its response is cut short.
 pub(super) async fn to_node(
     home: &ClusterDir,
     request: Request<RequestBody>,
 ) -> Result<Response<Incoming>, String> {
-    let node = best_node(home).ok_or("no node is running")?;
+    let node = best_node(home).ok_or("no member is running")?;
     let outcome = tokio::select! {
         outcome = send(home, &node, request) => outcome.map_err(|why| why.to_string()),
-        () = stopped(home.clone(), node.clone()) => Err("it has stopped".into()),
+        () = stopped(home.clone(), node.clone()) => Err("it was paused or stopped".into()),
     };
-    outcome.map_err(|why| format!("{} does not answer: {why}", node.name))
+    outcome.map_err(|why| format!("{} is not responding: {why}", node.name))
 }
 
-/// A running node on the largest side of the partition, with the least delay.
+/// Picks the running node with the lowest delay on the largest side of the partition.
 fn best_node(home: &ClusterDir) -> Option<DevNode> {
     let state = home.load_existing().ok()?;
     let nodes = running(&state);
@@ -61,7 +62,8 @@ async fn send(
     mut request: Request<RequestBody>,
 ) -> Result<Response<Incoming>, Box<dyn Error + Send + Sync>> {
     request.headers_mut().insert(HOST, HeaderValue::from_str(&node.client())?);
-    // With this the certificate of `dev`, which is root's, names no user.
+    // The `Via` header stops the node from authenticating the request as root based on the `dev`
+    // client certificate.
     request.headers_mut().insert(VIA, HeaderValue::from_static("dev"));
     let security = node.transport().map_err(|failure| failure.words())?.security;
     let socket =

@@ -1,4 +1,5 @@
-//! Serves the dashboard with fault controls, in a process that outlives the nodes. Uses `cluster` and `actions`.
+//! Serves the dashboard with fault controls. It runs in a separate process so that it survives node
+//! failures. Uses `cluster` and `actions`.
 
 mod controls;
 mod forward;
@@ -29,18 +30,21 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-/// The port beside that of the first node, if the cluster has the usual ports and it is free.
+/// The preferred dashboard port if the cluster uses the default ports. It is just below the first
+/// node's client port.
 const USUAL_PORT: u16 = 2378;
 
-/// Further connections wait until one closes. An idle one does so after 30 s.
+/// Maximum number of open connections. Additional connections wait until one closes. Idle
+/// connections are closed after 30 seconds.
 const CONNECTIONS_MAX: usize = 256;
 
-/// How often the process looks whether its cluster still exists.
+/// How often the dashboard process checks that its cluster still exists.
 const LOOK: Duration = Duration::from_millis(500);
 
 type PageResponse = Response<Either<Full<Bytes>, Incoming>>;
 
-/// Starts the process, and returns it with its port. The caller holds the lock of the state, and stores both there.
+/// Starts the dashboard process and returns it along with its port. The caller must hold the state
+/// lock and record both in the state.
 pub(super) fn start(home: &ClusterDir, state: &DevState) -> Result<(Process, u16), Failure> {
     let first = state.nodes.first().map(|it| (it.node.client_port, it.node.peer_port));
     let wanted = if ports::usual(1).first() == first.as_ref() { USUAL_PORT } else { 0 };
@@ -62,13 +66,13 @@ pub(super) fn start(home: &ClusterDir, state: &DevState) -> Result<(Process, u16
     spawn().map_err(|error| Failure::io("start the dashboard", &error))
 }
 
-/// Serves until the cluster is stopped or deleted.
+/// Serves the dashboard until the cluster is stopped or deleted.
 pub(super) async fn serve(home: ClusterDir) -> Result<(), Failure> {
-    // Ctrl-C must reach only the foreground process.
+    // Start a new session, so that Ctrl-C only reaches the foreground process.
     let _ = rustix::process::setsid();
     let listener =
         inherited_listener().map_err(|error| Failure::io("serve the dashboard", &error))?;
-    // The state names this process once the lock is free.
+    // Wait for the parent to release the lock. By then, it has recorded this process in the state.
     drop(home.lock()?);
     let controls = Arc::new(Controls::new(home.clone()));
     task::spawn(accept(listener, Arc::clone(&controls)));
@@ -114,9 +118,10 @@ async fn respond(
     let (parts, body) = request.into_parts();
     let route = match Guard::default().check(&parts, Target::Dashboard, false) {
         Ok(_) => Site { is_dev: true, ..Site::default() }.route(&parts),
-        Err(refused) => {
-            Route::Done(site::error(refused.status(), "use an IP address or localhost").into())
-        }
+        Err(refused) => Route::Done(
+            site::error(refused.status(), "open the dashboard using an IP address or localhost")
+                .into(),
+        ),
     };
     let mut response = match route {
         _ if !site::has_path(parts.uri.path()) => whole(redirect()),

@@ -5,66 +5,68 @@ use std::path::PathBuf;
 
 /// Create and revoke TLS certificates
 ///
-/// Use this if you have no certificate authority (CA) of your own. Each certificate consists of NAME.crt and NAME.key.
-/// Anyone with ca.key can issue certificates, so keep it off the nodes: a node needs ca.crt, crl.pem and its own two
-/// files, in the directory that you pass to `trimaran server --certs-dir`.
+/// Use these commands if you do not have your own certificate authority (CA). Each certificate
+/// consists of NAME.crt and NAME.key. Anyone who has ca.key can issue certificates, so do not copy
+/// it to the members. A member only needs ca.crt, crl.pem, and its own certificate and key, in the
+/// directory that you pass to `trimaran server --certs-dir`.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran certs", args_override_self = true)]
 pub(crate) struct CertsArgs {
-    /// Directory of the certificates
+    /// Directory in which to store the certificates
     #[arg(long, global = true, value_name = "DIR", default_value = "certs")]
     pub(crate) dir: PathBuf,
     #[command(subcommand)]
     pub(crate) command: CertsCommand,
 }
 
-/// The subcommands of `certs`.
+/// Subcommands of `certs`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum CertsCommand {
     /// Create a certificate authority (CA), which signs all other certificates
     Init {
-        /// Common name of the CA; two CAs of one cluster need different names [default: a unique name]
+        /// Common name of the CA; CAs used in the same cluster must have different names [default:
+        /// a unique name]
         #[arg(long)]
         name: Option<String>,
         #[command(flatten)]
         making: IssueArgs,
     },
-    /// Create a node's certificate, for its client port and its peer port
+    /// Create a member certificate for both the client and peer ports
     Node {
-        /// Name of the node, and of its files
+        /// Member name, which is also used for the file names
         name: String,
-        /// IP addresses and DNS names of the node; localhost is always added
+        /// IP addresses and DNS names of the member; localhost is always included
         #[arg(value_name = "HOST", required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
         making: IssueArgs,
     },
-    /// Create a client's certificate; the peer port does not accept it
+    /// Create a client certificate, which is not accepted on the peer port
     Client {
-        /// Name of the user, and of the files
+        /// User name, which is also used for the file names
         name: String,
         #[command(flatten)]
         making: IssueArgs,
     },
-    /// List all certificates, with the days until they expire
+    /// List all certificates and the number of days until they expire
     List,
-    /// Add all certificates of a name to the revocation list (CRL), crl.pem
+    /// Revoke all certificates issued for a name, by adding them to the revocation list in crl.pem
     Revoke {
         /// Name of the certificate
         name: String,
-        /// Revoke only certificates that a newer one has replaced, and keep the current one
+        /// Revoke only the certificates that have been replaced, and keep the current one
         #[arg(long)]
         replaced: bool,
     },
 }
 
-/// The options for issuing a certificate.
+/// Options for issuing a certificate.
 #[derive(Args, Debug)]
 pub(crate) struct IssueArgs {
-    /// Validity in days [default: 3650 for a CA, otherwise 365]
+    /// Validity period in days [default: 3650 for a CA, otherwise 365]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) days: Option<u16>,
-    /// Confirm that existing files are replaced
+    /// Overwrite existing files
     #[arg(long)]
     pub(crate) yes: bool,
 }

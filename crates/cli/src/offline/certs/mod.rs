@@ -1,4 +1,5 @@
-//! `certs`: manages a certificate authority (CA) and its certificates in one directory.
+//! Implements `certs`, which manages a certificate authority (CA) and its certificates in one
+//! directory.
 
 pub(crate) mod args;
 mod store;
@@ -11,7 +12,7 @@ use std::ffi::OsString;
 use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) use store::CertStore;
 
-/// Default validity of a CA and of the certificates that it signs.
+/// Default validity periods, in days, for a CA and for the certificates that it signs.
 const AUTHORITY_DAYS: u16 = 3650;
 pub(crate) const DAYS: u16 = 365;
 
@@ -24,9 +25,9 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
             store.init(&name, making.days.unwrap_or(AUTHORITY_DAYS), making.yes)?;
             let dir = store.dir.display();
             format!(
-                "{dir}/ca.crt: the CA's certificate. Copy it to every node and client\n\
-                 {dir}/ca.key: the CA's private key. Keep it secret\n\
-                 {dir}/crl.pem: the revocation list. Copy it to every node\n"
+                "{dir}/ca.crt: the CA certificate. Copy it to every member and \
+                 client\n{dir}/ca.key: the CA private key. Keep it secret\n{dir}/crl.pem: the \
+                 revocation list. Copy it to every member\n"
             )
         }
         CertsCommand::Node { name, hosts, making } => {
@@ -41,13 +42,14 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         CertsCommand::Revoke { name, replaced } => {
             let list = store.revoke(&name, replaced)?;
             let which = if replaced { "the replaced certificates of " } else { "" };
-            format!("revoked {which}{name}: copy {} to every node\n", list.display())
+            format!("revoked {which}{name}: copy {} to every member\n", list.display())
         }
     };
     write(text)
 }
 
-/// A unique CA name, because a revocation list identifies its CA by name.
+/// Generates a unique CA name. Names must be unique because a revocation list identifies its CA by
+/// name.
 pub(crate) fn new_name() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("trimaran authority {:x}", since.as_millis())
@@ -66,7 +68,7 @@ fn table(store: &CertStore) -> Result<String, Failure> {
         let purpose = match (certificate.is_authority, certificate.hosts.as_slice()) {
             (true, _) => "the CA".to_owned(),
             (false, []) => "a client".to_owned(),
-            (false, hosts) => format!("a node at {}", hosts.join(", ")),
+            (false, hosts) => format!("a member at {}", hosts.join(", ")),
         };
         let left = if store.is_revoked(name) {
             "revoked".into()

@@ -1,4 +1,4 @@
-//! Stores a CA's certificate and key, and the certificates that it has issued.
+//! Stores a CA's certificate and key, along with the certificates that it has issued.
 
 use crate::failure::Failure;
 use crate::os::key_file;
@@ -9,24 +9,26 @@ use std::path::{Path, PathBuf};
 use tls::Certificate;
 use tls::issue::{Authority, Days, Issued, Purpose, is_revoked};
 
-/// The name of the authority's own files.
+/// Base name of the CA's own files.
 const AUTHORITY: &str = "ca";
-/// The list of revoked certificates.
+/// File name of the certificate revocation list.
 const REVOKED: &str = "crl.pem";
-/// The extension of the file that keeps a name's earlier certificates, so that they can still be revoked.
+/// Extension of the file that stores a name's previous certificates, so that they can still be
+/// revoked.
 const REPLACED: &str = "replaced";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
-/// Added to every node certificate, so that local clients can connect.
+/// Hosts added to every node certificate, so that local clients can connect.
 const HERE: [&str; 2] = ["localhost", "127.0.0.1"];
 
-/// The directory of a CA.
+/// A directory containing a CA and its certificates.
 #[derive(Clone, Debug)]
 pub(crate) struct CertStore {
     pub(crate) dir: PathBuf,
 }
 
 impl CertStore {
-    /// Creates a CA and its revocation list. Earlier revocations stay, because nodes may still trust the replaced CA.
+    /// Creates a CA and its revocation list. Existing revocations are preserved, because nodes may
+    /// still trust the previous CA.
     pub(crate) fn init(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
         DirBuilder::new()
             .recursive(true)
@@ -41,7 +43,8 @@ impl CertStore {
             Authority::load(&issued).and_then(|it| it.extend_list(Vec::new(), earlier.as_deref()));
         let list = list.map_err(|why| {
             Failure::error(format!(
-                "{}: {why}\n  try: copy it back from a node, or delete it to undo all revocations",
+                "{}: {why}\n  \
+                 try: restore the file from a member, or delete it to undo all revocations",
                 path.display()
             ))
         })?;
@@ -50,7 +53,7 @@ impl CertStore {
         write(&path, &list)
     }
 
-    /// A certificate for a node that is reached at these hosts.
+    /// Issues a certificate for a node that is reachable at `hosts`.
     pub(crate) fn node(
         &self,
         name: &str,
@@ -64,12 +67,12 @@ impl CertStore {
         self.issue(name, Purpose::Node(&hosts), days, force)
     }
 
-    /// A certificate for a client.
+    /// Issues a client certificate.
     pub(crate) fn client(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
         self.issue(name, Purpose::Client, days, force)
     }
 
-    /// Every certificate, by name; the authority's first.
+    /// Returns all certificates sorted by name, with the CA first.
     pub(crate) fn all(&self) -> Result<Vec<(String, Certificate)>, Failure> {
         let files = fs::read_dir(&self.dir);
         let files = files.map_err(|why| Failure::file("read", &self.dir, &why))?;
@@ -84,20 +87,21 @@ impl CertStore {
         Ok(all)
     }
 
-    /// Whether the current certificate of a name is in the revocation list.
+    /// Returns true if the current certificate for `name` is in the revocation list.
     pub(crate) fn is_revoked(&self, name: &str) -> bool {
         let files = self.current(name).ok().zip(read(&self.dir.join(REVOKED)).ok());
         files.is_some_and(|(certificate, list)| is_revoked(&certificate, &list) == Ok(true))
     }
 
-    /// Revokes the replaced certificates of a name and, unless `keep_current`, its current one.
+    /// Revokes the replaced certificates for `name`. Also revokes the current one, unless
+    /// `keep_current` is set.
     pub(crate) fn revoke(&self, name: &str, keep_current: bool) -> Result<PathBuf, Failure> {
         check_name(name)?;
         let authority = self.authority()?;
         let _lock = self.lock()?;
         let certificates = match keep_current {
             true if !self.file(name, REPLACED).exists() => {
-                return Err(Failure::error(format!("no certificate of {name} was replaced")));
+                return Err(Failure::error(format!("{name} has no replaced certificates")));
             }
             true => read(&self.file(name, REPLACED))?,
             false => self.all_issued(name)?,
@@ -105,7 +109,8 @@ impl CertStore {
         let list = self.dir.join(REVOKED);
         if !list.exists() {
             return Err(Failure::error(format!(
-                "{} is missing, and a new list would undo all earlier revocations\n  try: copy it back from a node",
+                "{} is missing, and creating a new list would undo all earlier revocations\n  \
+                 try: restore the file from a member",
                 list.display()
             )));
         }
@@ -114,8 +119,11 @@ impl CertStore {
         key_file::replace(&list, &revoked)?;
         if is_revoked(&certificates, &revoked) != Ok(true) {
             return Err(Failure::error(format!(
-                "a certificate of {name} was not issued by this CA, and stays valid where that is trusted. Those of this CA are \
-                 revoked: copy {} to every node\n  try: revoke it with the --dir of its CA; if that is trusted no more, delete it from {name}.{REPLACED} or {name}.crt",
+                "a certificate for {name} was not issued by this CA, and remains valid wherever \
+                 its own CA is trusted. The certificates issued by this CA were revoked: copy \
+                 {} to every member\n  \
+                 try: revoke it with --dir set to its CA's directory; if that CA is no longer \
+                 trusted, delete the certificate from {name}.{REPLACED} or {name}.crt",
                 list.display()
             )));
         }
@@ -133,14 +141,14 @@ impl CertStore {
         let authority = self.authority()?;
         let _lock = self.lock()?;
         let ends = read(&self.file(AUTHORITY, "crt"))?;
-        // Former CAs may follow the one that signs.
+        // The signing CA comes first in the file, and may be followed by previous CAs.
         let ends = Certificate::read_pem(ends.as_bytes()).first().map(Certificate::days_left);
         // A certificate must not outlive its CA.
         let left = u16::try_from(ends.unwrap_or_default().max(1)).unwrap_or(u16::MAX);
         if left < days {
             note!(
-                "the CA expires in {left} days, and so does this certificate; create a new CA with `trimaran certs \
-                 init` in another directory"
+                "this certificate is only valid for {left} days, because the CA expires then; \
+                 create a new CA by running `trimaran certs init` in another directory"
             );
         }
         let issued =
@@ -150,31 +158,33 @@ impl CertStore {
             key_file::replace(&self.file(name, REPLACED), &self.all_issued(name)?)?;
             if !self.is_revoked(name) {
                 note!(
-                    "the previous certificate stays valid until: trimaran certs revoke {name} --replaced"
+                    "the previous certificate remains valid until you run: trimaran certs \
+                     revoke {name} --replaced"
                 );
             }
         }
         self.write(name, &issued, force)
     }
 
-    /// The replaced certificates of a name and its current one, in PEM.
+    /// Returns the replaced and current certificates for `name`, in PEM format.
     fn all_issued(&self, name: &str) -> Result<String, Failure> {
         let replaced = self.file(name, REPLACED);
         let replaced = replaced.exists().then(|| read(&replaced)).transpose()?;
         Ok(format!("{}\n{}", replaced.unwrap_or_default().trim_end(), self.current(name)?))
     }
 
-    /// The certificate of a name, in PEM, without the CAs that may follow it in its file.
+    /// Returns the current certificate for `name` in PEM format, without any CA certificates that
+    /// follow it in the file.
     fn current(&self, name: &str) -> Result<String, Failure> {
         let path = self.file(name, "crt");
         let chain = read(&path)?;
-        let missing =
-            || Failure::error(format!("{}: there is no certificate in PEM", path.display()));
+        let missing = || Failure::error(format!("{}: no PEM certificate found", path.display()));
         let (first, _) = chain.split_once(CERTIFICATE_END).ok_or_else(missing)?;
         Ok(format!("{first}{CERTIFICATE_END}\n"))
     }
 
-    /// Waits until no other command changes the directory, and keeps it so until the result is dropped.
+    /// Locks the directory against other commands, waiting if necessary. The lock is held until the
+    /// returned file is dropped.
     fn lock(&self) -> Result<File, Failure> {
         let locked = File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
         locked.map_err(|why| Failure::file("lock", &self.dir, &why))
@@ -185,7 +195,8 @@ impl CertStore {
         let key = self.file(AUTHORITY, "key");
         if !certificate.exists() {
             return Err(Failure::error(format!(
-                "there is no certificate authority in {}\n  try: `trimaran certs init`, or --dir with its directory",
+                "there is no certificate authority in {}\n  \
+                 try: create one with `trimaran certs init`, or select its directory with --dir",
                 self.dir.display()
             )));
         }
@@ -194,7 +205,8 @@ impl CertStore {
             .map_err(|why| Failure::error(format!("{}: {why}", certificate.display())))
     }
 
-    /// Writes the key first. A process that reloads between the two writes keeps using the old pair.
+    /// Writes the key and then the certificate. A process that reloads between the two writes keeps
+    /// using the old pair.
     fn write(&self, name: &str, issued: &Issued, force: bool) -> Result<(), Failure> {
         let write = if force { key_file::replace } else { key_file::create };
         write(&self.file(name, "key"), &issued.key)?;
@@ -206,7 +218,7 @@ impl CertStore {
     }
 }
 
-/// Rejects the CA's own name, and names that are no plain file names.
+/// Rejects the CA's own name, and names that are not plain file names.
 fn check_name(name: &str) -> Result<(), Failure> {
     if name.is_empty() || name == AUTHORITY || name.contains('/') || name.starts_with('.') {
         return Err(Failure::arguments(format!("{name:?} is not a valid certificate name")));

@@ -1,4 +1,5 @@
-//! `trimaran recover quorum`: creates a new cluster from the data of one that has permanently lost its majority.
+//! Implements `trimaran recover quorum`, which creates a new cluster from the data of one that has
+//! permanently lost quorum.
 
 mod outcome;
 
@@ -21,8 +22,9 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
     let outcome = outcome::describe(&survivors, &plan).join("\n");
     note!("{outcome}");
     note!(
-        "If a majority of the old members starts again, it accepts writes as a second cluster. Keep them stopped or \
-         empty their data directories, and remove their addresses from all clients."
+        "If a majority of the old members is restarted, it will accept writes as a second \
+         cluster. Keep those members stopped or wipe their data directories, and remove their \
+         addresses from all clients."
     );
     let in_place = args.directories.first().filter(|_| args.in_place);
     let kept = in_place.map(|it| folder_for_old_data(it));
@@ -35,8 +37,8 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
     let made = rescue::make(&survivors, into, member, bump, args.drop_lost_values, keys)
         .map_err(failure)?;
     let report = format!(
-        "{}\n{outcome}\n\nCreated by `trimaran recover quorum` from cluster {}, as the first member of cluster {}.\n\
-         Revisions were raised with --bump-revision {bump}.\n",
+        "{}\n{outcome}\n\nCreated by `trimaran recover quorum` from cluster {}, as the first \
+         member of cluster {}.\nRevisions were raised with --bump-revision {bump}.\n",
         String::from_utf8_lossy(&print::survivors(Format::parse(None)?, &plan.shards)),
         survivors.first().map(Survivor::cluster).unwrap_or_default(),
         made.cluster,
@@ -45,15 +47,17 @@ pub(crate) fn run(args: &RecoverQuorumArgs, format: Format) -> Result<(), Failur
     let mut steps = next_steps(args, into);
     if let Some(directory) = in_place {
         rescue::exchange(directory, into).map_err(failure)?;
-        steps = format!("with its usual command. The old data is in {}", into.display());
+        steps =
+            format!("use the member's usual command line. The old data is in {}", into.display());
     }
     let into = in_place.unwrap_or(into);
     keep(into, &format!("{report}{losses}"))?;
     let dir = into.display();
-    write(format!("{losses}\nCreated cluster {} in {dir}. Start it:\n  {steps}\n", made.cluster))
+    write(format!("{losses}\nCreated cluster {} in {dir}. To start it:\n  {steps}\n", made.cluster))
 }
 
-/// Each recovery in place keeps the data that it has found.
+/// Returns an unused directory for the old data, so that repeated in-place recoveries never
+/// overwrite it.
 fn folder_for_old_data(directory: &Path) -> std::path::PathBuf {
     let mut folder = directory.join("before-recovery");
     let mut number = 1;
@@ -67,17 +71,18 @@ fn folder_for_old_data(directory: &Path) -> std::path::PathBuf {
 fn describe_losses(LostValues { keyspace, keys, skipped_writes }: &LostValues) -> String {
     let mut lines: Vec<String> = keys
         .iter()
-        .map(|key| format!("{keyspace}: deleted, because its value is lost: {key}\n"))
+        .map(|key| format!("{keyspace}: deleted a key whose value was lost: {key}\n"))
         .collect();
     if *skipped_writes > 0 {
         lines.push(format!(
-            "{keyspace}: writes that needed a lost value and were left out: {skipped_writes}. Later conditional writes may have had other outcomes.\n"
+            "{keyspace}: writes skipped because they depended on a lost value: \
+             {skipped_writes}. Later conditional writes may have had different outcomes.\n"
         ));
     }
     lines.concat()
 }
 
-/// The commands that start the new member and add further nodes.
+/// Returns the commands for starting the new member and adding more members.
 fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
     let url = args.initial_advertise_peer_urls.first().map_or("", String::as_str);
     let start = format!("trimaran server --name {} --data-dir {}", args.name, into.display());
@@ -91,12 +96,12 @@ fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
     if is_loopback(url) {
         let start = format!("{start} --listen-peer-urls {url}");
         let join = joining("127.0.0.1:2379");
-        // The recovered member may have been the second one on this machine.
+        // Avoid a port conflict if the recovered member was the second one on this machine.
         let join = if url.ends_with(":12380") { join.replace(":123", ":223") } else { join };
         return format!(
-            "{start}\nTo add a node on this machine:\n  {join}\nTo add nodes on other machines, repeat the recovery \
-             with \
-             --initial-advertise-peer-urls http://ADDRESS:2380, this machine's address"
+            "{start}\nTo add a member on this machine:\n  \
+             {join}\nTo add members on other machines, repeat the recovery with \
+             --initial-advertise-peer-urls http://ADDRESS:2380, using this machine's address"
         );
     }
     let address = address_of(url);
@@ -105,12 +110,14 @@ fn next_steps(args: &RecoverQuorumArgs, into: &Path) -> String {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "2380"));
     format!(
         "{start}{insecure} --listen-client-urls {scheme}://0.0.0.0:2379 --advertise-client-urls \
-         {scheme}://{host}:2379 --listen-peer-urls {scheme}://0.0.0.0:{port}\nTo add a node on another machine:\n  {}",
+         {scheme}://{host}:2379 --listen-peer-urls {scheme}://0.0.0.0:{port}\nTo add a member \
+         on another machine:\n  \
+         {}",
         joining(&format!("{scheme}://{host}:2379"))
     )
 }
 
-/// Records in the new data directory how it was created.
+/// Saves the recovery report in the new data directory.
 fn keep(into: &Path, report: &str) -> Result<(), Failure> {
     let file = into.join("unsafe-recover.txt");
     std::fs::write(&file, report).map_err(|why| Failure::file("write", &file, &why))

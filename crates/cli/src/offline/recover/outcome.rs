@@ -3,13 +3,15 @@
 use diagnosis::size::counted;
 use offline::rescue::{Chosen, CopySummary, RescuePlan, Survivor};
 
-/// The lines that follow the table of shards.
+/// Returns the lines to print after the shard table.
 pub(super) fn describe(survivors: &[Survivor], plan: &RescuePlan) -> Vec<String> {
     let mut lines = Vec::new();
     for survivor in survivors {
         let name = survivor.name();
         if let Some(damage) = survivor.damage() {
-            lines.push(format!("{name} is damaged, so only its readable entries count: {damage}"));
+            lines.push(format!(
+                "{name} is damaged, so only its readable entries are used: {damage}"
+            ));
         }
         lines.extend(survivor.ignored().iter().map(|why| format!("{name}: not used: {why}")));
     }
@@ -31,7 +33,7 @@ fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
         return lines;
     }
     let keys = counted(held.iter().map(|it| it.keys).sum::<u64>(), "key");
-    // Each shard has its own revisions, which the table shows.
+    // With multiple shards, each has its own revision, which is shown in the table.
     let only = held.first().filter(|_| shards.len() == 1);
     let mut kept = match only {
         Some(it) => format!("  Kept: {keys}, up to revision {}, from {}", it.revision.0, it.node),
@@ -44,13 +46,14 @@ fn describe_keyspace(shards: &[Chosen]) -> Vec<String> {
     if held.len() < shards.len() {
         let missing = counted(shards.len() - held.len(), "shard");
         lines.push(format!(
-            "  Lost: all keys of {missing} of which no directory has a usable copy."
+            "  Lost: all keys in {missing}, for which no directory has a usable copy."
         ));
     }
     for Chosen { shard, held, .. } in shards.iter().filter(|it| it.is_outdated) {
         let node = held.as_ref().map_or("", |it| &it.node);
         lines.push(format!(
-            "  Shard {shard}: {node} no longer held it, so this copy may be very old. A backup may be newer."
+            "  Shard {shard}: this copy may be very old, because the shard had already moved \
+             off {node}. A backup may be more recent."
         ));
     }
     lines.extend(describe_doubts(&held, "write"));
@@ -69,19 +72,23 @@ fn describe_metadata(plan: &RescuePlan) -> Vec<String> {
     if !plan.unknown_groups.is_empty() {
         let shards = counted(plan.unknown_groups.len(), "shard");
         lines.push(format!(
-            "  Lost: the creation of {shards} after that, with all their data. A keyspace is missing or outdated."
+            "  Lost: {shards} created after that, including all their data. A keyspace is \
+             missing or out of date."
         ));
     }
     lines.extend(describe_doubts(&[&plan.metadata], "change"));
     if !plan.has_authentication && plan.metadata.lost_entries > 0 {
         lines.push(
-            "  Warning: authentication will be off. If a lost record enabled it, run `auth enable` before clients can connect.".into(),
+            "  Warning: authentication will be disabled. If it was enabled by one of the lost \
+             records, run `auth enable` before clients can connect."
+                .into(),
         );
     }
     lines
 }
 
-/// `what` is the noun for a log entry of these groups.
+/// Describes the entries that may be lost or uncommitted. `what` is the user-facing word for a log
+/// entry in these groups.
 fn describe_doubts(copies: &[&CopySummary], what: &str) -> Vec<String> {
     let lost: u64 = copies.iter().map(|it| it.lost_entries).sum();
     let unconfirmed: u64 = copies.iter().map(|it| it.unconfirmed_entries).sum();
@@ -95,7 +102,9 @@ fn describe_doubts(copies: &[&CopySummary], what: &str) -> Vec<String> {
     let mut lines = vec![may_be_lost];
     if unconfirmed > 0 {
         let last = counted(unconfirmed, "log record");
-        lines.push(format!("  Kept, but may never have been committed: {last} at the end."));
+        lines.push(format!(
+            "  Kept, but may never have been committed: {last} at the end of the log."
+        ));
     }
     lines
 }

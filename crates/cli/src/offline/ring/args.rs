@@ -4,25 +4,26 @@ use super::node::Spec;
 use clap::Args;
 use std::path::PathBuf;
 
-/// `sim ring`.
+/// Arguments of `sim ring`.
 #[derive(Args, Debug)]
 pub(crate) struct RingArgs {
-    /// Nodes, as NAME, NAME@ZONE or NAME@ZONE:WEIGHT. A zone is a failure domain; by default each node is its own
+    /// Nodes, as NAME, NAME@ZONE or NAME@ZONE:WEIGHT. A zone is a failure domain; by default, each
+    /// node is in its own zone
     #[arg(required = true, value_name = "NODE", value_parser = Spec::parse)]
     pub(super) nodes: Vec<Spec>,
     /// Number of shards
     #[arg(long, default_value_t = 12, value_name = "COUNT")]
     pub(super) shards: usize,
-    /// Number of replicas of each shard
+    /// Number of replicas per shard
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     pub(super) replicas: usize,
-    /// Nodes that join
+    /// Nodes to add
     #[arg(long, value_name = "NODE,…", value_delimiter = ',', value_parser = Spec::parse)]
     pub(super) join: Vec<Spec>,
-    /// Nodes that leave
+    /// Nodes to remove
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(super) leave: Vec<String>,
-    /// Also show the shard of this key
+    /// Also show which shard holds this key
     #[arg(long, value_name = "KEY")]
     pub(super) key: Option<String>,
     /// Write a diagram of the placement to this file

@@ -16,11 +16,11 @@ pub(super) struct RingChange {
     pub(super) old: usize,
     pub(super) before: Plan,
     pub(super) map: ShardMap,
-    /// `None` if no node joins or leaves.
+    /// The placement after the change, or `None` if no nodes join or leave.
     pub(super) after: Option<Plan>,
 }
 
-/// A node, and whether it joins.
+/// A node in the placement, and whether it is joining.
 pub(super) struct RingMember {
     pub(super) spec: Spec,
     pub(super) node: Node,
@@ -53,7 +53,7 @@ impl RingChange {
         }
         let known = |name: &&String| !nodes.iter().any(|it| it.spec.name == **name && !it.comes);
         if let Some(name) = args.leave.iter().find(known) {
-            return Err(refuse(format!("--leave {name}: no such node exists")));
+            return Err(refuse(format!("--leave {name}: no such node")));
         }
         let old: Vec<Node> = nodes.iter().filter(|it| !it.comes).map(|it| it.node).collect();
         let new = vec![Placed::default(); args.shards];
@@ -72,12 +72,12 @@ impl RingChange {
         Ok(Self { old: old.len(), nodes, before, map, after })
     }
 
-    /// The final placement.
+    /// Returns the final placement.
     pub(super) fn now(&self) -> &Plan {
         self.after.as_ref().unwrap_or(&self.before)
     }
 
-    /// The nodes that remain after the change.
+    /// Returns the nodes that remain after the change.
     pub(super) fn present(&self) -> impl Iterator<Item = &RingMember> {
         self.nodes.iter().filter(|it| it.node.stays)
     }
@@ -88,7 +88,7 @@ impl RingChange {
     }
 }
 
-/// The load of a node in a plan.
+/// Counts a node's replicas and leaders in a plan.
 pub(super) fn load(plan: &Plan, node: &Node) -> NodeLoad {
     let held = plan.shards.iter().filter(|shard| shard.replicas.contains(&node.id));
     let led = plan.shards.iter().filter(|shard| shard.leader == Some(node.id));

@@ -1,4 +1,4 @@
-//! `trimaran sim ring`: plans shard placement offline.
+//! Implements `trimaran sim ring`, which plans shard placement offline.
 
 pub(crate) mod args;
 mod change;

@@ -1,8 +1,8 @@
-//! Parses a node argument of `ring`.
+//! Parses the node arguments of `sim ring`.
 
 use placement::place::WEIGHT_MAX;
 
-/// `NAME[@ZONE][:WEIGHT]`.
+/// A node specification of the form `NAME[@ZONE][:WEIGHT]`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Spec {
     pub(super) name: String,

@@ -1,5 +1,5 @@
-//! Draws a placement plan as SVG: a row per node, a column per shard, and a bar for each node's load relative to its
-//! fair share.
+//! Draws a placement plan as SVG, with a row per node, a column per shard, and a bar that shows
+//! each node's load relative to its fair share.
 
 use super::change::{RingChange, RingMember, load};
 use placement::place::{NodeId, Placed};
@@ -11,11 +11,11 @@ const WIDTH: f64 = 1100.0;
 const TOP: f64 = 34.0;
 const ROW: f64 = 20.0;
 const GAP: f64 = 54.0;
-/// Where the shards begin and end, and the widest column.
+/// The horizontal extent of the shard columns, and the maximum column width.
 const LEFT: f64 = 130.0;
 const RIGHT: f64 = 760.0;
 const CELL: f64 = 40.0;
-/// Where the bars begin, and how long one is that shows a whole share.
+/// The x position of the bars, and the length of a bar at exactly its fair share.
 const BARS: f64 = 800.0;
 const SHARE: f64 = 170.0;
 
@@ -43,7 +43,7 @@ pub(super) fn svg(change: &RingChange) -> String {
     out
 }
 
-/// Draws one panel, and marks its differences from `old`.
+/// Draws one panel, highlighting the differences from `old`.
 fn draw(
     out: &mut String,
     change: &RingChange,
@@ -56,7 +56,7 @@ fn draw(
     let cell = ((RIGHT - LEFT) / plan.shards.len().max(1) as f64).min(CELL);
     let _ = writeln!(out, "<text class=\"b\" x=\"12\" y=\"{}\">{title}</text>", top - 12.0);
     let _ = writeln!(out, "<text class=\"s\" x=\"{LEFT}\" y=\"{}\">shards</text>", top - 12.0);
-    let share = "replicas, the dashed line is a fair share";
+    let share = "replicas (dashed line: fair share)";
     let _ = writeln!(out, "<text class=\"s\" x=\"{BARS}\" y=\"{}\">{share}</text>", top - 12.0);
     for (row, member) in change.nodes.iter().enumerate() {
         let y = top + ROW * (row as f64 + 0.5);
@@ -81,14 +81,15 @@ fn draw(
     let _ = writeln!(out, "<path class=\"h\" d=\"M{x} {from}V{to}\"/>");
 }
 
-/// The centre and the width of the place for one shard on one node.
+/// The center and width of the cell for one shard on one node.
 struct Cell {
     x: f64,
     y: f64,
     width: f64,
 }
 
-/// A square leads, a disc follows, a ring was copied, a cross is gone.
+/// Draws a cell: a square for a leader, a circle for a follower, a ring for a new copy, and a cross
+/// for a removed replica.
 fn mark(
     out: &mut String,
     Cell { x, y, width }: Cell,
@@ -126,7 +127,7 @@ fn mark(
     }
 }
 
-/// Draws the load of a node relative to its weighted share.
+/// Draws a bar for a node's load relative to its weighted share.
 fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, y: f64) {
     let after = std::ptr::eq(plan, change.now()) && change.after.is_some();
     let counts = |it: &RingMember| if after { it.node.stays } else { !it.comes };
@@ -152,11 +153,12 @@ fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, 
 }
 
 fn legend(out: &mut String, y: f64, changes: bool) {
-    let more = " · ringed: copied · cross: gone";
+    let more = " · ring: copied · cross: removed";
     let more = if changes { more } else { "" };
     let _ = writeln!(
         out,
-        "<text class=\"s\" x=\"12\" y=\"{y}\">square: leads · disc: follows{more} · dark part of a bar: of these it leads</text>"
+        "<text class=\"s\" x=\"12\" y=\"{y}\">square: leader · circle: follower{more} · dark \
+         part of bar: leaders</text>"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Formats a placement plan as text: the load of each node and the moves.
+//! Formats a placement plan as text, showing each node's load and the replica moves.
 
 use super::change::{NodeLoad, RingChange, RingMember, load};
 use diagnosis::size::counted;
@@ -7,7 +7,8 @@ use placement::place::{Excess, Placed};
 use placement::plan::Plan;
 use std::fmt::Write;
 
-/// Above this count only totals are printed; JSON lists every shard.
+/// Maximum number of shards to list individually. Above this, only totals are printed. JSON output
+/// always lists every shard.
 const SHARDS_MAX: usize = 64;
 
 pub(super) fn text(change: &RingChange, key: Option<&str>) -> String {
@@ -58,13 +59,14 @@ fn moves(change: &RingChange, after: &Plan) -> String {
     let leaders = after.shards.iter().zip(&change.before.shards);
     let leaders = leaders.filter(|(new, old)| new.leader != old.leader).count();
     format!(
-        "{who}: {} of {replicas} replicas are copied, the fewest that keep the balance; {} with a new leader",
+        "{who}: {} of {replicas} replicas are copied, the minimum needed to stay balanced; {} \
+         with a new leader",
         after.copies.len(),
         counted(leaders, "shard")
     )
 }
 
-/// Reports an imbalance that zones and weights make unavoidable.
+/// Reports any imbalance that is unavoidable given the zones and weights.
 fn excess(out: &mut String, change: &RingChange) {
     let plan = change.now();
     let all: usize = plan.shards.iter().map(|shard| shard.replicas.len()).sum();
@@ -86,7 +88,8 @@ fn excess(out: &mut String, change: &RingChange) {
             line(
                 out,
                 &format!(
-                    "{name} has {times:.1} times its share of {what}: zones and weights allow no better balance"
+                    "{name} has {times:.1} times its fair share of {what}; the zones and \
+                     weights do not allow a better balance"
                 ),
             );
         }
@@ -119,7 +122,7 @@ fn nodes(out: &mut String, change: &RingChange) {
 }
 
 fn places(out: &mut String, change: &RingChange) {
-    line(out, "SHARD  NODES, the leader first");
+    line(out, "SHARD  NODES (LEADER FIRST)");
     for (number, old) in change.before.shards.iter().enumerate() {
         let old = place(change, old);
         let new = change.after.as_ref().and_then(|after| after.shards.get(number));
@@ -129,7 +132,7 @@ fn places(out: &mut String, change: &RingChange) {
     }
 }
 
-/// The leader, then the others in the order in which they were named.
+/// Formats a shard's nodes: the leader first, then the followers in command-line order.
 fn place(change: &RingChange, shard: &Placed) -> String {
     let mut all = shard.replicas.clone();
     all.sort_by_key(|node| (shard.leader != Some(*node), *node));

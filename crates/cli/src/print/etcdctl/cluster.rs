@@ -20,7 +20,7 @@ pub(crate) struct EndpointStatus {
     pub(crate) protocol: Option<String>,
 }
 
-/// The hash of one endpoint's history.
+/// The hash of one endpoint's key history.
 pub(crate) struct EndpointHash {
     pub(crate) endpoint: String,
     pub(crate) response: HashKvResponse,
@@ -30,7 +30,7 @@ pub(crate) struct EndpointHash {
 pub(crate) struct EndpointHealth {
     pub(crate) endpoint: String,
     pub(crate) took: Duration,
-    /// Why it is unhealthy.
+    /// The reason that the endpoint is unhealthy, or `None` if it is healthy.
     pub(crate) error: Option<String>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn members(format: Format, hex: bool, response: &MemberListResponse) 
 }
 
 fn member_row(member: &Member) -> [String; 6] {
-    // A member publishes its name at its first start.
+    // A member has no name until it starts for the first time.
     let status = if member.name.is_empty() { "unstarted" } else { "started" };
     [
         format!("{:x}", member.id),
@@ -238,14 +238,15 @@ fn hash_fields(hash: &EndpointHash, hex: bool) -> String {
     out
 }
 
-/// Go prints a list to which nothing was added as `null`.
+/// Formats a JSON list. Go encodes a nil slice as `null`, so an empty list does the same.
 fn list_or_null(objects: Vec<Object>) -> Vec<u8> {
     Json::from((!objects.is_empty()).then(|| Json::list(objects))).line()
 }
 
 const HEALTH_TITLES: [&str; 4] = ["endpoint", "health", "took", "error"];
 
-/// The `simple` format lists only healthy endpoints; the others go to stderr.
+/// Formats the health check results. The `simple` format only lists healthy endpoints, and the
+/// caller prints the others to stderr.
 pub(crate) fn health(format: Format, all: &[EndpointHealth]) -> Vec<u8> {
     match format {
         Format::Table => Table::new(HEALTH_TITLES, all.iter().map(health_row)).print(format),
@@ -344,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_errors_of_a_status_are_printed_as_etcdctl_prints_them() {
+    fn status_errors_match_etcdctl_output() {
         let errors = vec!["etcdserver: no leader".into(), "memberID:5 alarm:NOSPACE".into()];
         let response = StatusResponse { errors, ..StatusResponse::default() };
         let one = [EndpointStatus { endpoint: "h:1".into(), response, protocol: None }];

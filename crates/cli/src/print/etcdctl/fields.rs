@@ -1,4 +1,5 @@
-//! `-w fields`: every field with its name, a line each. `--hex` applies only to ids, as in etcdctl.
+//! Implements `-w fields`, which prints each field and its name on a separate line. As in etcdctl,
+//! `--hex` only applies to IDs.
 
 use client::mvccpb::KeyValue;
 use client::wire::{
@@ -59,7 +60,7 @@ pub(crate) fn header(header: Option<&ResponseHeader>, hex: bool) -> String {
     out
 }
 
-/// The id of a member or a cluster.
+/// Formats a member or cluster ID.
 pub(super) fn id(id: u64, hex: bool) -> String {
     if hex { format!("{id:x}") } else { id.to_string() }
 }

@@ -1,8 +1,9 @@
-//! Formats durations as Go does.
+//! Formats durations the way Go does.
 
 use std::time::Duration;
 
-/// `1.966038ms`, `1m0.5s`: the largest unit that leaves a digit before the point.
+/// Formats a duration using the largest unit that leaves a nonzero digit before the decimal point,
+/// such as `1.966038ms` or `1m0.5s`.
 pub(crate) fn duration(time: Duration) -> String {
     let nanos = time.as_nanos();
     match nanos {
@@ -26,7 +27,7 @@ fn seconds(nanos: u128) -> String {
     }
 }
 
-/// `nanos` divided by `unit`, without trailing zeros.
+/// Formats `nanos` divided by `unit` as a decimal without trailing zeros.
 fn parts(nanos: u128, unit: u128) -> String {
     let digits = unit.ilog10() as usize;
     let text = format!("{}.{:0digits$}", nanos / unit, nanos % unit);

@@ -1,4 +1,5 @@
-//! `-w json`: one line per response, with the field names of etcd's Go messages.
+//! Implements `-w json`, which prints one line per response using the field names of etcd's Go
+//! structs.
 
 use crate::print::object::{Json, Object};
 use client::mvccpb::{Event, KeyValue};
@@ -23,7 +24,7 @@ pub(in crate::print) fn delete(response: &DeleteRangeResponse) -> Object {
         .omit_empty("prev_kvs", Json::list(response.prev_kvs.iter().map(pair)))
 }
 
-/// Unlike the others, a watch response has the field names of the Go client.
+/// Formats a watch response. Unlike other responses, it uses the Go client's field names.
 pub(in crate::print) fn watch(response: &WatchResponse) -> Object {
     Object::default()
         .with("Header", header(response.header.as_ref()))
@@ -37,12 +38,12 @@ pub(in crate::print) fn watch(response: &WatchResponse) -> Object {
         .with("CancelReason", &response.cancel_reason)
 }
 
-/// An object whose first field is the header, if there is one.
+/// Creates an object whose first field is the header, if there is one.
 pub(super) fn with_header(from: Option<&ResponseHeader>) -> Object {
     Object::default().omit_empty("header", from.map(|it| header(Some(it))))
 }
 
-/// The fields of a header. The Go client embeds them in lease responses.
+/// Returns the header's fields. The Go client embeds them directly in lease responses.
 pub(super) fn header(from: Option<&ResponseHeader>) -> Object {
     header_with_ids(from, false)
 }
@@ -56,7 +57,7 @@ pub(super) fn header_with_ids(from: Option<&ResponseHeader>, hex: bool) -> Objec
         .omit_empty("raft_term", from.raft_term)
 }
 
-/// In JSON, `--hex` applies only to the ids in the responses about members.
+/// Formats an ID. In JSON output, `--hex` only applies to the IDs in member responses.
 pub(super) fn id(id: u64, hex: bool) -> Json {
     if hex { format!("{id:x}").into() } else { id.into() }
 }

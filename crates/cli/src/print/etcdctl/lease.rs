@@ -9,12 +9,13 @@ use client::wire::{
 };
 use prost::Message;
 
-/// The Go client's lease responses are no messages, so etcdctl prints the header that they embed.
+/// Encodes just the header. The Go client's lease responses are not protobuf messages, so etcdctl
+/// prints only their embedded header.
 fn only_header(header: Option<ResponseHeader>) -> Vec<u8> {
     header.unwrap_or_default().encode_to_vec()
 }
 
-/// The fields with which each response about one lease begins.
+/// Formats the leading fields shared by all single-lease responses.
 fn lease_fields(header: Option<ResponseHeader>, id: i64, ttl: i64, hex: bool) -> String {
     let mut out = fields::header(header.as_ref(), hex);
     fields::field(&mut out, "ID", fields::lease_id(id, hex));
@@ -36,7 +37,7 @@ pub(crate) fn grant(printer: Printer, response: &LeaseGrantResponse) -> Vec<u8> 
     }
 }
 
-/// Formats the keep-alive response of a lease that exists.
+/// Formats the keep-alive response for an existing lease.
 pub(crate) fn keep_alive(printer: Printer, response: &LeaseKeepAliveResponse) -> Vec<u8> {
     let LeaseKeepAliveResponse { header, id, ttl } = response;
     match printer.format {

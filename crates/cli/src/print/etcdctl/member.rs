@@ -7,7 +7,7 @@ use client::wire::{Member, MemberAddResponse, MemberListResponse, ResponseHeader
 use prost::Message;
 use std::fmt::Write;
 
-/// The new member, and the environment variables to start it with.
+/// Formats the new member and the environment variables needed to start it.
 pub(crate) fn added(printer: Printer, name: &str, response: &MemberAddResponse) -> Vec<u8> {
     let member = response.member.clone().unwrap_or_default();
     let verb = if member.is_learner { "added as learner to" } else { "added to" };
@@ -42,7 +42,8 @@ pub(crate) fn added(printer: Printer, name: &str, response: &MemberAddResponse) 
     out.into_bytes()
 }
 
-/// A confirmation in the simple format, otherwise the member list, which has the fields of each such response.
+/// Formats a confirmation in the simple format. Other formats print the member list, which has the
+/// same fields as every membership change response.
 pub(crate) fn changed(
     printer: Printer,
     id: u64,
@@ -55,7 +56,8 @@ pub(crate) fn changed(
     cluster::members(Format::Lines(printer.format), printer.hex, after)
 }
 
-/// `verb` has the words between the member id and the cluster id, such as `added to`.
+/// Formats a confirmation. `verb` goes between the member ID and the cluster ID, such as
+/// `added to`.
 fn sentence(id: u64, verb: &str, header: Option<ResponseHeader>) -> String {
     let cluster = header.map_or(0, |header| header.cluster_id);
     format!("Member {id:>16x} {verb} cluster {cluster:>16x}\n")
@@ -66,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_member_is_printed_as_by_etcdctl() {
+    fn new_member_output_matches_etcdctl() {
         let url = |port: u16| vec![format!("http://10.0.0.1:{port}")];
         let old = Member { id: 1, name: "a".into(), peer_urls: url(1), ..Member::default() };
         let new = Member { id: 0xabc, peer_urls: url(2), ..Member::default() };

@@ -1,4 +1,4 @@
-//! Formats responses byte for byte as etcdctl does, because scripts parse the output.
+//! Formats responses byte for byte like etcdctl, because scripts parse the output.
 
 pub(crate) mod cluster;
 pub(crate) mod fields;

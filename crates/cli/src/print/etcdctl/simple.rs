@@ -1,4 +1,4 @@
-//! `-w simple`: keys and values, a line each.
+//! Implements `-w simple`, which prints each key and value on its own line.
 
 use client::mvccpb::KeyValue;
 use client::wire::{DeleteRangeResponse, PutResponse, RangeResponse, WatchResponse};
@@ -53,7 +53,7 @@ fn line(out: &mut Vec<u8>, text: &[u8]) {
     out.push(b'\n');
 }
 
-/// The raw bytes, or their escapes, such as `\x66\x6f\x6f`.
+/// Returns the raw bytes, or hexadecimal escapes such as `\x66\x6f\x6f` if `hex` is set.
 pub(in crate::print) fn bytes(text: &[u8], hex: bool) -> Vec<u8> {
     if !hex {
         return text.to_vec();

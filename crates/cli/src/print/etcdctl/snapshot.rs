@@ -1,4 +1,5 @@
-//! Formats the status of a backup: etcdctl's columns for one keyspace, a row per shard for several.
+//! Formats the status of a backup. A single keyspace uses etcdctl's columns, and multiple keyspaces
+//! use one row per shard.
 
 use super::fields;
 use crate::print::format::{Format, Lines};
@@ -7,10 +8,10 @@ use crate::print::table::Table;
 use diagnosis::size::size;
 use offline::backup::{Backup, BackupPart};
 
-/// The remark on a partial backup.
-const PARTIAL: &str = "partial: may lack writes after this revision";
+/// The note shown for a partial backup.
+const PARTIAL: &str = "partial: writes after this revision may be missing";
 
-/// A summary of the restored data.
+/// Summarizes the restored data.
 pub(crate) fn restored(parts: &[BackupPart]) -> String {
     let keys: u64 = parts.iter().map(|part| part.keys).sum();
     match parts {
@@ -31,7 +32,8 @@ pub(crate) fn status(format: Format, backup: &Backup) -> Vec<u8> {
     }
 }
 
-/// Only etcd's files have a version, and only ours can be partial.
+/// Formats a single-part backup. Only etcd files have a version, and only Trimaran files can be
+/// partial.
 fn alone(format: Format, part: &BackupPart, backup: &Backup) -> Vec<u8> {
     let BackupPart { hash, revision, keys, partial, .. } = part;
     let version = backup.storage_version.as_ref();
@@ -109,7 +111,7 @@ fn several(format: Format, parts: &[BackupPart]) -> Vec<u8> {
     }
 }
 
-/// One line per shard.
+/// Formats one shard as a line of JSON.
 fn json(part: &BackupPart) -> Vec<u8> {
     Object::default()
         .with("keyspace", &part.keyspace)

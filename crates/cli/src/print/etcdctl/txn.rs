@@ -27,7 +27,8 @@ pub(in crate::print) fn json(response: &TxnResponse) -> Object {
         .omit_empty("responses", Json::list(responses.map(json_of)))
 }
 
-/// Go wraps each response twice: in the field, and in the variant of the union.
+/// Formats one operation's response. Go wraps it twice, once for the oneof field and once for the
+/// variant.
 fn json_of(op: &Response) -> Object {
     let (variant, response) = match op {
         Response::ResponsePut(put) => ("response_put", json::put(put)),

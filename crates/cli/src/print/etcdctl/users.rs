@@ -11,18 +11,18 @@ use client::wire::{
 };
 use prost::Message;
 
-/// A response that has only a header: the sentence, or that header.
+/// Formats a response that only has a header. The simple format prints `sentence` instead.
 pub(crate) fn done(printer: Printer, header: Option<ResponseHeader>, sentence: &str) -> Vec<u8> {
     match printer.format {
         Lines::Simple => format!("{sentence}\n").into_bytes(),
         Lines::Json => json::with_header(header.as_ref()).line(),
         Lines::Fields => fields::header(header.as_ref(), printer.hex).into_bytes(),
-        // All such messages have the same encoding.
+        // All header-only messages have the same encoding.
         Lines::Protobuf => AuthUserAddResponse { header }.encode_to_vec(),
     }
 }
 
-/// Whether authentication is enabled. It has no format `fields`.
+/// Formats the authentication status. The `fields` format is not supported.
 pub(crate) fn status(format: Lines, response: &AuthStatusResponse) -> Vec<u8> {
     let AuthStatusResponse { header, enabled, auth_revision } = response;
     match format {
@@ -38,7 +38,7 @@ pub(crate) fn status(format: Lines, response: &AuthStatusResponse) -> Vec<u8> {
     }
 }
 
-/// All users. It has no format `fields`.
+/// Formats the list of users. The `fields` format is not supported.
 pub(crate) fn users(format: Lines, response: &AuthUserListResponse) -> Vec<u8> {
     match format {
         Lines::Simple | Lines::Fields => name_lines(&response.users),
@@ -47,7 +47,7 @@ pub(crate) fn users(format: Lines, response: &AuthUserListResponse) -> Vec<u8> {
     }
 }
 
-/// All roles.
+/// Formats the list of roles.
 pub(crate) fn roles(printer: Printer, response: &AuthRoleListResponse) -> Vec<u8> {
     match printer.format {
         Lines::Simple => name_lines(&response.roles),
@@ -70,7 +70,7 @@ fn name_json(header: Option<ResponseHeader>, field: &str, names: &[String]) -> V
     json::with_header(header.as_ref()).omit_empty(field, Json::list(names)).line()
 }
 
-/// The roles of a user. It has no format `fields`.
+/// Formats a user's roles. The `fields` format is not supported.
 pub(crate) fn user(format: Lines, name: &str, response: &AuthUserGetResponse) -> Vec<u8> {
     match format {
         Lines::Simple | Lines::Fields => {
@@ -82,13 +82,13 @@ pub(crate) fn user(format: Lines, name: &str, response: &AuthUserGetResponse) ->
     }
 }
 
-/// What a role permits.
+/// Formats a role's permissions.
 pub(crate) fn role(printer: Printer, name: &str, response: &AuthRoleGetResponse) -> Vec<u8> {
     let AuthRoleGetResponse { header, perm } = response;
     match printer.format {
         Lines::Simple => {
             let lines = |without: Type| -> String {
-                // Older servers list nothing for the role that may do everything.
+                // Older servers return no permissions for the root role, which has full access.
                 if name == "root" && perm.is_empty() {
                     return "\t[, <open ended>\n".to_owned();
                 }

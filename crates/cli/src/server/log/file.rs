@@ -1,4 +1,5 @@
-//! A log file that follows its name, so that another program can rotate it, and that can rotate itself.
+//! Implements a log file with optional built-in rotation. The file is reopened if it is renamed, so
+//! that external tools can also rotate it.
 
 use config::Rotation;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -10,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub(super) struct LogFile {
     path: PathBuf,
     rotation: Option<Rotation>,
-    /// `None` while the disk has no room for a new file.
+    /// `None` if the file could not be created because the disk is full.
     current: Option<OpenFile>,
 }
 
@@ -21,7 +22,7 @@ struct OpenFile {
 }
 
 impl LogFile {
-    /// Whether [`Self::open`] would succeed. It has no effect.
+    /// Checks that [`Self::open`] would succeed, without side effects.
     pub(super) fn check(path: &Path, rotation: Option<Rotation>) -> io::Result<()> {
         let directory = directory_of(path);
         if rotation.is_some() && !directory.exists() {
@@ -30,7 +31,8 @@ impl LogFile {
         data_dir::can_append(path)
     }
 
-    /// A full disk is no error, because it must not keep a node from starting.
+    /// Opens the log file. A full disk is not an error, because it must not prevent a node from
+    /// starting.
     pub(super) fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<Self> {
         let mut log = Self { path: path.into(), rotation, current: None };
         match log.reopen() {
@@ -56,7 +58,8 @@ impl LogFile {
         Ok(())
     }
 
-    /// If the file cannot be rotated or reopened, the line goes to the old one, and the next line tries again.
+    /// Writes a line, rotating or reopening the file first if needed. If that fails, the line goes
+    /// to the old file, and the next write tries again.
     fn write_at(&mut self, now: SystemTime, line: &[u8]) -> io::Result<usize> {
         let inode = fs::metadata(&self.path).map(|it| it.ino()).ok();
         if self.current.as_ref().is_none_or(|it| Some(it.inode) != inode) {
@@ -68,7 +71,8 @@ impl LogFile {
         self.current.as_mut().ok_or(ErrorKind::StorageFull)?.file.write(line)
     }
 
-    /// A link or a device, such as `/dev/stdout`, is never renamed.
+    /// Returns true if the file should be rotated. Symlinks and devices, such as `/dev/stdout`, are
+    /// never rotated.
     fn is_due(&self, rotation: &Rotation, now: SystemTime) -> bool {
         let Ok(about) = fs::symlink_metadata(&self.path) else { return false };
         let age = self.current.as_ref().and_then(|it| now.duration_since(it.created).ok());
@@ -91,14 +95,15 @@ impl LogFile {
         self.reopen()
     }
 
-    /// Consul's name for the file that was rotated at this Unix time.
+    /// Returns the path of the file rotated at this Unix time, using Consul's naming scheme.
     fn old_path(&self, time: Duration) -> PathBuf {
         let stem = self.path.file_stem().unwrap_or_default().display();
         let extension = self.path.extension().unwrap_or("log".as_ref()).display();
         directory_of(&self.path).join(format!("{stem}-{:019}.{extension}", time.as_nanos()))
     }
 
-    /// The times of the old files, in rising order. Another program's `consul-2.log` is not among them.
+    /// Returns the timestamps of the rotated files in ascending order. Ignores files created by
+    /// other programs, such as `consul-2.log`.
     fn rotation_times(&self) -> io::Result<Vec<Duration>> {
         let time_in = |path: &Path| path.file_stem()?.to_str()?.rsplit('-').next()?.parse().ok();
         let mut times = Vec::new();

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tracing::callsite::Identifier;
 
-/// A call site may log this many lines at once, and then one per [`INTERVAL`].
+/// Each call site may log a burst of this many lines, and then one line per [`INTERVAL`].
 const BURST: u64 = 100;
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// A token bucket per call site. The number of call sites bounds the map.
+/// A token bucket for each call site. The map's size is bounded by the number of call sites.
 #[derive(Debug, Default)]
 pub(super) struct Limit {
     places: Mutex<HashMap<Identifier, CallSite>>,
@@ -17,7 +17,7 @@ pub(super) struct Limit {
 
 #[derive(Debug)]
 struct CallSite {
-    /// Lines that may be logged now.
+    /// The number of lines that may be logged immediately.
     credit: u64,
     /// The time of the last refill.
     credited: Instant,
@@ -25,7 +25,8 @@ struct CallSite {
 }
 
 impl Limit {
-    /// Whether a line may be logged; if so, how many before it were not.
+    /// Returns `None` if the line should be suppressed. Otherwise, returns the number of lines
+    /// suppressed since the last one.
     pub(super) fn admit(&self, place: Identifier, now: Instant) -> Option<u64> {
         let mut places = self.places.lock();
         let place =
@@ -54,7 +55,7 @@ mod tests {
     impl Callsite for Here {
         fn set_interest(&self, _: Interest) {}
         fn metadata(&self) -> &Metadata<'_> {
-            unreachable!("nobody logs here")
+            unreachable!("the test never reads the metadata")
         }
     }
 

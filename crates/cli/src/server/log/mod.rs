@@ -1,4 +1,5 @@
-//! Sets up logging: text on a terminal, otherwise JSON with etcd's keys. Under the name `etcd` it is JSON there too.
+//! Sets up logging. The format is text on a terminal, and JSON with etcd's field names otherwise.
+//! When the binary runs as `etcd`, it uses JSON even on a terminal.
 
 mod file;
 mod limit;
@@ -30,10 +31,11 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, reload};
 
-/// The name of the event that ends the process. Its level in JSON is etcd's `fatal`, which the library lacks.
+/// The event name for fatal errors. In JSON, these events get etcd's `fatal` level, which `tracing`
+/// does not have.
 pub(super) const FATAL: &str = "fatal";
 
-/// Finds what [`start`] would refuse. It has no effect.
+/// Validates the arguments for [`start`], without side effects.
 pub(super) fn check(
     level: &str,
     outputs: &[LogOutput],
@@ -42,7 +44,7 @@ pub(super) fn check(
     targets(level).map_err(Failure::arguments)?;
     if let Some(other) = format.filter(|it| !["json", "console"].contains(it)) {
         return Err(Failure::arguments(format!(
-            "--log-format is {other:?}; expected json or console"
+            "invalid --log-format {other:?}; expected json or console"
         )));
     }
     for output in outputs {
@@ -53,7 +55,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Starts logging at `level` to `outputs`; by default to stderr.
+/// Starts logging at `level` to `outputs`, or to stderr if there are none.
 pub(super) fn start(
     level: &str,
     outputs: &[LogOutput],
@@ -70,43 +72,44 @@ pub(super) fn start(
     if has_syslog && !Path::new(syslog::SOCKET).exists() {
         tracing::warn!(
             socket = syslog::SOCKET,
-            "no syslog daemon runs; it gets no lines until it does"
+            "no syslog daemon is running; syslog output is discarded until one starts"
         );
     }
     Ok(log)
 }
 
-/// Writes the failure that ends an agent or a server to the outputs of Consul's settings, because units often discard
-/// standard error. It needs no running log, and no valid configuration.
+/// Writes an agent's or server's fatal error to the log outputs in the Consul settings, because
+/// systemd units often discard stderr. Works even if logging has not started or the configuration
+/// is invalid.
 pub(super) fn report_failure(sources: &Sources, failure: &Failure) {
     let config = sources.salvage();
     let format = log_format(&config, Program::current() == Program::Consul);
     write_failure(log_outputs(&config), format, failure, "agent");
 }
 
-/// Writes the failure of an agent or a node to `outputs`, except standard error, which gets it anyway.
+/// Writes a fatal error to all `outputs` except stderr, where it is printed anyway.
 pub(super) fn write_failure(
     outputs: Vec<LogOutput>,
     format: Option<&str>,
     failure: &Failure,
     role: &str,
 ) {
-    // One of the outputs may be what has failed, so each is opened alone.
+    // Open each output separately, since one of them may be the cause of the failure.
     for output in outputs.into_iter().filter(|it| *it != LogOutput::Stderr) {
         if let Ok(log) = Log::open("error", &[output], format) {
             let _scope = tracing::dispatcher::set_default(&log.dispatch);
-            tracing::error!(error = failure.text(), "the {role} has failed");
+            tracing::error!(error = failure.text(), "the {role} failed");
         }
     }
 }
 
 fn unwritable(path: &Path, why: &io::Error) -> Failure {
     let failure = Failure::file("log to", path, why);
-    let remedy = "a file in a directory that this user may write";
+    let remedy = "choose a directory that this user can write to";
     Failure::ended(failure.code, format!("{}\n  try: {remedy}", failure.text()))
 }
 
-/// An output with a thread of its own, so that a blocked one does not hold up the others.
+/// A log output. Each has its own thread, so that a blocked output does not delay the others.
 #[derive(Clone)]
 struct OpenOutput {
     sink: Sink,
@@ -136,7 +139,7 @@ impl OpenOutput {
     }
 }
 
-/// Controls the log, and waits for its last lines when it is dropped.
+/// A handle for controlling the log. Dropping it flushes any pending lines.
 pub(super) struct Log {
     outputs: Vec<OpenOutput>,
     dispatch: Dispatch,
@@ -148,7 +151,7 @@ impl Log {
         let (targets, filter) = reload::Layer::new(targets(level).map_err(Failure::arguments)?);
         let is_terminal = outputs == [LogOutput::Stderr] && io::stderr().is_terminal();
         let is_text = match format {
-            // A container may have a terminal, and its log is still parsed.
+            // etcd's logs are parsed even in containers that have a terminal, so keep them in JSON.
             None => is_terminal && Program::current() != Program::Etcd,
             Some(format) => format == "console",
         };
@@ -163,14 +166,15 @@ impl Log {
         Ok(Self { outputs, dispatch, filter })
     }
 
-    /// The usual message of a panic goes only to standard error, which units often discard.
+    /// Installs a panic hook that also writes panics to the log. The default hook only writes to
+    /// stderr, which systemd units often discard.
     fn record_panics(&self) {
         let outputs = self.outputs.clone();
         let usual = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             usual(panic);
-            tracing::error!(error = panic.to_string(), "a thread has panicked");
-            // The process may abort next.
+            tracing::error!(error = panic.to_string(), "a thread panicked");
+            // Flush now, because the process may be about to abort.
             for output in &outputs {
                 output.sink.flush();
             }
@@ -189,25 +193,26 @@ impl Drop for Log {
 }
 
 fn targets(level: &str) -> Result<Targets, String> {
-    let unknown =
-        || format!("--log-level is {level:?}; expected debug, info, warn, error, panic or fatal");
+    let unknown = || {
+        format!("invalid --log-level {level:?}; expected debug, info, warn, error, panic or fatal")
+    };
     let level = filter(level).ok_or_else(unknown)?;
     Ok(Targets::new()
         .with_default(level)
         .with_targets(LIBRARIES.map(|it| (it, level.min(LevelFilter::WARN)))))
 }
 
-/// Makes a writer for each event.
+/// Creates a writer for each log event.
 struct LineWriterFactory {
     outputs: Vec<OpenOutput>,
     limit: Limit,
 }
 
-/// Receives the line of one event, which the library writes in one call.
+/// Receives the formatted line for one event, which `tracing` writes in a single call.
 struct LineWriter<'a> {
     outputs: &'a [OpenOutput],
     level: Level,
-    /// The number of lines suppressed before this one; `None` if this one is suppressed.
+    /// The number of lines suppressed before this one, or `None` if this line is suppressed.
     admitted: Option<u64>,
 }
 
@@ -218,7 +223,7 @@ impl<'a> MakeWriter<'a> for LineWriterFactory {
         LineWriter { outputs: &self.outputs, level: Level::INFO, admitted: Some(0) }
     }
 
-    /// Debug and trace events are not rate-limited, nor are the notices about settings.
+    /// Applies the rate limit. Debug and trace events and notices about settings are exempt.
     fn make_writer_for(&'a self, about: &Metadata<'_>) -> LineWriter<'a> {
         let limited = *about.level() <= Level::INFO && about.name() != treatment::EVENT;
         let admit = || self.limit.admit(about.callsite(), Instant::now());
@@ -231,7 +236,8 @@ impl<'a> MakeWriter<'a> for LineWriterFactory {
 }
 
 impl io::Write for LineWriter<'_> {
-    /// Never fails: the library would complain on stderr, which may be what is broken.
+    /// Never fails, because `tracing` would report the error on stderr, which may be the broken
+    /// output.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(suppressed) = self.admitted {
             let line = sink::with_count(line.into(), "suppressed", suppressed);
@@ -245,7 +251,8 @@ impl io::Write for LineWriter<'_> {
     }
 }
 
-/// Their debug events are about single frames, so at most their warnings are logged.
+/// Libraries whose logs are limited to warnings and errors, because they emit debug events for
+/// every frame.
 const LIBRARIES: [&str; 4] = ["h2", "hyper", "tonic", "tower"];
 
 /// Maps etcd's level names to filters.
@@ -259,7 +266,8 @@ fn filter(level: &str) -> Option<LevelFilter> {
     }
 }
 
-/// One object per line: `level`, `ts`, `caller`, `msg`, then the fields.
+/// Formats each event as a single-line JSON object with `level`, `ts`, `caller` and `msg`, followed
+/// by the event's fields.
 struct JsonLines;
 
 impl<S, N> FormatEvent<S, N> for JsonLines

@@ -1,5 +1,5 @@
-//! Writes log lines to one output on a dedicated thread. A full disk or a closed or blocked pipe loses lines, but never
-//! blocks a serving thread.
+//! Writes log lines to one output on a dedicated thread. If the disk is full or a pipe is closed or
+//! blocked, lines are dropped instead of blocking the threads that serve requests.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The maximum number of queued lines; further ones are dropped.
+/// Maximum number of queued lines. Additional lines are dropped.
 const LINES_WAITING_MAX: usize = 4096;
 
-/// How long the end of the process waits for its last lines.
+/// How long to wait for pending lines to be written when the process exits.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 
@@ -21,7 +21,7 @@ enum SinkMessage {
     Flush(SyncSender<()>),
 }
 
-/// Where log lines go.
+/// A handle for sending log lines to an output's writer thread.
 #[derive(Clone)]
 pub(super) struct Sink {
     messages: SyncSender<SinkMessage>,
@@ -47,7 +47,7 @@ impl Sink {
         }
     }
 
-    /// Waits until all queued lines have been handled, or for `FLUSH_TIMEOUT`.
+    /// Waits up to `FLUSH_TIMEOUT` for all queued lines to be handled.
     pub(super) fn flush(&self) {
         let until = Instant::now() + FLUSH_TIMEOUT;
         let (done, tried) = sync_channel(0);
@@ -63,7 +63,8 @@ impl Sink {
     }
 }
 
-/// Writes lines until the channel closes. Failed lines are counted, and the next written line carries the count.
+/// Writes lines until the channel closes. Lines that cannot be written are counted, and the count
+/// is reported in the next successful line.
 fn write_all(waiting: &Receiver<SinkMessage>, mut out: impl Write, lost: &AtomicU64) {
     let mut torn = false;
     while let Ok(message) = waiting.recv() {
@@ -123,7 +124,7 @@ mod tests {
     use std::io;
     use std::sync::Mutex;
 
-    /// A disk with room for so many bytes.
+    /// A fake disk with a limited amount of free space.
     #[derive(Clone, Default)]
     struct Disk(Arc<Mutex<(usize, Vec<u8>)>>);
 
@@ -160,7 +161,7 @@ mod tests {
         let written = String::from_utf8(disk.0.lock().unwrap().1.clone()).unwrap();
         assert_eq!(
             written, "{\"a\":1}\n{\"a\n{\"a\":4,\"lines_lost\":2}\n{\"a\":5}\n",
-            "what was torn ends with its line"
+            "a partially written line must be terminated"
         );
     }
 

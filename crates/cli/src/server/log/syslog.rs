@@ -1,4 +1,4 @@
-//! Sends log lines to the syslog daemon of this machine, which may start later or restart.
+//! Sends log lines to the local syslog daemon, reconnecting if it starts late or restarts.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -9,18 +9,20 @@ use tracing::Level;
 
 pub(super) const SOCKET: &str = "/dev/log";
 
-/// Only Consul's settings ask for syslog, and the daemon's rules select lines by this name.
+/// The syslog tag. Syslog can only be enabled through Consul settings, and existing daemon rules
+/// match on this name.
 const TAG: &str = "consul";
 
-/// Each write is one message, which must begin with a [`header`].
+/// A syslog connection. Each write sends one message, which must start with a [`header`].
 pub(super) struct Syslog {
     path: PathBuf,
     connection: Option<File>,
 }
 
-/// The beginning of a message (RFC 3164). The daemon adds the time and the host.
+/// Formats an RFC 3164 message header. The daemon adds the timestamp and host name.
 pub(super) fn header(facility: u8, level: Level) -> String {
-    // As in Consul, `info` is a notice, so rules that drop lower severities keep it.
+    // As in Consul, `info` maps to the notice severity, so that it survives rules that drop lower
+    // severities.
     let severity = match level {
         Level::ERROR => 3,
         Level::WARN => 4,
@@ -37,7 +39,8 @@ impl Syslog {
     }
 }
 
-/// Most daemons take datagrams; syslog-ng may have a stream socket.
+/// Connects to the syslog socket. Most daemons use a datagram socket, but syslog-ng may use a
+/// stream socket.
 fn connect(path: &Path) -> io::Result<OwnedFd> {
     let socket = UnixDatagram::unbound()?;
     match socket.connect(path) {
@@ -65,7 +68,7 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     #[test]
-    fn a_daemon_that_starts_late_or_is_replaced_gets_the_next_message() {
+    fn reconnects_to_a_late_or_restarted_daemon() {
         let path = std::env::temp_dir().join(format!("trimaran-syslog-{}", std::process::id()));
         let mut syslog = Syslog::new(&path);
         assert!(syslog.write(b"lost").is_err());

@@ -69,7 +69,7 @@ impl Agent {
     pub(crate) fn start(&mut self) {
         let mut program = self.command();
         program.stderr(fs::File::create(self.path("log")).expect("a log"));
-        self.process.insert(Running::start(program)).until("listens on");
+        self.process.insert(Running::start(program)).until("is listening on");
     }
 
     /// The error with which it refuses to start.

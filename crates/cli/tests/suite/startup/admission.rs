@@ -14,7 +14,7 @@ use std::fs;
 fn admitting_command(log: impl Fn() -> String) -> Option<String> {
     let has_joined = || log().contains("ready to serve");
     let is_refused =
-        || ["waits to be admitted", "start this node again"].iter().any(|it| log().contains(it));
+        || ["waits to be admitted", "then restart this server"].iter().any(|it| log().contains(it));
     wait_until("a member answers", || has_joined() || is_refused());
     (!has_joined()).then(|| find_command(&log(), "member add"))
 }

@@ -248,13 +248,13 @@ impl Site {
             "proxy",
             &format!("proxy --listen={own} --endpoints={founder} {FORWARDER_FLAGS}"),
         );
-        self.processes.get_mut("proxy").unwrap().until("listens on");
+        self.processes.get_mut("proxy").unwrap().until("is listening on");
         if self.way.has_consul() {
             self.listen("agent", "consul", "http", &[Api::Pages, Api::Consul]);
             self.listen("agent", "dns", "http", &[Api::Dns]);
             let own = "--name=h1 --data-dir=agent --token-file=agent.token";
             self.start("agent", &format!("agent {own} --join={founder} {FORWARDER_FLAGS}"));
-            self.processes.get_mut("agent").unwrap().until("listens on");
+            self.processes.get_mut("agent").unwrap().until("is listening on");
         }
     }
 

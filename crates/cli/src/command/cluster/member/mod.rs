@@ -1,4 +1,4 @@
-//! `member`: lists and changes the cluster's membership.
+//! Implements `member`, which lists and changes the cluster membership.
 
 mod mode;
 
@@ -46,7 +46,8 @@ pub(crate) async fn run_ctl(
     }
 }
 
-/// Shows the same facts as `status`, but only with a quorum, because scripts act on the list.
+/// Lists the members with the same details as `status`. Unlike `status`, it requires a quorum,
+/// because scripts act on this list.
 async fn list(context: &ClientContext) -> Result<(), Failure> {
     let listed = match context.client.send(MemberListRequest { linearizable: true }).await {
         Ok(listed) => listed,
@@ -54,7 +55,7 @@ async fn list(context: &ClientContext) -> Result<(), Failure> {
         Err(why) if why.is_denied() => return Err(why.into()),
         Err(why) => {
             return Err(Failure::error(format!(
-                "{why}\n  try: trimaran status, which needs no quorum"
+                "{why}\n  try: trimaran status, which works without a quorum"
             )));
         }
     };
@@ -111,11 +112,13 @@ async fn add(args: &MemberAddArgs, context: &ClientContext) -> Result<(), Failur
     write(print::added(context.printer()?, name, &response))
 }
 
-/// So many hexadecimal digits are an id and no name. Lists omit leading zeros, and a container's host name has twelve digits.
+/// A hexadecimal argument with at least this many digits is treated as an ID, not a name. IDs can
+/// have fewer than 16 digits because lists omit leading zeros, while container host names have 12.
 const ID_DIGITS_MIN: usize = 13;
 
 async fn update(args: &MemberUpdateArgs, context: &ClientContext) -> Result<(), Failure> {
-    // A member that waits at a new address takes this call without a quorum, which the list of names needs.
+    // Avoid the name lookup if possible, because it requires a quorum. A member that is waiting at
+    // a new address accepts the update without one.
     let id = match &args.words[..] {
         [word] => unambiguous_id(word),
         _ => None,
@@ -134,12 +137,13 @@ fn unambiguous_id(word: &str) -> Option<u64> {
     number::member(word).ok().filter(|_| word.len() >= ID_DIGITS_MIN)
 }
 
-/// Whether an argument is this member's name or id. An id is a number, with or without leading zeros.
+/// Returns true if `word` is the member's name or ID. IDs are compared numerically, so leading
+/// zeros do not matter.
 pub(crate) fn is_called(member: &Member, word: &str) -> bool {
     number::member(word) == Ok(member.id) || !word.is_empty() && member.name == word
 }
 
-/// Resolves a member argument: a hexadecimal id, as in etcdctl, or a name.
+/// Resolves a member argument, which is either a hexadecimal ID (as in etcdctl) or a name.
 async fn member(words: &[String], context: &ClientContext) -> Result<u64, Failure> {
     let [word] = words else { return Err(Failure::arguments("member ID is not provided")) };
     find(word, &context.members().await?)
@@ -155,10 +159,11 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
         let describe = |it: &&Member| format!("{:x} at {}", it.id, it.peer_urls.join(","));
         let all = Vec::from_iter(named.iter().map(describe)).join(", ");
         return Err(Failure::arguments(format!(
-            "several members are called {word:?}: {all}\n  try: an id in place of the name"
+            "multiple members are named {word:?}: {all}\n  \
+             try: use the member ID instead of the name"
         )));
     }
-    // An unknown id is passed on, so that the server refuses it.
+    // Pass an unknown ID through, and let the server reject it.
     named.first().map(|member| member.id).or(id).ok_or_else(|| {
         let names = known.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
         let names = names.collect::<Vec<_>>().join(", ");
@@ -170,16 +175,17 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
 mod tests {
     use super::*;
 
-    /// One id in sixteen begins with a zero, and its `member update` needed a quorum.
+    /// Regression test: one ID in sixteen starts with a zero, and `member update` used to require a
+    /// quorum for those.
     #[test]
-    fn an_id_as_lists_print_it_is_known_without_the_members() {
+    fn id_without_leading_zero_is_recognized_without_the_member_list() {
         assert_eq!(unambiguous_id("d7b3143461df8c4"), Some(0x0d7b_3143_461d_f8c4));
         assert_eq!(unambiguous_id("3143461df8c4"), None);
     }
 
-    /// `recover shards --remove` compared ids as text.
+    /// Regression test: `recover shards --remove` used to compare IDs as strings.
     #[test]
-    fn an_id_names_its_member_with_and_without_leading_zeros() {
+    fn id_matches_with_and_without_leading_zeros() {
         let member = Member { id: 0x0d7b_3143_461d_f8c4, ..Member::default() };
         for word in ["d7b3143461df8c4", "0d7b3143461df8c4", "0D7B3143461DF8C4"] {
             assert!(is_called(&member, word), "{word}");
@@ -188,11 +194,11 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_several_members_have_is_refused() {
+    fn ambiguous_member_name_is_rejected() {
         let member = |id| Member { id, name: "n2".into(), ..Member::default() };
         let known = [member(0xa), member(0xb)];
         let output = find("n2", &known).expect_err("it is ambiguous").words();
-        assert!(output.contains("several members are called"), "{output}");
+        assert!(output.contains("multiple members are named"), "{output}");
         assert_eq!(find("b", &known).ok(), Some(0xb));
     }
 
@@ -204,7 +210,7 @@ mod tests {
             assert_eq!(find(word, &known).ok(), Some(id), "{word}");
         }
         for word in ["nope", ""] {
-            let output = find(word, &known).expect_err("nobody is called that").words();
+            let output = find(word, &known).expect_err("no member has that name").words();
             assert!(
                 output.contains(&format!("{word:?} does not exist; the members are n1, abc")),
                 "{output}"

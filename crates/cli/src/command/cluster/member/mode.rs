@@ -1,6 +1,7 @@
-//! `member maintenance` and `member activate`: change the mode of a member.
+//! Implements `member maintenance` and `member activate`, which change a member's mode.
 //!
-//! The metadata stores the mode as two flags, offline and drained. These commands keep at most one of them set.
+//! The metadata stores the mode as two flags, offline and drained. These commands ensure that at
+//! most one of them is set.
 
 use super::find;
 use crate::command::cluster::removal::BlockerNote;
@@ -18,16 +19,18 @@ use tokio::time::sleep;
 
 pub(super) async fn begin_maintenance(name: &str, context: &ClientContext) -> Result<(), Failure> {
     let id = find(name, &context.members().await?)?;
-    // Ending the drain would move shards back, or cancel a removal.
+    // Do not clear the drained flag here, since that would move shards back or cancel a removal.
     if context.client.send(CURRENT_KEYSPACES).await?.drained.contains(&id) {
         return Err(Failure::error(format!(
             "nothing was changed: {name} is already drained or draining\n  \
-             try: add --drain to wait until it has no shards, or first run: trimaran member activate {name}"
+             try: add --drain to wait for the drain to finish, or first run: trimaran member \
+             activate {name}"
         )));
     }
     context.client.send(OfflineRequest { member: id, on: true }).await?;
     write(format!(
-        "{name} is in maintenance, and keeps its vote and shards while it is down\n  afterwards: trimaran member activate {name}\n"
+        "{name} is in maintenance mode and will keep its vote and shards while it is down\n  \
+         when you are done, run: trimaran member activate {name}\n"
     ))
 }
 
@@ -39,7 +42,8 @@ pub(super) async fn activate(name: &str, context: &ClientContext) -> Result<(), 
     write(format!("{name} is active\n"))
 }
 
-/// The request would also revive a member that was declared dead, so it is sent only if needed.
+/// Clears the offline flag if it is set. The request is not sent otherwise, because it would also
+/// revive a member that has been declared dead.
 async fn end_maintenance(
     id: u64,
     members: &[Member],
@@ -65,15 +69,18 @@ pub(super) async fn drain(name: &str, context: &ClientContext) -> Result<(), Fai
         drained = drain_and_wait(id, context) => drained?,
         Err(why) = settle(context, progress) => return Err(why),
     }
-    // Only now, so that a rejected drain leaves the member in maintenance.
+    // Do this last, so that the member stays in maintenance mode if the drain is rejected.
     end_maintenance(id, &status.members, context).await?;
     if context.members().await?.iter().any(|it| it.id == id && !it.is_standby && !it.is_learner) {
-        note!("{name} keeps its vote and its replica of `default` until a standby can take them.");
+        note!(
+            "{name} keeps its vote and its replica of `default` until a standby is available to \
+             take over."
+        );
     }
-    write(format!("{name} is drained\n  afterwards: trimaran member activate {name}\n"))
+    write(format!("{name} is drained\n  when you are done, run: trimaran member activate {name}\n"))
 }
 
-/// Has no time limit.
+/// Starts draining a member and waits indefinitely until it has no shards.
 async fn drain_and_wait(id: u64, context: &ClientContext) -> Result<(), Failure> {
     let mut blocker = BlockerNote::default();
     loop {
@@ -90,7 +97,7 @@ async fn drain_and_wait(id: u64, context: &ClientContext) -> Result<(), Failure>
             return Ok(());
         }
         if status.members.iter().any(|it| it.id == id) && !status.drained.contains(&id) {
-            return Err(Failure::error("cancelled: the member was activated"));
+            return Err(Failure::error("the drain was cancelled because the member was activated"));
         }
         sleep(POLL_INTERVAL).await;
     }

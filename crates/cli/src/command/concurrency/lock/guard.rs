@@ -1,8 +1,9 @@
-//! Splits `lock COMMAND` into two processes, so that the job ends even if one of them is killed.
+//! Runs `lock COMMAND` as two processes, so that the job is stopped even if one of them is killed.
 //!
-//! The process that the user has started is the *guard*. It starts this program again as the *holder*, which renews the
-//! lease and runs the job. If the guard dies, the holder ends the job and then releases the lock. If the holder dies,
-//! the guard kills the job at once, long before the lease expires.
+//! The process started by the user is the *guard*. It re-executes this binary as the *holder*,
+//! which renews the lease and runs the job. If the guard dies, the holder stops the job and then
+//! releases the lock. If the holder dies, the guard kills the job immediately, well before the
+//! lease expires.
 
 use super::job::{self, Job};
 use crate::failure::Failure;
@@ -16,22 +17,22 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The environment variable that names the guard to the holder.
+/// The environment variable that passes the guard's process identity to the holder.
 pub(super) const VARIABLE: &str = "TRIMARAN_LOCK_GUARD";
 
-/// How often the holder looks whether the guard lives.
+/// How often the holder checks that the guard is still alive.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn named() -> Option<Process> {
     Process::parse(&std::env::var(VARIABLE).ok()?)
 }
 
-/// Whether this process is the holder.
+/// Returns true if this process is the holder.
 pub(crate) fn is_guarded() -> bool {
     named().is_some()
 }
 
-/// Returns when the guard of this process has died; never if there is none.
+/// Completes when this process's guard dies. Never completes if there is no guard.
 pub(super) async fn died() {
     let Some(guard) = named() else { return std::future::pending().await };
     while guard.alive() {
@@ -39,15 +40,15 @@ pub(super) async fn died() {
     }
 }
 
-/// Runs this program with `words` as the holder, and ends as that does.
+/// Re-executes this binary with `words` as the holder, and returns the holder's exit status.
 pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
-    let fault = |error| Failure::io("watch the process that holds the lock", &error);
+    let fault = |error| Failure::io("monitor the process that holds the lock", &error);
     let mut stop = Stop::listen_with_terminal()?;
     let mut children = signal(SignalKind::child()).map_err(fault)?;
-    // This path also works after an upgrade has replaced the program's file.
+    // This path works even if an upgrade has replaced the binary on disk.
     let mut holder = Command::new("/proc/self/exe");
     let own = Process::own().map(|own| own.to_string()).unwrap_or_default();
-    // The name decides how the arguments are parsed.
+    // The binary name determines how the arguments are parsed.
     let name = if Program::current() == Program::Etcdctl { "etcdctl" } else { "trimaran" };
     let job = Job::start(holder.arg0(name).args(words).env(VARIABLE, own))?;
     let status = loop {
@@ -62,16 +63,14 @@ pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
             () = stop.asked() => drop(kill_process(job.first(), Signal::TERM)),
         }
     };
-    // Processes remain only if the holder did not exit cleanly.
+    // Kill any leftover processes. There are none if the holder exited cleanly.
     job.kill().await;
     match status.code() {
         Some(0) => Ok(()),
         Some(_) => Err(Failure { code: job::code(status), ..Failure::reported() }),
         None => Err(Failure::ended(
             job::code(status),
-            format!(
-                "the process that held the lock exited ({status}); the command is no longer running"
-            ),
+            format!("the process holding the lock exited ({status}), so the command was stopped"),
         )),
     }
 }

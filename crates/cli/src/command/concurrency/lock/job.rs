@@ -1,7 +1,8 @@
-//! The command that runs under a lock, with every process that it starts.
+//! Manages the command that runs under a lock, including all of its descendant processes.
 //!
-//! This process becomes their subreaper, so all of them stay its descendants, also those that are orphaned or start a
-//! session of their own. A process group would miss those, and would take the terminal away from the command.
+//! This process becomes a subreaper, so every process started by the command remains its
+//! descendant, even if it is orphaned or starts a new session. A process group would miss those
+//! processes, and would also detach the command from the terminal.
 
 use crate::failure::Failure;
 use crate::os::process::Process;
@@ -11,25 +12,27 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-/// The pause between two rounds of SIGKILL. A process may start another one while a round is under way.
+/// Delay between rounds of SIGKILL. Multiple rounds are needed because a process may fork during a
+/// round.
 const KILL_PAUSE: Duration = Duration::from_millis(10);
 
-/// All processes that descend from one command.
+/// A command and all of its descendant processes.
 #[derive(Debug)]
 pub(super) struct Job {
     own: Process,
     first: Pid,
-    /// The children that this process had before: a shell that it replaced may have started some.
+    /// Child processes that predate the job. They exist if this process was exec'd by a shell that
+    /// had children.
     others: Vec<Process>,
 }
 
 impl Job {
     pub(super) fn start(command: &mut Command) -> Result<Self, Failure> {
         let own = Process::own().ok_or_else(|| {
-            Failure::error("cannot track the processes of the command: /proc cannot be read")
+            Failure::error("cannot track the command's processes because /proc is not readable")
         })?;
         set_child_subreaper(Some(getpid()))
-            .map_err(|error| Failure::io("track the processes of the command", &error.into()))?;
+            .map_err(|error| Failure::io("track the command's processes", &error.into()))?;
         let others = own.descendants(&[]);
         let program = command.get_program().to_string_lossy().into_owned();
         let child =
@@ -37,7 +40,7 @@ impl Job {
         Ok(Self { own, first: Pid::from_child(&child), others })
     }
 
-    /// The process of the command itself.
+    /// Returns the PID of the command's initial process.
     pub(super) const fn first(&self) -> Pid {
         self.first
     }
@@ -51,7 +54,8 @@ impl Job {
         }
     }
 
-    /// Kills every process, and returns when none runs that this process may signal.
+    /// Kills every process in the job, and waits until none is left that this process is permitted
+    /// to signal.
     pub(super) async fn kill(&self) {
         let kill = |process: &Process| process.signal(Signal::KILL);
         while self.own.descendants(&self.others).into_iter().filter(kill).count() > 0 {
@@ -60,7 +64,7 @@ impl Job {
     }
 }
 
-/// Blocks until this process has no child left. Returns how `first` ended.
+/// Reaps child processes until there are none left. Returns the exit status of `first`.
 pub(super) fn reap_all(first: Pid) -> Option<ExitStatus> {
     let mut ended = None;
     loop {
@@ -74,7 +78,7 @@ pub(super) fn reap_all(first: Pid) -> Option<ExitStatus> {
     }
 }
 
-/// The exit code that a shell would report.
+/// Converts an exit status to the code that a shell would report.
 pub(super) fn code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)

@@ -1,4 +1,4 @@
-//! `lock`: holds a lock while a command runs, or until a signal arrives.
+//! Implements `lock`, which holds a lock while a command runs or until a signal arrives.
 
 pub(crate) mod guard;
 mod job;
@@ -17,11 +17,11 @@ use std::process::Command;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// If renewals fail, the job is asked to end when this fraction of the TTL is left: a quarter.
+/// If the lease cannot be renewed, the job receives SIGTERM when a quarter of the TTL remains.
 const TERMINATE_AT: u32 = 4;
-/// It is killed when a tenth is left.
+/// If the lease cannot be renewed, the job receives SIGKILL when a tenth of the TTL remains.
 const KILL_AT: u32 = 10;
-/// The longest time between SIGTERM and SIGKILL, once the lock is lost or the guard has died.
+/// Maximum time between SIGTERM and SIGKILL after the lock is lost or the guard dies.
 const GRACE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(args: &LockArgs, context: &ClientContext) -> Result<(), Failure> {
@@ -51,7 +51,7 @@ pub(crate) async fn run(args: &LockArgs, context: &ClientContext) -> Result<(), 
     freed.map_err(|error| Failure::from(error).while_doing("release the lock"))
 }
 
-/// The environment variables for the command.
+/// Returns the environment variables to set for the command.
 fn variables(lock: &Lock) -> [(&'static str, OsString); 3] {
     let fence = OsString::from(lock.fence().to_string());
     [
@@ -61,7 +61,7 @@ fn variables(lock: &Lock) -> [(&'static str, OsString); 3] {
     ]
 }
 
-/// Runs a command while the lock is held. Returns when all its processes have ended.
+/// Runs a command while holding the lock, and waits for all of its processes to exit.
 async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(), Failure> {
     let program = command.get_program().to_string_lossy().into_owned();
     let job = Job::start(&mut command)?;
@@ -77,7 +77,7 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
         };
         aborted = Some(why);
         job.terminate();
-        // A full pipe must not hold up the signals.
+        // Print from a separate thread, so that a full stderr pipe cannot delay the signals.
         let message = format!("{why}: sending SIGTERM to {program}");
         drop(std::thread::Builder::new().spawn(move || note!("{message}")));
         tokio::select! {
@@ -87,7 +87,7 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
         job.kill().await;
         std::future::pending().await
     };
-    // The lease is renewed for as long as the job takes to end after a signal.
+    // Forward signals to the job, and keep renewing the lease until it exits.
     let forward = async {
         loop {
             stop.asked().await;
@@ -100,7 +100,7 @@ async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(),
         never = forward => never,
     };
     match (aborted, status) {
-        (Some(why), _) => Err(Failure::error(format!("{why} while {program} ran"))),
+        (Some(why), _) => Err(Failure::error(format!("{why} while {program} was running"))),
         (None, None) => Err(Failure::error(format!("the exit status of {program} is unknown"))),
         (None, Some(status)) if status.success() => Ok(()),
         (None, Some(status)) => {

@@ -1,4 +1,4 @@
-//! Reads the history of a range through a watch.
+//! Reads the history of a key range using a watch.
 
 use super::scan::RangeAt;
 use crate::failure::Failure;
@@ -14,22 +14,24 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// After this silence a watch asks whether it has everything. Older versions of etcd would answer before they send the
-/// history, which they do every 100 ms.
+/// How long a watch must be idle before requesting a progress notification. Older etcd versions
+/// send history every 100 ms, and would respond to an earlier request before sending it.
 const PROGRESS_AFTER: Duration = Duration::from_millis(250);
 
-/// A watch waits for ever for a cluster that is down, and this command must not.
+/// How long to wait for any response before failing. A watch would otherwise wait forever if the
+/// cluster is down.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// How far a list looks back at first. A watch only goes forwards, and the whole history may be large.
+/// Initial number of revisions to look back when listing changes. Watches only move forward, and
+/// reading the entire history could be expensive.
 const FIRST_WINDOW: i64 = 4_096;
 
-/// The changes of a range, up to its revision.
+/// A stream of the changes to a range, up to the range's revision.
 struct RangeHistory<'a> {
     range: &'a RangeAt,
     request: WatchCreateRequest,
     watch: WatchStream,
-    /// The changes up to this revision were skipped.
+    /// If set, changes up to this revision were skipped because they have been compacted.
     compacted: Option<i64>,
 }
 
@@ -46,11 +48,13 @@ impl<'a> RangeHistory<'a> {
         Self { range, watch: range.client.send_watch(request.clone()), request, compacted: None }
     }
 
-    /// The next changes, which may be none, or `None` at the end. A deletion has version 0.
+    /// Returns the next batch of changes, which may be empty, or `None` at the end of the history.
+    /// Deletions have version 0.
     async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Failure> {
         let began = Instant::now();
         while self.watch.next_revision() <= self.range.revision {
-            // An interrupted login or connection would start again from its beginning.
+            // Use the long timeout while the watch is being opened, because cancelling a login or
+            // connection attempt restarts it from scratch.
             let patience = if self.watch.is_open() { PROGRESS_AFTER } else { SILENCE_MAX };
             match timeout(patience, self.watch.next()).await {
                 Ok(Err(Error::Compacted { oldest })) => {
@@ -66,7 +70,7 @@ impl<'a> RangeHistory<'a> {
                 Err(_) if began.elapsed() < SILENCE_MAX => self.watch.ask_progress(),
                 Err(_) => {
                     return Err(Failure::error(
-                        "no member sends the history\n  try: trimaran status",
+                        "timed out waiting for the key history\n  try: trimaran status",
                     ));
                 }
             }
@@ -75,7 +79,8 @@ impl<'a> RangeHistory<'a> {
     }
 }
 
-/// The first revision after this one that has changed the range, or else the newest.
+/// Returns the first revision after `revision` that changed the range, or the latest revision if
+/// there is none.
 pub(super) async fn first_change(revision: i64, range: &RangeAt) -> Result<i64, Failure> {
     let mut history = RangeHistory::after(revision, range, None);
     let mut first = None;
@@ -89,13 +94,15 @@ pub(super) async fn first_change(revision: i64, range: &RangeAt) -> Result<i64, 
     }
     if first.is_none() {
         note!(
-            "Warning: nothing has changed this range after revision {revision}. Check --prefix, and give the revision before the mistake."
+            "Warning: this range has not changed since revision {revision}. Check --prefix, and \
+             make sure you passed the revision before the mistake."
         );
     }
     Ok(first.unwrap_or(range.revision))
 }
 
-/// Tells `mistake` of the deletions after it. Returns whether the history still had all of them.
+/// Records in `mistake` the deletions that happened after it. Returns false if some of that history
+/// has been compacted.
 pub(super) async fn note_deletions(
     mistake: &mut Mistake,
     range: &RangeAt,
@@ -104,17 +111,20 @@ pub(super) async fn note_deletions(
     while let Some(deletions) = history.next().await? {
         if !deletions.iter().all(|it| mistake.maybe_note_deletion(&it.key)) {
             return Err(Failure::error(
-                "too many keys of this range were deleted after the mistake\n  try: one part of the range at a time, each with the same --through",
+                "too many keys in this range were deleted after the mistake\n  \
+                 try: recover the range in smaller parts, using the same --through for each",
             ));
         }
     }
     Ok(history.compacted.is_none())
 }
 
-/// The revision at which a shard was restored, or `None` if its history does not begin with a restore.
+/// Returns the revision at which a shard was restored, or `None` if its history does not start with
+/// a restore.
 ///
-/// A restore begins the history with a revision that changes no key. Every other revision changes at least one, and a
-/// compaction keeps the changes of the revision at which it stops. Those may be to any key of the shard.
+/// A restore starts the history with a revision that changes no keys. Every other revision changes
+/// at least one key, and compaction retains the changes at the compaction revision. Those changes
+/// can be to any key, so the whole shard is scanned.
 pub(super) async fn restore_revision(shard: &Client) -> Result<Option<i64>, Failure> {
     let zero = Bytes::from_static(&[0]);
     let all_keys = RangeAt { client: shard.clone(), key: zero.clone(), end: zero, revision: 0 };
@@ -139,15 +149,15 @@ pub(super) async fn restore_revision(shard: &Client) -> Result<Option<i64>, Fail
     Ok(oldest_changes.compacted.is_none().then_some(oldest))
 }
 
-/// The end of the history of a range.
+/// The most recent revisions that changed a range.
 pub(super) struct RecentRevisions {
-    /// The oldest comes first.
+    /// The revisions, oldest first.
     pub(super) revisions: VecDeque<RevisionSummary>,
-    /// Set if the search has reached compacted history.
+    /// The compaction revision, if the search reached it.
     pub(super) compacted: Option<i64>,
 }
 
-/// The last `limit` revisions that have changed at least `keys_min` keys of the range.
+/// Returns the last `limit` revisions that changed at least `keys_min` keys in the range.
 pub(super) async fn recent(
     range: &RangeAt,
     limit: usize,
@@ -168,7 +178,7 @@ pub(super) async fn recent(
         let mut open = RevisionSummary::default();
         while let Some(changes) = history.next().await? {
             for change in changes {
-                // A watch that resumes between two fragments sends their revision again.
+                // If a watch resumes between two fragments, it resends the whole revision.
                 if change.mod_revision != open.revision || change.key == open.first_key {
                     let previous = std::mem::take(&mut open);
                     open.revision = change.mod_revision;
@@ -192,14 +202,16 @@ pub(super) async fn recent(
     }
 }
 
-/// Adds the remedy to the error of a read in compacted history.
+/// Adds a hint to the error if a read failed because the history was compacted.
 pub(super) fn read_failure(error: Error) -> Failure {
     match error {
         Error::Compacted { .. } | Error::Rejected { code: client::Code::OutOfRange, .. } => {
             Failure::error(format!(
-                "{error}\n  try: revert from a copy, with --from-keyspace either in place of --to-revision or together with \
-                 --to-revision and --through. To make the copy, run `trimaran recover keyspace KEYSPACE --from BACKUP --as before`, \
-                 with --to-revision if the backup was saved after the mistake"
+                "{error}\n  \
+                 try: recover from a backup instead. First run `trimaran recover keyspace \
+                 KEYSPACE --from BACKUP --as before`, adding --to-revision if the backup was \
+                 taken after the mistake. Then rerun this command with --from-keyspace before, \
+                 either without --to-revision or with both --to-revision and --through"
             ))
         }
         error => error.into(),

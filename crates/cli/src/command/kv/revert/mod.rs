@@ -1,4 +1,5 @@
-//! `recover keys`: undoes a mistake in a range of keys, or lists the revisions of that range. `client_core` judges each key.
+//! Implements `recover keys`, which undoes a mistake in a key range or lists the range's recent
+//! revisions. `client_core` decides what to do with each key.
 
 mod history;
 mod scan;
@@ -19,30 +20,31 @@ use scan::{RangeAt, RangeScan};
 use std::time::{Duration, Instant};
 use writer::RevertWriter;
 
-/// The revision of a response that combines several shards (docs/reference/sharding.md).
+/// The revision reported in a response that spans multiple shards (see docs/reference/sharding.md).
 const REVISION_OF_SEVERAL: i64 = 1 << 62;
 
-const UNVERIFIED: &str = "it cannot be verified that the copy is at the last good revision. If it is older, changes between \
-                          the backup and the mistake are lost for the keys that the mistake touched, and keys that were \
-                          deleted on purpose in between come back";
+const UNVERIFIED: &str = "cannot verify that the copy is at the last good revision. If it is older, the affected \
+     keys lose any changes made between the backup and the mistake, and keys that were \
+     intentionally deleted in that period are restored";
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The part of the range that one shard has, as it is now.
+/// The current state of the part of the range that is stored in one shard.
 struct ShardRange {
-    /// `None` if that is the whole range.
+    /// The shard number, or `None` if this is the whole range.
     number: Option<usize>,
     range: RangeAt,
 }
 
-/// Where a revert reads the good state.
+/// The source of the correct values for a revert.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     /// The keyspace's own history.
     History,
-    /// A restored copy, for which the user named no revision.
+    /// A restored copy, used without `--to-revision`.
     Copy,
-    /// The user named a compacted revision, and the source is a copy that may be from another one.
+    /// A restored copy, used because `--to-revision` has been compacted. The copy may be from a
+    /// different revision.
     UnverifiedCopy,
 }
 
@@ -54,8 +56,9 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     }
     if shards.len() > 1 && args.to_revision.or(args.through).is_some() {
         return Err(Failure::arguments(
-            "the range is in several shards, and each has its own revisions\n  \
-             try: without a revision to list them, then --shard NUMBER for each shard",
+            "the range spans multiple shards, and each shard has its own revisions\n  \
+             try: omit the revision to list them, then run the command with --shard NUMBER for \
+             each shard",
         ));
     }
     let sources = match &args.from_keyspace {
@@ -64,7 +67,8 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     };
     if sources.len() != shards.len() {
         return Err(Failure::error(
-            "nothing was changed: a keyspace was resharded meanwhile\n  try: the same command again",
+            "nothing was changed: a keyspace was resharded while this command was running\n  \
+             try: run the command again",
         ));
     }
     let mut writer = RevertWriter::new(&context.client, printer, args.yes);
@@ -79,14 +83,15 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
             mistake.through > 0 && history::note_deletions(&mut mistake, &now.range).await?;
         if is_history_complete && !has_history {
             note!(
-                "Warning: it is unknown when the missing keys were deleted. Those that were deleted on purpose come back too."
+                "Warning: cannot determine when the missing keys were deleted, so intentionally \
+                 deleted keys will also be restored."
             );
         }
         is_history_complete &= has_history;
         if let Err(failure) = compare(before, now.range.clone(), &mistake, &mut writer).await {
             if args.yes {
                 note!(
-                    "The revert is incomplete, after {}.",
+                    "The revert is incomplete; it stopped after {}.",
                     counted(writer.counts.reverted, "key")
                 );
             }
@@ -95,7 +100,8 @@ pub(crate) async fn run(args: &RevertArgs, context: &ClientContext) -> Result<()
     }
     if source != Source::History && writer.counts.reverted == 0 {
         note!(
-            "Warning: the copy has no key that can be restored. Check that the backup was saved before the mistake."
+            "Warning: the copy has no keys to restore. Check that the backup was taken before \
+             the mistake."
         );
     }
     conclude(args, &shards, writer.counts, printer)?;
@@ -115,17 +121,20 @@ async fn choose_source(
     if args.to_revision.is_some() {
         let own = last_good(args, now)?;
         if own.is_retained().await? {
-            note!("The history still has revision {}, so the copy is not needed.", own.revision);
+            note!("Revision {} is still in the history, so the copy is not needed.", own.revision);
             return Ok((own, Source::History));
         }
     }
-    // A copy does not record the revision of its backup, but its keys keep theirs.
+    // The copy does not record the backup's revision, but its keys retain their modification
+    // revisions.
     if let Some(revision) = mistake.first_bad_revision()
         && copy.has_write_since(revision).await?
     {
         return Err(Failure::error(format!(
-            "nothing was changed: the copy has a key from revision {revision} or later, so it already contains the mistake\n  \
-             try: restore it again under an unused name, with the last good revision as `recover keyspace --to-revision`"
+            "nothing was changed: the copy has a key from revision {revision} or later, so it \
+             already contains the mistake\n  \
+             try: restore the backup again under a new name, passing the last good revision to \
+             `recover keyspace --to-revision`"
         )));
     }
     if args.to_revision.is_none() {
@@ -135,7 +144,7 @@ async fn choose_source(
     Ok((copy, Source::UnverifiedCopy))
 }
 
-/// Prints the summary. It succeeds only if no key of the range differs from the source.
+/// Prints the summary. Succeeds only if every key in the range matches the source.
 fn conclude(
     args: &RevertArgs,
     shards: &[ShardRange],
@@ -147,31 +156,33 @@ fn conclude(
         && counts.changed_later > 0
     {
         note!(
-            "If later changes belong to the mistake, give its last revision as --through. The newest was {}.",
+            "If the later changes are part of the mistake, pass its last revision with \
+             --through. The latest revision is {}.",
             only.range.revision
         );
     }
     if counts.leased > 0 {
         note!(
-            "If the leased keys belong to the mistake, give the revision before it as --to-revision."
+            "If the leased keys are part of the mistake, pass the last good revision with \
+             --to-revision."
         );
     }
     if args.dry_run {
         return Ok(());
     }
     if !args.yes && counts.reverted > 0 {
-        return Err(Failure::error("nothing was changed\n  try: the same command with --yes"));
+        return Err(Failure::error("nothing was changed\n  try: add --yes to apply these changes"));
     }
     if counts.left() > 0 {
         let left = counted(counts.left(), "key");
         return Err(Failure::interrupted(format!(
-            "the range still differs in {left}, listed above"
+            "{left} could not be reverted; see the list above"
         )));
     }
     Ok(())
 }
 
-/// The selected shards of a client's keyspace.
+/// Splits the range by shard, keeping only the shard selected with `--shard` if there is one.
 async fn shards(args: &RevertArgs, client: &Client) -> Result<Vec<ShardRange>, Failure> {
     let KeyRange { key, end } = KeyRange::of(&args.words, args.reach, "revert")?;
     let whole = RangeAt { client: client.clone(), key: key.into(), end: end.into(), revision: 0 };
@@ -196,8 +207,11 @@ async fn shards(args: &RevertArgs, client: &Client) -> Result<Vec<ShardRange>, F
     Ok(shards)
 }
 
-/// The range in the same shards of `--from-keyspace`, as it was when that keyspace was restored. The copy is a live
-/// keyspace, in which leases expire and clients may write, so its newest revision says nothing about the backup.
+/// Returns the corresponding ranges in `--from-keyspace`, at the revision when that keyspace was
+/// restored.
+///
+/// The copy is a live keyspace, in which leases expire and clients may write, so its latest
+/// revision does not reflect the backup.
 async fn restored_ranges(
     args: &RevertArgs,
     name: &str,
@@ -205,8 +219,9 @@ async fn restored_ranges(
 ) -> Result<Vec<RangeAt>, Failure> {
     let mut ranges = Vec::new();
     for ShardRange { number, range } in source_shards(args, name, context).await? {
-        // A range within one partition does not name its shard, but a restore gives all shards the same revision. If
-        // only the range's own shard was compacted, the first read at that revision fails.
+        // If the range is within one partition, its shard number is unknown. Any shard will do,
+        // because a restore gives all shards the same revision. If only the range's own shard was
+        // compacted, the first read at that revision will fail.
         let shard = match number {
             Some(_) => None,
             None => range.client.shard_clients().await?.into_iter().next(),
@@ -214,8 +229,10 @@ async fn restored_ranges(
         let shard = shard.as_ref().unwrap_or(&range.client);
         let Some(revision) = history::restore_revision(shard).await? else {
             return Err(Failure::error(format!(
-                "nothing was changed: {name} does not have the state of a backup, because it was never restored or was compacted since\n  \
-                 try: `trimaran recover keyspace KEYSPACE --from BACKUP --as NEW` with an unused name, and then --from-keyspace NEW"
+                "nothing was changed: {name} was not restored from a backup, or has been \
+                 compacted since\n  \
+                 try: run `trimaran recover keyspace KEYSPACE --from BACKUP --as NEW` with an \
+                 unused name, then pass --from-keyspace NEW"
             )));
         };
         ranges.push(RangeAt { revision, ..range });
@@ -223,22 +240,25 @@ async fn restored_ranges(
     Ok(ranges)
 }
 
-/// The same shards of `--from-keyspace`, as they are now.
+/// Returns the corresponding ranges in `--from-keyspace`, at their latest revision.
 async fn source_shards(
     args: &RevertArgs,
     name: &str,
     context: &ClientContext,
 ) -> Result<Vec<ShardRange>, Failure> {
     let listed = match context.client.send(CURRENT_KEYSPACES).await {
-        // etcd ignores the name of a keyspace, so the range would be compared with itself.
+        // etcd ignores the keyspace name, so the range would be compared with itself.
         Err(error) if error.unimplemented() => {
-            return Err(Failure::feature("--from-keyspace needs Trimaran: etcd has no keyspaces"));
+            return Err(Failure::feature(
+                "--from-keyspace requires a Trimaran cluster, because etcd has no keyspaces",
+            ));
         }
         listed => listed?,
     };
     if listed.current == name {
         return Err(Failure::arguments(format!(
-            "{name} is the keyspace that is to be changed\n  try: --from-keyspace with the name after `recover keyspace --as`"
+            "{name} is the keyspace being repaired, so it cannot also be the source\n  \
+             try: set --from-keyspace to the name you passed to `recover keyspace --as`"
         )));
     }
     let shards = shards(args, &context.client.in_keyspace(name)?).await?;
@@ -252,7 +272,9 @@ async fn source_shards(
             Ok(shards)
         }
         _ => Err(Failure::error(format!(
-            "{name} and {0} are divided differently\n  try: `trimaran keyspace set {name}` with the --shards and --partition of {0}",
+            "{name} and {0} are sharded differently\n  \
+             try: run `trimaran keyspace set {name}` with the same --shards and --partition as \
+             {0}",
             listed.current
         ))),
     }
@@ -273,33 +295,34 @@ async fn list(args: &RevertArgs, shards: &[ShardRange], printer: Printer) -> Res
     }
     if !compactions.is_empty() {
         note!(
-            "The history is compacted up to revision {}. Earlier changes need --from-keyspace.",
+            "The history is compacted up to revision {}. To undo earlier changes, use \
+             --from-keyspace.",
             compactions.join(", ")
         );
     }
     Ok(())
 }
 
-/// The range as it was at `--to-revision`.
+/// Returns the range as of `--to-revision`.
 fn last_good(args: &RevertArgs, now: &RangeAt) -> Result<RangeAt, Failure> {
     let newest = now.revision;
     let revision = args.to_revision.unwrap_or(newest);
     if revision > newest {
         return Err(Failure::arguments(format!(
-            "--to-revision {revision} is in the future: the newest revision of the keyspace is {newest}"
+            "--to-revision {revision} is in the future: the keyspace's latest revision is {newest}"
         )));
     }
     Ok(RangeAt { revision, ..now.clone() })
 }
 
-/// The last revision of the mistake, or 0 if that is unknown. Later writes never move it, so the plan, the revert and
-/// each repetition undo the same changes.
+/// Returns the last revision of the mistake, or 0 if it is unknown. Later writes do not affect the
+/// result, so the preview, the revert and any reruns all undo the same changes.
 async fn last_revision(args: &RevertArgs, now: &RangeAt) -> Result<i64, Failure> {
     let start = if args.to_revision.is_some() { last_good(args, now)?.revision } else { 0 };
     let through = match args.through {
         Some(through) if through <= start || through > now.revision => {
             return Err(Failure::arguments(format!(
-                "--through must be above {start}, and at most the newest revision, {}",
+                "--through must be greater than {start} and no greater than the latest revision, {}",
                 now.revision
             )));
         }
@@ -310,13 +333,14 @@ async fn last_revision(args: &RevertArgs, now: &RangeAt) -> Result<i64, Failure>
     note!("Changes after revision {through} are kept.");
     if args.to_revision.is_none() {
         note!(
-            "All changes from the backup up to that revision count as the mistake. To keep those before the mistake, give the last good revision as --to-revision."
+            "All changes from the backup up to that revision will be undone. To keep changes \
+             made before the mistake, pass the last good revision with --to-revision."
         );
     }
     Ok(through)
 }
 
-/// Passes each key that differs to the writer.
+/// Compares the two ranges, and passes each key that differs to the writer.
 async fn compare(
     before: RangeAt,
     now: RangeAt,
@@ -375,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn each_write_requires_the_revision_that_was_judged() {
+    fn each_write_is_guarded_by_the_observed_revision() {
         let mistake = Mistake::new(Some(3), 5);
         let deleted = mistake.judge(Some(&written("good", 2)), None).unwrap();
         let created = mistake.judge(None, Some(&written("bad", 4))).unwrap();

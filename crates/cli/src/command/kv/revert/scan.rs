@@ -1,4 +1,4 @@
-//! Reads a range as it was at one revision, pair by pair and in bounded memory.
+//! Iterates over a key range at a fixed revision, using bounded memory.
 
 use bytes::Bytes;
 use client::mvccpb::KeyValue;
@@ -6,13 +6,15 @@ use client::wire::RangeRequest;
 use client::{Client, Code, Error};
 use std::collections::VecDeque;
 
-/// Keys that are listed at a time. For each page a server counts the whole rest of the range, so pages must be few.
+/// Number of keys to list per request. The server counts all remaining keys in the range for every
+/// page, so pages should be large.
 const KEYS_MAX: i64 = 10_000;
 
-/// Values that are read at a time. A range cannot be limited by bytes, and each value may have 1.5 MiB.
+/// Number of values to read per request. Range requests have no byte limit, and each value can be
+/// up to 1.5 MiB.
 const VALUES_MAX: usize = 32;
 
-/// A range of keys in one shard, at one revision.
+/// A key range in a single shard, at a specific revision.
 #[derive(Clone)]
 pub(super) struct RangeAt {
     pub(super) client: Client,
@@ -28,7 +30,7 @@ impl RangeAt {
         RangeRequest { key, range_end, revision: self.revision, ..RangeRequest::default() }
     }
 
-    /// Whether its revision is still in the history.
+    /// Returns true if the range's revision has not been compacted.
     pub(super) async fn is_retained(&self) -> Result<bool, Error> {
         match self.client.send(RangeRequest { count_only: true, ..self.request() }).await {
             Ok(_) => Ok(true),
@@ -39,7 +41,7 @@ impl RangeAt {
         }
     }
 
-    /// Whether one of its keys was last written at `revision` or later.
+    /// Returns true if any key in the range was last modified at or after `revision`.
     pub(super) async fn has_write_since(&self, revision: i64) -> Result<bool, Error> {
         let request = RangeRequest {
             min_mod_revision: revision,
@@ -50,7 +52,7 @@ impl RangeAt {
         Ok(!self.client.send(request).await?.kvs.is_empty())
     }
 
-    /// The same range at the newest revision.
+    /// Returns the same range at the latest revision.
     pub(super) async fn newest(self) -> Result<Self, Error> {
         let request = RangeRequest { count_only: true, revision: 0, ..self.request() };
         let revision = self.client.send(request).await?.header.unwrap_or_default().revision;
@@ -58,9 +60,9 @@ impl RangeAt {
     }
 }
 
-/// The pairs of a range, in the order of their keys.
+/// An iterator over the key-value pairs in a range, in key order.
 pub(super) struct RangeScan {
-    /// The part whose keys are not listed yet, if `has_more`.
+    /// The part of the range that has not been listed yet. Only valid if `has_more` is true.
     rest: RangeAt,
     has_more: bool,
     keys: VecDeque<Bytes>,
@@ -72,7 +74,7 @@ impl RangeScan {
         Self { rest: range, has_more: true, keys: VecDeque::new(), pairs: VecDeque::new() }
     }
 
-    /// The key of the next pair.
+    /// Returns the key of the next pair without consuming it.
     pub(super) async fn peek(&mut self) -> Result<Option<Bytes>, Error> {
         if self.keys.is_empty() && self.has_more {
             let request = RangeRequest { keys_only: true, limit: KEYS_MAX, ..self.rest.request() };
@@ -94,7 +96,7 @@ impl RangeScan {
         Ok(self.pairs.front().map(|pair| pair.key.clone()))
     }
 
-    /// Takes the pair that [`Self::peek`] has seen, if it has this key.
+    /// Consumes the pair found by [`Self::peek`] if it has this key.
     pub(super) fn take(&mut self, key: &[u8]) -> Option<KeyValue> {
         if self.pairs.front()?.key == key { self.pairs.pop_front() } else { None }
     }

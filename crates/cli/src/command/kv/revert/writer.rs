@@ -1,4 +1,5 @@
-//! Writes the keys of a revert in transactions that the server accepts, and reports each key.
+//! Applies a revert in transactions that fit the server's limits, and reports the outcome for each
+//! key.
 
 use crate::failure::Failure;
 use crate::output::write;
@@ -9,21 +10,22 @@ use client::{Cause, Client, Code, Error};
 use client_core::{KeyOutcome, KeyRevert};
 use std::collections::BTreeMap;
 
-/// The default of `--max-txn-ops`.
+/// Maximum keys per transaction, which is the default `--max-txn-ops`.
 const BATCH_KEYS_MAX: usize = 128;
 
-/// A third of the default of `--max-request-bytes`. A larger value has a transaction of its own.
+/// Maximum bytes per transaction, which is a third of the default `--max-request-bytes`. Larger
+/// values are written in their own transaction.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 
-/// Leases whose state is remembered.
+/// Maximum number of lease states to cache.
 const LEASES_MAX: usize = 65_536;
 
 pub(super) struct RevertWriter<'a> {
     client: &'a Client,
     printer: Printer,
-    /// Without it, keys are only reported.
+    /// If false, keys are reported but not written.
     may_write: bool,
-    /// Keys of one shard.
+    /// The pending writes, which all belong to the same shard.
     batch: Vec<KeyRevert>,
     batch_bytes: usize,
     is_lease_gone: BTreeMap<i64, bool>,
@@ -50,7 +52,7 @@ impl<'a> RevertWriter<'a> {
         if !self.may_write || !revert.outcome.is_write() {
             return self.report(&revert, revert.outcome);
         }
-        // The comparison repeats the key.
+        // The key is counted twice because it also appears in the comparison.
         let bytes = 2 * revert.former.key.len() + revert.former.value.len();
         if self.batch.len() == BATCH_KEYS_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX {
             self.flush().await?;
@@ -60,7 +62,8 @@ impl<'a> RevertWriter<'a> {
         Ok(())
     }
 
-    /// Writes the batch. Halving a refused one finds both the limits of the server and the key that is in the way.
+    /// Writes the pending batch. A rejected batch is split in half and retried, which adapts to the
+    /// server's limits and isolates any conflicting key.
     pub(super) async fn flush(&mut self) -> Result<(), Failure> {
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
@@ -93,7 +96,7 @@ impl<'a> RevertWriter<'a> {
         }
         let request = LeaseTimeToLiveRequest { id: lease, keys: false };
         let is_gone = match self.client.send(request).await {
-            // The lease exists, with keys that this user may not read.
+            // The lease exists, but has keys that this user is not allowed to read.
             Err(error) if error.has_cause(Cause::PermissionDenied) => false,
             response => response?.ttl < 0,
         };
@@ -110,7 +113,8 @@ impl<'a> RevertWriter<'a> {
     }
 }
 
-/// Why one key was refused, if the others can still be written.
+/// Classifies the error for a single rejected key. Fails if the error would also affect the
+/// remaining keys.
 fn obstacle(error: Error) -> Result<KeyOutcome, Failure> {
     match error {
         Error::Rejected { cause: Cause::LeaseNotFound, .. } => Ok(KeyOutcome::LeaseGone),
@@ -122,5 +126,5 @@ fn obstacle(error: Error) -> Result<KeyOutcome, Failure> {
 }
 
 fn stopped(error: &Error) -> Failure {
-    Failure::error(format!("{error}\n  try: the same command again, once the cause is gone"))
+    Failure::error(format!("{error}\n  try: fix the cause, then run the command again"))
 }

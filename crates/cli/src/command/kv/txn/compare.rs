@@ -1,4 +1,4 @@
-//! Parses a comparison of a transaction: `value("key") = "text"`, `mod("key") > "5"`.
+//! Parses a transaction comparison, such as `value("key") = "text"` or `mod("key") > "5"`.
 
 use super::quoted;
 use crate::command::number;
@@ -6,7 +6,7 @@ use crate::print;
 use client::wire::Compare;
 use client::wire::compare::{CompareResult, CompareTarget, TargetUnion};
 
-/// Errors use etcdctl's wording.
+/// Parses one comparison. Errors use etcdctl's wording.
 pub(super) fn parse(line: &str) -> Result<Compare, String> {
     let malformed = || format!("malformed comparison: {line}");
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
@@ -32,7 +32,7 @@ pub(super) fn parse(line: &str) -> Result<Compare, String> {
     })
 }
 
-/// The parts after the opening parenthesis, as far as they could be parsed.
+/// The components after the opening parenthesis. Those that could not be parsed are left empty.
 #[derive(Default)]
 struct CompareParts {
     key: Vec<u8>,
@@ -41,7 +41,7 @@ struct CompareParts {
 }
 
 impl CompareParts {
-    /// `"key") sign "value"`; the spaces are required.
+    /// Parses `"key") sign "value"`. The spaces are required.
     fn read(text: &str) -> Self {
         let mut got = Self::default();
         let Some((key, rest)) = quoted::leading(text) else { return got };
@@ -61,7 +61,7 @@ impl CompareParts {
     }
 }
 
-/// Strips leading spaces; at least one is required.
+/// Strips leading spaces. Returns `None` if there are none.
 fn blanks(text: &str) -> Option<&str> {
     text.strip_prefix(' ').map(str::trim_start)
 }
@@ -76,7 +76,7 @@ fn result(sign: &str) -> Option<CompareResult> {
     }
 }
 
-/// `None` if the target is unknown.
+/// Parses the comparison target and its value. Returns `None` if the target is unknown.
 fn target_of(target: &str, value: &[u8]) -> Option<Result<(CompareTarget, TargetUnion), String>> {
     let text = String::from_utf8_lossy(value);
     let number = || number::decimal(&text);
@@ -115,7 +115,7 @@ mod tests {
         }
     }
 
-    /// The messages are those of etcdctl 3.5, except for the operator that makes it panic.
+    /// The messages match etcdctl 3.5, except for an unknown operator, which makes etcdctl panic.
     #[test]
     fn errors_match_those_of_etcdctl() {
         for (line, words) in [

@@ -1,4 +1,4 @@
-//! Parses a request line of a transaction: `put`, `get` or `del` with their options.
+//! Parses a request in a transaction: `put`, `get` or `del` with their options.
 
 use super::quoted;
 use crate::args::{DelArgs, GetArgs, PutArgs, consistency};
@@ -31,7 +31,7 @@ enum LineCommand {
     Del(DelArgs),
 }
 
-/// Errors use etcdctl's wording.
+/// Parses one request line. Errors use etcdctl's wording.
 pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     let words = split(line).filter(|words| words.len() > 1);
     let invalid = || Failure::input(format!("invalid txn compare request: {line}"));
@@ -39,16 +39,17 @@ pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     let parsed = help::parse_line::<RequestLine>(&words);
     let invalid = |_| Failure::input(format!("invalid txn request: {line}"));
     let request = match parsed.map_err(invalid)?.command {
-        // The transaction itself is read from stdin.
+        // Stdin is unavailable for the value, because the transaction itself is being read from it.
         LineCommand::Put(args) => Request::RequestPut(put::request(&args, Stdin::Taken)?),
         LineCommand::Get(args) if consistency::parse(&args.consistency)?.is_reported => {
-            let text = "a transaction is read at one level\n  try: txn --consistency LEVELS";
+            let text = "the consistency level applies to the whole transaction\n  \
+                 try: txn --consistency LEVELS";
             return Err(Failure::arguments(text));
         }
         LineCommand::Get(args) => Request::RequestRange(get::request(&args)?),
         LineCommand::Del(args) if args.each_shard => {
             return Err(Failure::arguments(
-                "a transaction runs in one shard, and takes no --each-shard",
+                "--each-shard cannot be used in a transaction, which runs in a single shard",
             ));
         }
         LineCommand::Del(args) => Request::RequestDeleteRange(del::request(&args)?),

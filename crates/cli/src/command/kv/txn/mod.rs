@@ -1,4 +1,5 @@
-//! `txn`: reads comparisons, success requests and failure requests from stdin and runs the transaction.
+//! Implements `txn`, which reads comparisons, success requests and failure requests from stdin and
+//! runs the transaction.
 
 mod compare;
 mod line;
@@ -25,7 +26,7 @@ pub(crate) async fn run(
         return Err(Failure::arguments("txn command does not accept argument"));
     }
     if matches!(stdin, Stdin::Taken) {
-        return Err(Failure::arguments("txn reads stdin, so it cannot run at this prompt"));
+        return Err(Failure::arguments("txn reads from stdin, so it cannot run at this prompt"));
     }
     let printer = context.printer()?;
     let levels = consistency::parse(&args.consistency)?;
@@ -39,7 +40,7 @@ pub(crate) async fn run(
     write(printer.txn(&response, served))
 }
 
-/// Each part ends with an empty line.
+/// Reads the three sections of a transaction, each terminated by an empty line.
 fn read(
     from: &mut impl BufRead,
     prompts: &mut dyn Write,
@@ -64,7 +65,7 @@ fn read(
     Ok(request)
 }
 
-/// Reads lines up to an empty one, which is required.
+/// Reads lines until an empty line. Fails if the input ends first.
 fn lines(from: &mut impl BufRead) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     loop {
@@ -102,11 +103,11 @@ mod tests {
     }
 
     #[test]
-    fn truncated_input_is_refused() {
+    fn truncated_input_is_rejected() {
         for text in ["", "\n", "\nput a b\n", "\n\n", "\n\nput a b"] {
             let failure = output(text, false).0.expect_err("a part is missing");
             assert_eq!((failure.code, failure.words().as_str()), (3, "Error: EOF"), "{text:?}");
         }
-        assert!(output("\n\n\n", false).0.is_ok(), "a transaction may do nothing");
+        assert!(output("\n\n\n", false).0.is_ok(), "an empty transaction is valid");
     }
 }

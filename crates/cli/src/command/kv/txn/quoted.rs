@@ -1,6 +1,7 @@
-//! Parses quoted strings like Go's `%q`.
+//! Parses quoted strings in the format of Go's `%q`.
 
-/// The string at the beginning of `text`, and what follows its closing quote.
+/// Parses the quoted string at the start of `text`. Returns its contents and the text after the
+/// closing quote.
 pub(super) fn leading(text: &str) -> Option<(Vec<u8>, &str)> {
     if let Some(raw) = text.strip_prefix('`') {
         let (inside, rest) = raw.split_once('`')?;
@@ -19,7 +20,7 @@ pub(super) fn leading(text: &str) -> Option<(Vec<u8>, &str)> {
     }
 }
 
-/// Decodes the escape sequence after a backslash, and returns the rest.
+/// Decodes the escape sequence after a backslash, and returns the remaining text.
 fn escape<'a>(text: &'a str, out: &mut Vec<u8>) -> Option<&'a str> {
     let sign = text.chars().next()?;
     let rest = text.get(sign.len_utf8()..)?;
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_strings_are_refused() {
+    fn malformed_strings_are_rejected() {
         for text in
             ["", "k", "'k'", "\"k", "\"\\", "\"\\q\"", "\"\\x4\"", "\"\\ud800\"", "\"\\x+1\""]
         {

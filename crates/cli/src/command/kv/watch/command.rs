@@ -1,4 +1,4 @@
-//! Runs the command of `watch … -- COMMAND` for every event.
+//! Runs the command given in `watch … -- COMMAND` for every event.
 
 use crate::failure::Failure;
 use crate::output::note;
@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
-/// Runs the command for each event in turn. A failure ends the watch.
+/// Runs the command once per event, in order. If it fails, the watch ends.
 pub(super) fn run_for(response: &WatchResponse, words: &[OsString]) -> Result<(), Failure> {
     let Some((program, arguments)) = words.split_first() else { return Ok(()) };
     let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -30,7 +30,7 @@ pub(super) fn run_for(response: &WatchResponse, words: &[OsString]) -> Result<()
     Ok(())
 }
 
-/// The environment variables for the command, quoted as in Go.
+/// Returns the environment variables for the command, quoted as in Go.
 fn variables(revision: i64, event: &Event) -> [(&'static str, String); 4] {
     let kind = event.r#type().as_str_name();
     let (key, value) = event.kv.as_ref().map(|kv| (&kv.key[..], &kv.value[..])).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `watch -i`: reads `watch` and `progress` commands from stdin, one per line.
+//! Implements `watch -i`, which reads `watch` and `progress` commands from stdin, one per line.
 
 use super::{KEY_VARIABLE, command, ended, request, text};
 use crate::args::WatchArgs;
@@ -71,7 +71,7 @@ async fn execute_line(
     let words = split(line).unwrap_or_default();
     let Some((verb, rest)) = words.split_first() else { return Ok(()) };
     match verb.to_str() {
-        // Sending fails if there is no watch yet.
+        // Ignore the send error, which just means that there are no watches yet.
         Some("progress") => drop(progress.send(())),
         Some("watch") if rest.is_empty() && ProcessEnv.get(KEY_VARIABLE).is_none() => {
             note!("Invalid command {line} (command type or key is not provided)");
@@ -85,7 +85,8 @@ async fn execute_line(
     Ok(())
 }
 
-/// Returns once the watch is created, so that a following `progress` applies to it.
+/// Starts a watch and waits until it is created, so that a subsequent `progress` command applies to
+/// it.
 async fn start(
     args: &WatchArgs,
     context: &ClientContext,
@@ -93,7 +94,7 @@ async fn start(
     updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
     if args.each_shard {
-        return Err(Failure::arguments("watch -i takes no --each-shard"));
+        return Err(Failure::arguments("--each-shard cannot be used with watch -i"));
     }
     let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     watch.next().await.map_err(ended)?;
@@ -101,7 +102,7 @@ async fn start(
     Ok(())
 }
 
-/// Forwards the responses of a watch, and requests its progress on demand.
+/// Forwards a watch's responses, and requests progress notifications on demand.
 async fn follow(
     mut watch: WatchStream,
     command: Vec<OsString>,

@@ -1,4 +1,4 @@
-//! `watch`: prints changes as they happen, until interrupted.
+//! Implements `watch`, which prints changes as they happen until it is interrupted.
 
 mod command;
 mod interactive;
@@ -29,7 +29,7 @@ pub(crate) async fn run(
         (true, Stdin::Readable) => return interactive::run(args, context).await,
         (true, Stdin::Taken) => {
             return Err(Failure::arguments(
-                "watch -i reads stdin, so it cannot run at this prompt",
+                "watch -i reads from stdin, so it cannot run at this prompt",
             ));
         }
         (false, _) => (),
@@ -45,7 +45,8 @@ pub(crate) async fn run(
     }
 }
 
-/// The position is saved after a change is handled, so a watch that is killed in between repeats that change.
+/// Watches each shard separately. The position is saved after each change is handled, so a change
+/// may be repeated if the watch is killed in between.
 async fn each_shard(args: &WatchArgs, context: &ClientContext) -> Result<(), Failure> {
     let printer = context.printer()?;
     let file = args.resume_file.as_deref();
@@ -88,7 +89,8 @@ fn request(args: &WatchArgs, environment: &dyn Environment) -> Result<WatchCreat
     })
 }
 
-/// Formats events or a progress notification. The creation response prints nothing.
+/// Formats events or a progress notification. The response that confirms the watch's creation
+/// produces no output.
 fn text(response: &WatchResponse, printer: Printer) -> Vec<u8> {
     if response.created && response.events.is_empty() {
         return Vec::new();

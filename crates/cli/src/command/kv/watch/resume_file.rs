@@ -1,4 +1,4 @@
-//! Keeps the token of `watch --each-shard` in the file of `--resume-file`.
+//! Stores the `watch --each-shard` resume token in the `--resume-file`.
 
 use crate::failure::Failure;
 use client::WatchToken;
@@ -6,10 +6,11 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
-/// More than the longest token, so that a wrong file is not read to its end.
+/// Read limit. It exceeds the largest token, and avoids reading all of an unrelated file.
 const BYTES_MAX: u64 = 128 << 10;
 
-/// The file's token; `None` if there is no file. An empty file is an error, because a crash of the machine can leave one.
+/// Reads the token, or returns `None` if the file does not exist. An empty file is an error,
+/// because a machine crash can truncate it.
 pub(super) fn read(path: &Path) -> Result<Option<WatchToken>, Failure> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
@@ -19,7 +20,7 @@ pub(super) fn read(path: &Path) -> Result<Option<WatchToken>, Failure> {
     }
 }
 
-/// Replaces the file in one step, so that a watch that is killed leaves a whole token.
+/// Replaces the file atomically, so that killing the watch never leaves a partial token.
 pub(super) fn write(path: &Path, token: &WatchToken) -> Result<(), Failure> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");

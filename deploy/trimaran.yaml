@@ -1,14 +1,14 @@
-# The settings of trimaran.service. The keys are the flags of `trimaran server`: see trimaran-server(1).
+# Configuration for trimaran.service. The keys are the flags of `trimaran server`; see trimaran-server(1).
 #
-# As it stands, this is a cluster of one node that only this machine can reach. Choose the members before the first
-# start: a node that has data ignores `initial-cluster` and `join`.
+# By default, this creates a single-member cluster that is only reachable from this machine. Configure the members
+# before starting the service for the first time, because a member with existing data ignores `initial-cluster` and `join`.
 data-dir: /var/lib/trimaran
 listen-client-urls: http://127.0.0.1:2379
 listen-peer-urls: http://127.0.0.1:2380
 log-level: info
 
-# For one of three members, replace the two URLs above with these settings. The user trimaran must be able to read
-# the files, which `trimaran certs` can create.
+# For a three-member cluster, replace the two URLs above with the following settings. You can create the certificates
+# with `trimaran certs`. They must be readable by the trimaran user.
 #name: n1
 #listen-client-urls: https://10.0.0.1:2379,https://127.0.0.1:2379
 #listen-peer-urls: https://10.0.0.1:2380

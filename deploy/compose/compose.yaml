@@ -1,10 +1,10 @@
-# Three nodes on one machine, and two more that can join. See docs/start/install.md.
+# A three-member cluster on one machine, with two optional extra members. See docs/start/install.md.
 name: trimaran
 
 x-node: &node
   image: localhost/trimaran:0.2.0
   pull_policy: never
-  # A member that was removed from its cluster exits with 0, and is not restarted.
+  # A member that has been removed from the cluster exits with status 0, so it is not restarted.
   restart: on-failure
   read_only: true
   cap_drop: [ALL]
@@ -18,7 +18,7 @@ x-node: &node
 x-settings: &settings
   TRIMARAN_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   TRIMARAN_LISTEN_PEER_URLS: http://0.0.0.0:2380
-  # No TLS: this machine and the containers of this network have full access.
+  # TLS is disabled, so the host and all containers on this network have full access.
   TRIMARAN_INSECURE: "true"
 
 x-first: &first
@@ -26,7 +26,7 @@ x-first: &first
   environment:
     <<: *settings
     TRIMARAN_INITIAL_CLUSTER: n1=http://n1:2380,n2=http://n2:2380,n3=http://n3:2380
-    # For a node that was removed, and must join as a new member.
+    # Set this to let a removed node rejoin as a new member.
     TRIMARAN_JOIN: ${TRIMARAN_JOIN:-}
 
 x-later: &later

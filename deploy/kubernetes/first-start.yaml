@@ -1,5 +1,6 @@
-# Lets the first three pods create the cluster. The name of this Service resolves only while the Job runs, and the Job ends
-# when the cluster is healthy. Kubernetes does not run it again, so pods that have all lost their volumes serve no empty store.
+# Allows the first three pods to bootstrap the cluster. This Service's DNS name only resolves while the Job is running,
+# and the Job completes once the cluster is healthy. Kubernetes never reruns it, so if all pods later lose their
+# volumes, they will not bootstrap a new, empty cluster.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +14,7 @@ kind: Job
 metadata:
   name: trimaran-first-start
 spec:
-  # It also ends if it can never see the cluster, for example because it has no client certificate.
+  # Stop the Job eventually even if it cannot reach the cluster, e.g. because it has no client certificate.
   activeDeadlineSeconds: 3600
   template:
     metadata:

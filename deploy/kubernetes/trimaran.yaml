@@ -1,24 +1,24 @@
-# A cluster of three pods. Its first start also needs the Job in first-start.yaml. See docs/start/install.md.
+# A three-pod cluster. Bootstrapping it also requires the Job in first-start.yaml. See docs/start/install.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: trimaran
-# Flags of `trimaran server`, as variables.
+# Flags for `trimaran server`, as environment variables.
 data:
   TRIMARAN_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   TRIMARAN_LISTEN_PEER_URLS: http://0.0.0.0:2380
   TRIMARAN_LISTEN_METRICS_URLS: http://0.0.0.0:2381
-  # A pod without data joins the cluster. Only while the Job of first-start.yaml runs may the first three create it.
+  # A pod with no data joins the cluster. The first three may only bootstrap it while the first-start Job is running.
   TRIMARAN_JOIN: trimaran:2379
   TRIMARAN_INITIAL_CLUSTER: "trimaran-0=http://trimaran-0.trimaran-peers:2380,\
     trimaran-1=http://trimaran-1.trimaran-peers:2380,\
     trimaran-2=http://trimaran-2.trimaran-peers:2380"
-  # No TLS: only the NetworkPolicy below restricts access.
+  # TLS is disabled, so access is only restricted by the NetworkPolicy below.
   TRIMARAN_INSECURE: "true"
-  # The memory and the volume of a pod must grow with it: see docs/guides/sizing.md.
+  # If you raise the quota, also increase the pods' memory and volume size. See docs/guides/sizing.md.
   TRIMARAN_QUOTA_BACKEND_BYTES: "536870912"
 ---
-# For clients: the pods that are ready.
+# The Service for clients, which only routes to ready pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,7 +28,7 @@ spec:
   ports:
     - {name: client, port: 2379}
 ---
-# Gives each pod a DNS name. Pods must find each other before they can be ready.
+# Gives each pod a DNS name. Pods are published before they are ready, since they need each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -74,7 +74,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: trimaran-peers
-  # No pod is ready without a quorum, so none can wait for another. Updates still replace one pod at a time.
+  # Start pods in parallel, since none is ready without a quorum. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -84,7 +84,7 @@ spec:
       labels: {app.kubernetes.io/name: trimaran}
     spec:
       automountServiceAccountToken: false
-      # The variables that describe the Services would begin with TRIMARAN_, as settings do.
+      # Service link variables would start with TRIMARAN_ and be mistaken for settings.
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -107,7 +107,8 @@ spec:
             - --name=$(POD)
             - --advertise-client-urls=http://$(POD).trimaran-peers.$(NAMESPACE).svc:2379
             - --initial-advertise-peer-urls=http://$(POD).trimaran-peers:2380
-            # An absolute name, which no wildcard in a search domain can match. Change it if your cluster has another domain.
+            # Fully qualified, so that wildcards in search domains cannot match it. Adjust this if your cluster domain
+            # differs.
             - --bootstrap-signal=trimaran-first-start.$(NAMESPACE).svc.cluster.local.
           env:
             - name: POD
@@ -120,7 +121,7 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # Ten minutes to join, or to read the data.
+          # Allow ten minutes to join the cluster or load the data.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
@@ -140,7 +141,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/trimaran}
-  # Volumes outlive their pods, so scaling down by mistake loses no data.
+  # Volumes outlive their pods, so accidentally scaling down does not lose data.
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,6 +1,7 @@
 # Alert rules for Trimaran. See docs/guides/alerts.md.
 #
-# One job is one cluster, and its name contains "trimaran" or "etcd". Each expression ends in its threshold.
+# The rules assume one job per cluster, with a name that contains "trimaran" or "etcd". The threshold is always the last
+# term of an expression.
 groups:
   - name: trimaran-availability
     rules:
@@ -9,24 +10,24 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
-          action: Run `trimaran status` to see how many more members can fail. Start the member, or replace it if it is lost.
+          summary: "{{ $labels.instance }} is not responding."
+          action: Run `trimaran status` to check the remaining fault tolerance. Start the member, or replace it if it is permanently lost.
           guide: docs/guides/replacing.md
       - alert: TrimaranMajorityDown
         expr: avg by (job) (up{job=~".*(trimaran|etcd).*"}) <= 0.5
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "At least half of the members of {{ $labels.job }} do not answer."
-          action: Start the members that are down. Recover from a survivor or a backup only if their disks are lost.
+          summary: "At least half of the members of {{ $labels.job }} are not responding."
+          action: Start the members that are down. Only recover from a surviving member or a backup if their disks are lost.
           guide: docs/guides/troubleshooting.md
       - alert: TrimaranNoLeader
         expr: etcd_server_has_leader == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader, so it cannot serve writes."
-          action: Run `trimaran status`. Start the members that are down, and check that all reach each other's peer port.
+          summary: "{{ $labels.instance }} has no leader, so it cannot serve writes."
+          action: Run `trimaran status`. Start the members that are down, and check that all members can reach each other's peer ports.
           guide: docs/guides/troubleshooting.md
       - alert: TrimaranFrequentElections
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 4
@@ -34,23 +35,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The leader of {{ $labels.job }} has changed more than four times in 15 minutes."
-          action: Run `trimaran doctor`. Look for restarts, slow disks, and an election timeout that is too short for the links.
+          action: Run `trimaran doctor`. Look for restarts, slow disks, or an election timeout that is too short for the network latency.
           guide: docs/guides/far-and-slow.md
       - alert: TrimaranFollowerLagging
         expr: trimaran_followers_lagging > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A follower of {{ $labels.instance }} needs more than 5 s to store a write."
-          action: Find it in the column BEHIND of `trimaran status`, and check its disk and its link.
+          summary: "A follower of {{ $labels.instance }} takes more than 5 s to replicate a write."
+          action: Identify the follower from the BEHIND column of `trimaran status`, and check its disk and network.
           guide: docs/guides/far-and-slow.md
       - alert: TrimaranPeerUnresolved
         expr: trimaran_peer_unresolved == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot look up the name of the member {{ $labels.To }}."
-          action: Repair the DNS record or the resolver. `trimaran member list` shows the names.
+          summary: "{{ $labels.instance }} cannot resolve the host name of member {{ $labels.To }}."
+          action: Fix the DNS record or the resolver. `trimaran member list` shows the host names.
           guide: docs/guides/troubleshooting.md
 
   - name: trimaran-storage
@@ -60,15 +61,15 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, so the member stores nothing new."
-          action: Delete other files or enlarge the file system; the member then continues. Delete nothing in the data directory.
+          summary: "The disk on {{ $labels.instance }} is full, so the member cannot store new data."
+          action: Delete other files or enlarge the file system; the member resumes automatically. Do not delete files in the data directory.
           guide: docs/reference/disk-failures.md
       - alert: TrimaranDiskAlmostFull
         expr: trimaran_disk_free_bytes / trimaran_disk_bytes < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
+          summary: "Only {{ $value | humanizePercentage }} of the disk on {{ $labels.instance }} is free."
           action: Delete other files, enlarge the file system, or delete keys and compact.
           guide: docs/reference/disk-failures.md
       - alert: TrimaranWritesRefused
@@ -76,9 +77,9 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has an alarm and refuses writes that need space."
+          summary: "{{ $labels.job }} has an active alarm and is rejecting writes that need more space."
           action: >-
-            Run `trimaran status`. If disks are full, free space. If the quota is reached, delete keys and compact, then run
+            Run `trimaran status`. If disks are full, free up space. If the quota was reached, delete keys and compact, then run
             `trimaran ctl alarm disarm`.
           guide: docs/guides/troubleshooting.md
       - alert: TrimaranKeyspaceFull
@@ -86,7 +87,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "The keyspace {{ $labels.keyspace }} of {{ $labels.job }} refuses writes that need space."
+          summary: "Keyspace {{ $labels.keyspace }} in {{ $labels.job }} is rejecting writes that need more space."
           action: Run `trimaran doctor`. Delete data, raise the quota with `trimaran keyspace set --quota`, or add memory.
           guide: docs/reference/bounds.md
       - alert: TrimaranKeyspaceAlmostFull
@@ -94,7 +95,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The shards of {{ $labels.keyspace }} that {{ $labels.instance }} leads take {{ $value | humanizePercentage }} of their quota."
+          summary: "The shards of {{ $labels.keyspace }} led by {{ $labels.instance }} are using {{ $value | humanizePercentage }} of their quota."
           action: Delete data, or raise the quota with `trimaran keyspace set --quota` if memory allows.
           guide: docs/reference/bounds.md
       - alert: TrimaranQuotaAlmostReached
@@ -102,47 +103,47 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The data of {{ $labels.instance }} takes {{ $value | humanizePercentage }} of the quota."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its storage quota."
           action: Compact if `trimaran_history_bytes` is large. Otherwise delete keys, or raise --quota-backend-bytes if memory allows.
           guide: docs/reference/bounds.md
       - alert: TrimaranDiskHangs
         expr: trimaran_disk_wait_seconds > 3
         labels: {severity: critical}
         annotations:
-          summary: "A log write of {{ $labels.instance }} has not finished after {{ $value | humanizeDuration }}."
-          action: Check the device and the kernel's log. Replace the member if the disk does not recover.
+          summary: "A log write on {{ $labels.instance }} has been pending for {{ $value | humanizeDuration }}."
+          action: Check the device and the kernel log. Replace the member if the disk does not recover.
           guide: docs/reference/disk-failures.md
       - alert: TrimaranDiskSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[10m])) > 0.128
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One in 100 log writes of {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}."
-          action: Move other programs off the disk, or move the member to a faster one.
+          summary: "The p99 log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          action: Move other workloads off the disk, or move the member to a faster disk.
           guide: docs/guides/far-and-slow.md
       - alert: TrimaranHealing
         expr: trimaran_healing == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is repairing data that its disk lost, and does not vote."
-          action: Keep all other members running until it has finished. Then check its disk.
+          summary: "{{ $labels.instance }} lost data on its disk, and cannot vote until it is repaired from its peers."
+          action: Keep all other members running until the repair finishes, then check the member's disk.
           guide: docs/guides/damage.md
       - alert: TrimaranDiverged
         expr: trimaran_diverged == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has stopped serving, because it holds writes that the others have lost."
-          action: Keep its data directory, which may be the only copy of those writes, and follow the guide.
+          summary: "{{ $labels.instance }} has stopped serving because it has writes that the other members have lost."
+          action: Keep the member's data directory, which may contain the only copy of those writes, and follow the guide.
           guide: docs/guides/damage.md
       - alert: TrimaranNoRecentBackup
-        # The metric is 0 after a restart, so earlier samples count too.
+        # The metric resets to 0 on restart, so earlier samples are included.
         expr: time() - max by (job) (max_over_time(trimaran_last_backup_seconds[1d])) > 86400
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: "No complete backup of {{ $labels.job }} was stored for a day."
-          action: Read the log of the backup job (`journalctl -u trimaran-backup`), or set one up.
+          summary: "No backup of {{ $labels.job }} has completed in more than a day."
+          action: Check the backup job's log (`journalctl -u trimaran-backup`), or schedule backups if you have not done so.
           guide: docs/guides/backup.md
 
   - name: trimaran-requests
@@ -155,8 +156,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail."
-          action: Run `trimaran status`. `trimaran_requests_refused_total` and `trimaran_client_budget_refused_total` give the reasons.
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} are failing."
+          action: Run `trimaran status`. For the reasons, see `trimaran_requests_refused_total` and `trimaran_client_budget_refused_total`.
           guide: docs/guides/troubleshooting.md
       - alert: TrimaranRequestsSlow
         expr: >-
@@ -165,24 +166,24 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One in 100 reads and writes at {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}."
-          action: Search its log for "a request was slow". Each such line says where the time went.
+          summary: "The p99 read and write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          action: Search the member's log for "a request was slow". These lines include a breakdown of the latency.
           guide: docs/guides/far-and-slow.md
       - alert: TrimaranConnectionsAlmostExhausted
         expr: trimaran_client_connections / trimaran_client_connections_max > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the client connections that it accepts."
-          action: Look for a client that leaks connections, or raise the limit of open files.
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its client connection limit."
+          action: Look for a client that leaks connections, or raise the open file limit.
           guide: docs/reference/bounds.md
       - alert: TrimaranMemoryAlmostExhausted
         expr: process_resident_memory_bytes / (trimaran_memory_limit_bytes > 0) > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the memory that it may use."
-          action: Give it more memory, or delete keys and compact.
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory limit."
+          action: Add more memory, or delete keys and compact.
           guide: docs/reference/bounds.md
 
   - name: trimaran-security
@@ -191,36 +192,36 @@ groups:
         expr: (trimaran_certificate_expiry_seconds - time()) / 86400 < 14
         labels: {severity: warning}
         annotations:
-          summary: "The certificate that {{ $labels.instance }} shows to {{ $labels.shown_to }} expires within 14 days."
-          action: Replace the files. The member loads them without a restart.
+          summary: "The certificate that {{ $labels.instance }} presents to {{ $labels.shown_to }} expires within 14 days."
+          action: Replace the certificate and key files. The member reloads them without a restart.
           guide: docs/guides/tls.md
       - alert: TrimaranAuthorityExpires
         expr: (trimaran_authority_expiry_seconds - time()) / 86400 < 14
         labels: {severity: warning}
         annotations:
           summary: "A CA that {{ $labels.instance }} trusts for {{ $labels.port }} expires within 14 days."
-          action: Replace the CA and all that it has signed, or remove it from the trusted file.
+          action: Replace the CA and all certificates signed by it, or remove it from the trusted CA file.
           guide: docs/guides/tls.md
       - alert: TrimaranCertificateUnusable
         expr: trimaran_tls_reload_failed == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot load the changed {{ $labels.file }} file for {{ $labels.port }}."
-          action: Its log gives the reason. Repair the file before the member is restarted.
+          summary: "{{ $labels.instance }} failed to reload the {{ $labels.file }} file for {{ $labels.port }}."
+          action: Check the member's log for the cause, and fix the file before restarting the member.
           guide: docs/guides/tls.md
       - alert: TrimaranPeerCertificateRefused
         expr: trimaran_peer_certificate_refused == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not accept its own peer certificate, so new connections between members may fail."
-          action: Its log gives the reason. Restart no member until the files are repaired.
+          summary: "{{ $labels.instance }} rejects its own peer certificate, so new connections between members may fail."
+          action: Check the member's log for the cause. Do not restart any members until the files are fixed.
           guide: docs/guides/tls.md
       - alert: TrimaranAuditLinesLost
         expr: increase(trimaran_audit_lines_lost_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The audit log of {{ $labels.instance }} has gaps."
-          action: Check the disk of the audit log, and look for a client whose requests are refused at a high rate.
+          summary: "{{ $labels.instance }} has dropped audit log entries."
+          action: Check the disk that stores the audit log, and look for a client whose requests are being rejected at a high rate.
           guide: docs/guides/users.md

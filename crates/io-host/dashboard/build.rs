@@ -1,4 +1,5 @@
-//! Lists the files of the page, so that the crate can embed them, and computes their version.
+//! Generates the list of web assets to embed in the crate, and computes a version hash over their
+//! contents.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};

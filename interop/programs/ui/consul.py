@@ -113,9 +113,9 @@ def check_hosts(lab: Lab, target: clusters.Target, tab: Tab, put: Callable[[str,
         tab.sees("Left 1")
         first.kill()
         second.kill()
-        tab.sees(re.compile(r"less than half of the agents.*a1\s+Not heard, spared", re.S))
+        tab.sees(re.compile(r"Fewer than half of the agents.*a1\s+Presumed alive", re.S))
         agent("a2")
-        tab.sees(re.compile(r"a1\s+Silent\s+127.0.0.1\s+0\s+Critical\s+Serf Health Status"), "tbody tr")
+        tab.sees(re.compile(r"a1\s+Unresponsive\s+127.0.0.1\s+0\s+Critical\s+Serf Health Status"), "tbody tr")
         tab.sees(re.compile(r"a1\s+Failed"), "tbody tr")
     with step(f"{HOSTS} hosts are paged, searched and selected by state, also on a phone"):
         nodes = [{"Node": f"n{number}", "Address": f"10.1.{number // 250}.{number % 250}"} for number in range(HOSTS)]

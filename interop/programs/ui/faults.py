@@ -72,11 +72,11 @@ def failover(target: Target, tab: Tab) -> None:
         expect(tab.page.locator(".ring text.leader")).to_have_count(6)
         expect(tab.role("log", "Announcements")).to_contain_text(f"Failover from {old}")
         tab.go("overview")
-        tab.sees("Degraded: no node can be lost", "h1")
+        tab.sees("Degraded: cannot tolerate another member failure", "h1")
         tab.sees(re.compile(rf"Critical\s+{old} is down.*Try: start it", re.S))
         tab.go("failovers")
         # On a starved machine, a killed process can take longer to close its sockets than the election timeout.
-        incident = tab.page.locator("details", has_text=re.compile(rf"{old} to.*(Disconnected|Silent)")).first
+        incident = tab.page.locator("details", has_text=re.compile(rf"{old} to.*(Disconnected|Unresponsive)")).first
         incident.locator("summary").press("Enter")
         tab.wait_for_refreshes(2)
         row = rf"default\s+{old}\s+{leader(tab)}\s+\w.*\d m?s"
@@ -91,7 +91,7 @@ def other_faults(target: Target, tab: Tab) -> None:
         old = leader(tab)
         act(tab, f"Pause {old}", f"trimaran dev pause {old}")
         tab.sees("Paused", state(old))
-        expect(tab.page.locator("summary", has_text=re.compile(rf"{old} to.*Silent")).first).to_be_visible()
+        expect(tab.page.locator("summary", has_text=re.compile(rf"{old} to.*Unresponsive")).first).to_be_visible()
         act(tab, f"Resume {old}", f"trimaran dev resume {old}")
         tab.sees("Healthy", ".top")
     with step("nodes are slowed, cut off and healed"):
@@ -100,7 +100,7 @@ def other_faults(target: Target, tab: Tab) -> None:
         act(tab, "Cut off n3", "trimaran dev partition n3")
         tab.sees("Cut off", state("n3"))
         tab.sees("Degraded", ".top")
-        tab.sees("It has cut off n3")
+        tab.sees("Cut off: n3")
         act(tab, "Heal network", "trimaran dev heal")
         tab.sees_no("Cut off", state("n3"))
         tab.sees("Healthy", ".top")
@@ -111,7 +111,7 @@ def two_cuts(target: Target, tab: Tab) -> None:
         act(tab, "Cut off n3", "trimaran dev partition n3")
         tab.sees("Cut off", state("n3"))
         tab.click("Cut off n2")
-        tab.sees("It has cut off n1, n2, n3")
+        tab.sees("Cut off: n1, n2, n3")
         tab.sees("No ", ".health")
         act(tab, "Heal network", "trimaran dev heal")
         tab.sees("Healthy", ".top")
@@ -132,7 +132,7 @@ def dead_node(target: Target, tab: Tab) -> None:
             own.sees("May be stale", ".foot")
         with step("when its node dies, a page keeps its data and says how old that is"):
             tab.click("Kill n1")
-            own.sees(re.compile(r"The node does not answer\. This data is stale: \d+ s old"), ".staleness")
+            own.sees(re.compile(r"The server is not responding\. This data is stale: \d+ s old"), ".staleness")
             own.sees("1", ".value")
             own.role("link", "Cluster").click()
             own.sees("6 shards")
@@ -147,4 +147,4 @@ def dead_node(target: Target, tab: Tab) -> None:
                 page.sees_no("stale")
         with step("an open page keeps the failovers that all nodes have forgotten"):
             own.go("failovers")
-            own.sees("Silent", ".incidents")
+            own.sees("Unresponsive", ".incidents")

@@ -91,7 +91,7 @@ def edit(target: Target, tab: Tab) -> None:
     with step("a conflict writes nothing and shows the differences"):
         begin_edit(tab, "app/colour", "mine")
         target.cli("put", "app/colour", "theirs")
-        tab.sees("has changed since you began")
+        tab.sees("changed while you were editing")
         tab.role("button", "Save").dblclick(delay=100)
         tab.sees(re.compile(r"− theirs\s+\+ mine"), ".diff")
         expect(tab.page.locator(".conflict")).to_be_focused()
@@ -182,7 +182,7 @@ def odd_values(target: Target, tab: Tab) -> None:
             tab.click("Edit")
             expect(tab.role("textbox", "Value")).to_have_value(value.hex(" "))
             tab.role("textbox", "Value").fill(f"{value.hex()} 8")
-            tab.sees("Hex needs two digits")
+            tab.sees("Invalid hex")
             tab.role("textbox", "Value").fill(f"{value.hex()} 80")
             tab.click("Save")
             tab.sees(f"{value.hex(' ')} 80", ".value")
@@ -198,7 +198,7 @@ def odd_values(target: Target, tab: Tab) -> None:
         large = b"0123456789" * 100_000
         target.put_all({b"large": large})
         open_key(tab, "large")
-        tab.sees("Only the start of 977 KiB is shown")
+        tab.sees("Only the start of this 977 KiB value is shown")
         check(len(tab.page.locator(".value").inner_text()) < 100_000, "the whole value is in the page")
         with tab.page.expect_download() as download:
             tab.click("Download the value")

@@ -31,7 +31,7 @@ API_TIME = """["session", "cluster"]
     .map((call) => performance.getEntriesByName(new URL(`api/${call}`, location).href)[0].duration)
     .reduce((a, b) => a + b)"""
 # Each view, with a text that shows that its data has arrived.
-VIEWS = {"overview": "Nodes that answer", "cluster": "Lag", "keys": "rev ", "locks": "Holder", "failovers": "Failures"}
+VIEWS = {"overview": "Members up", "cluster": "Lag", "keys": "rev ", "locks": "Holder", "failovers": "Failures"}
 
 
 class Meter:

@@ -96,7 +96,7 @@ def expiry(lab: Lab, chromium: Browser) -> None:
                 lease = target.cli("lease", "grant", "8").split()[1]
                 tab.until("the token's end", lambda: "expired" in target.cli("lease", "timetolive", lease))
                 tab.set_hidden(False)
-                tab.sees("Your login has ended")
+                tab.sees("Your session has expired")
                 tab.log_in("root", clusters.ROOT_PASSWORD)
                 expect(tab.role("textbox", "Value")).to_have_value("precious")
                 tab.click("Save")

@@ -75,6 +75,9 @@ fn exposure(format: Format, exposure: &ClusterExposure) -> String {
         out.push_str("access without credentials:\n");
         out.push_str(&String::from_utf8_lossy(&Table::new(LISTENER_TITLES, merged).print(format)));
     }
+    if exposure.listeners.iter().any(|it| it.rights.administers == Some(Power::OwnerOnly)) {
+        out.push_str("owner only: the OS root user and the server's own user have full access\n");
+    }
     if !exposure.unlisted.is_empty() {
         let names = exposure.unlisted.join(", ");
         let _ = writeln!(out, "no listener information was reported by {names}");

@@ -252,7 +252,7 @@ fn interrupted_restore_can_be_retried() {
         text(&data),
     ]);
     let empty = Output::from(server.output().expect("it runs"));
-    assert!(empty.code == Some(1) && empty.err.contains("Restore again"), "{empty:?}");
+    assert!(empty.code == Some(1) && empty.err.contains("Run the restore again"), "{empty:?}");
     let output = Output::from(restore(&file).output().expect("it runs")).ok();
     assert!(output.starts_with("Restored revision 4 with 2 keys to "), "{output}");
     assert!(!marker.exists());

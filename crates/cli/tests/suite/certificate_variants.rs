@@ -128,7 +128,7 @@ fn doctor_tries_the_flags_the_peer_rules_and_a_client_of_a_start_line() {
     assert_refused(&check("--cacert ca.crt", ""), &["it shows no certificate"]);
     let open =
         "--wal-dir /w --listen-client-http-urls http://0.0.0.0:3 --peer-cert-allowed-cn other";
-    let parts = ["--wal-dir is refused", "from other machines", "not an allowed peer name"];
+    let parts = ["--wal-dir is rejected", "from other machines", "not an allowed peer name"];
     assert_refused(&check(app, open), &parts);
     let dials = "--peer-client-cert-file app.crt --peer-client-key-file app.key";
     assert_refused(&check(app, dials), &["app.crt: ", "is for clients only"]);

@@ -264,7 +264,7 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
         root["SecretID"].as_str().expect("a secret")
     );
     served(&at, &anonymous, r#"{"Policies":[{"Name":"global-management"}]}"#).json();
-    let gap = "the anonymous token of consul has rights to read and write";
+    let gap = "the anonymous token has read and write access to keyspace consul";
     let doctor = ours(&at, &["doctor"]);
     assert!(doctor.out.contains(gap), "{doctor:?}");
     ours(&at, &["ctl", "user", "add", "root:pw"]).ok();

@@ -202,7 +202,7 @@ fn an_agent_remembers_the_other_servers() {
     wait_until("all groups have their voters", || {
         let status =
             output(called("trimaran", &dir), &words("status --endpoints 127.56.10.2:8301"));
-        status.out.starts_with("healthy: any one node can be lost")
+        status.out.starts_with("healthy: can tolerate 1 member failure")
     });
     let client = || Host::start(&dir, "127.56.10.4", "-retry-join 127.56.10.1");
     let agent = client();

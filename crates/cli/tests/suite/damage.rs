@@ -138,11 +138,11 @@ fn wait_until_reported(cluster: &Cluster, node: &str, in_log: &str, in_events: &
 
 fn wait_until_complete(cluster: &Cluster, node: &str) {
     let in_log = "no large values are missing any more";
-    wait_until_reported(cluster, node, in_log, "are missing any more");
+    wait_until_reported(cluster, node, in_log, "are available again");
     wait_until("it is healthy", || ask(cluster, node, &["status"]).out.starts_with("healthy"));
     let doctor = ask(cluster, node, &["doctor"]).out;
     assert!(!doctor.contains("--lost-keys"), "{doctor}");
-    assert!(doctor.contains(&format!("{node} has found a damaged checkpoint")), "{doctor}");
+    assert!(doctor.contains(&format!("{node} has detected a damaged checkpoint")), "{doctor}");
     assert_eq!(ask(cluster, node, &["doctor", "--lost-keys"]).ok(), "");
 }
 

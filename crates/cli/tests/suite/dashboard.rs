@@ -65,7 +65,7 @@ fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
             && view["keyspaces"][1]["keys"] == 1
             && requests.iter().any(|it| it.as_f64() > Some(0.0))
     });
-    assert_eq!(view["health"]["sentence"], "healthy: any one node can be lost");
+    assert_eq!(view["health"]["sentence"], "healthy: can tolerate 1 member failure");
     assert_eq!([0, 1, 2].map(|it| &view["nodes"][it]["zone"]), ["east", "west", "east"]);
     assert_eq!(view["keyspaces"][1]["shards"].as_array().map(Vec::len), Some(4));
     cluster.dev(&["kill", "n3"]).ok();

@@ -75,7 +75,7 @@ fn the_data_directory_of_etcd_is_refused_and_not_touched() {
         let _ = child.kill();
         let output = Output::from(child.wait_with_output().expect("it ends"));
         assert_eq!(output.code, Some(1), "{words:?}: {output:?}");
-        assert!(output.err.contains("is a data directory of etcd"), "{output:?}");
+        assert!(output.err.contains("contains etcd data"), "{output:?}");
         assert_kept(&files);
         let count = |dir| fs::read_dir(dir).expect("it stays").count();
         assert_eq!((count(&home), count(&data)), (1, 2), "{words:?}");
@@ -148,17 +148,17 @@ fn what_scripts_do_to_the_directory_of_etcd_has_the_same_effect_or_fails() {
     assert!(shell("test -d D/member/snap; test -d D/member/wal; cp -a D kept"));
     assert!(!shell("cp D/member/snap/db backup.db"), "it would be no backup");
     for (script, expected) in [
-        ("cp s.db D/member/snap/db", "restores nothing"),
-        ("touch D/member/wal/0000000000000000-0000000000000000.wal", "restores nothing"),
-        ("rm -r D/member/snap", "are gone"),
-        ("rm -r D/member/snap/db; cp s.db D/member/snap/db", "is a data directory of etcd"),
-        ("rm -r D; cp -a kept/member/snap/db D", "holds a node's files directly"),
+        ("cp s.db D/member/snap/db", "does not restore it"),
+        ("touch D/member/wal/0000000000000000-0000000000000000.wal", "does not restore it"),
+        ("rm -r D/member/snap", "are missing, but member/wal"),
+        ("rm -r D/member/snap/db; cp s.db D/member/snap/db", "contains etcd data"),
+        ("rm -r D; cp -a kept/member/snap/db D", "data files are at the top level"),
     ] {
         assert!(shell(script), "{script}");
         assert!(refusal(flags).contains(expected), "{script}");
         assert!(shell("rm -r D; cp -a kept D"));
     }
-    assert!(refusal("--data-dir D/member").contains("inside a data directory"));
+    assert!(refusal("--data-dir D/member").contains("inside another data directory"));
     output(called("etcdutl", &dir), &words("snapshot restore s.db --data-dir r")).ok();
     for (script, expected) in [
         ("rm -rf D/member; mv r/member D/", "k\nsaved\n"),

@@ -33,7 +33,7 @@ fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
     wait_until("all is well", || found(&cluster).is_empty());
     let output = at(&cluster, &["doctor"]).ok();
     assert!(
-        output.contains("all nodes are on one machine, which suits only development"),
+        output.contains("all members are on one machine, which is only suitable for development"),
         "{output}"
     );
 
@@ -48,7 +48,7 @@ fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
     }
     let output = at(&cluster, &["doctor"]).ok();
     assert!(output.contains("warning  default has used 8"), "{output}");
-    assert!(output.contains(" % of its quota of 2.0 MB: "), "{output}");
+    assert!(output.contains("% of its 2.0 MB quota: "), "{output}");
 
     while put() {}
     wait_until("the alarm is raised", || found(&cluster).contains(&"alarms".to_owned()));
@@ -64,7 +64,11 @@ fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     cluster.dev(&["kill", "n2"]).ok();
     let output = at(&cluster, &["doctor"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert!(output.out.starts_with("critical n2 is down: no other node can be lost\n"));
+    assert!(
+        output.out.starts_with(
+            "critical n2 is down: the cluster cannot tolerate another member failure\n"
+        )
+    );
     assert!(output.out.contains("trimaran member remove n2\n"), "{output:?}");
     cluster.dev(&["start", "n2"]).ok();
     wait_until("all is well again", || found(&cluster).is_empty());
@@ -72,7 +76,7 @@ fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     // The machine itself: a directory that is taken, and one that nobody has made.
     let taken = run(&["doctor", "--data-dir", text(&cluster.dir.join("n1"))]);
     assert_eq!(taken.code, Some(5), "{taken:?}");
-    assert!(taken.out.contains("a second node cannot start there"), "{taken:?}");
+    assert!(taken.out.contains("a second server cannot use the same data directory"), "{taken:?}");
     let free = cluster.dir.join("free/node");
     let output = run(&["doctor", "--data-dir", text(&free)]).ok();
     assert!(output.contains("; sync latency is "), "{output}");

@@ -75,7 +75,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         "--listen-client-urls http://127.0.0.1:{port} --listen-metrics-urls http://0.0.0.0:{port}"
     );
     for [flags, cause] in [
-        ["--wal-dir w", "--wal-dir is refused"],
+        ["--wal-dir w", "--wal-dir is rejected"],
         ["--config-file absent", "absent"],
         ["--cert-file n1.crt --key-file app.key", "app.key"],
         [&format!("{HTTPS} --auto-tls --trusted-ca-file absent"), "absent"],
@@ -95,7 +95,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
             "--peer-cert-file n1.crt --peer-key-file n1.key --peer-trusted-ca-file ca.crt",
             "has no effect without TLS",
         ],
-        ["--config-file plain.yml --client-crl-file crl.pem", "--client-crl-file is refused"],
+        ["--config-file plain.yml --client-crl-file crl.pem", "--client-crl-file is rejected"],
         ["--zookeeper-config need.cfg", "ssl.clientAuth=need has no effect"],
         ["--quorums 2/2", "was removed"],
         ["--votes n1=2", "was removed"],
@@ -113,7 +113,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         ["--listen-client-urls unix:///absent/socket", "cannot listen on"],
         [&twice, "also listens on"],
         ["--data-dir junk/data", "junk/data"],
-        ["--data-dir= --name old", "a data directory of etcd"],
+        ["--data-dir= --name old", "contains etcd data"],
         ["--log-level loud", "--log-level"],
         ["--log-format xml", "--log-format"],
         ["--log-outputs absent/log", "absent/log"],

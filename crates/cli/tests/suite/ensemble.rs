@@ -110,7 +110,7 @@ impl Ensemble {
     fn wait_until_a_loss_is_tolerated(&self, number: usize) {
         wait_until("every group tolerates a loss", || {
             let status = run(&["--endpoints", &self.endpoint(number), "status"]);
-            status.out.starts_with("healthy: any one node can be lost")
+            status.out.starts_with("healthy: can tolerate 1 member failure")
         });
     }
 

@@ -76,7 +76,7 @@ fn doctor_fails_for_administration_from_the_network_unless_it_was_chosen() {
 #[test]
 fn doctor_accepts_a_plain_peer_port_on_a_trusted_network_and_describes_each_api() {
     let server = Exposed::up("exposure-peer", ANY, ANY, ZOOKEEPER);
-    let summary = "administration needs a member's socket\n\
+    let summary = "administration requires a member's Unix socket\n\
                    unauthenticated etcd clients: no access\n\
                    unauthenticated ZooKeeper clients: can read and write everything\n";
     for verb in ["status", "doctor"] {
@@ -93,7 +93,7 @@ fn doctor_accepts_a_plain_peer_port_on_a_trusted_network_and_describes_each_api(
         ["client", "status", "nothing", "nothing"],
         ["zookeeper", "metrics, zookeeper", "zookeeper", "nothing"],
         ["peer", "everything", "everything", "everything"],
-        ["socket", "nothing", "nothing", "nothing"],
+        ["socket", "owner only", "owner only", "owner only"],
     ]);
     assert_eq!(Value::from_iter(report["listeners"].as_array().unwrap().iter().map(row)), expected);
 }

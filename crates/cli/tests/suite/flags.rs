@@ -24,7 +24,7 @@ fn startup_reports_all_rejected_flags_at_once() {
     let output = crate::harness::output(server, &flags);
     assert_eq!(output.code, Some(4), "{output:?}");
     for name in ["--wal-dir", "--force-new-cluster", "ETCD_ENABLE_V2", "TRIMARAN_PROXY"] {
-        assert!(output.err.contains(&format!("{name} is refused: ")), "{output:?}");
+        assert!(output.err.contains(&format!("{name} is rejected: ")), "{output:?}");
     }
     assert!(output.err.contains("--max-txn-ops is \"0\""), "{output:?}");
     assert_eq!(output.err.matches("\n  try: ").count(), 4, "{output:?}");

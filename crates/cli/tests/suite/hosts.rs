@@ -141,7 +141,8 @@ fn doctor_and_dashboard_tell_spared_hosts_from_failed_ones() {
     run_at(&at, "", "service register web").ok();
     wait_until("it is in the catalog", || site.run("service show web").code == Some(0));
     drop((first, second));
-    let unheard = "less than half of the agents: 1 heard, 2 not heard but spared";
+    let unheard =
+        "fewer than half of the agents are sending heartbeats (1 responsive, 2 unresponsive";
     wait_until("both are spared", || site.run("doctor").out.contains(unheard));
     assert_eq!(site.state_of("h1"), "spared");
 
@@ -149,7 +150,7 @@ fn doctor_and_dashboard_tell_spared_hosts_from_failed_ones() {
     wait_until("one has failed", || site.state_of("h1") == "failed");
     let report = site.run("doctor").out;
     assert!(report.contains("1 host has failed (h1 at 127.0.0.1)"), "{report}");
-    assert!(!report.contains("less than half"), "{report}");
+    assert!(!report.contains("fewer than half"), "{report}");
     let worst = &site.view("hosts?search=", "").json()["hosts"][0];
     assert_eq!((&worst["name"], &worst["services"]), (&json!("h1"), &json!(1)));
     assert_eq!(worst["worst_check"]["id"], "serfHealth");

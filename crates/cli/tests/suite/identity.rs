@@ -56,7 +56,7 @@ fn a_second_founding_is_reported_and_gets_calls_only_after_the_first_has_ended()
     }
     for verb in ["status", "doctor"] {
         let output = run(&["--endpoints", &both, "--dial-timeout=60s", verb]);
-        assert!(output.out.contains("2 clusters respond"), "{output:?}");
+        assert!(output.out.contains("2 different clusters"), "{output:?}");
     }
 
     send(first.pid(), Signal::KILL);

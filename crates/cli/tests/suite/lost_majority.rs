@@ -166,7 +166,7 @@ fn doctor_names_the_fix_if_a_shard_with_one_replica_blocks_a_log_repair() {
     start.args(["dev", "--dir", text(&cluster.dir), "start", holder]).stderr(Stdio::null());
     let _start = Running::start(start);
 
-    let fix = "waiting does not help: trimaran recover shards scratch";
+    let fix = "waiting will not help; run: trimaran recover shards scratch";
     wait_until("doctor names the fix", || cli(&at, "doctor").out.contains(fix));
     cli(&at, "recover shards scratch --yes").ok();
     assert_eq!(cli(&at, "--keyspace scratch get a z").ok(), "kept\nnew\n");

@@ -75,7 +75,7 @@ serves n4
 terminal n4 'trimaran get there; trimaran --dial-timeout 60s status --wait'
 "
     ));
-    assert!(output.contains("there\nyes\nhealthy: any one node can be lost\n"), "{output}");
+    assert!(output.contains("there\nyes\nhealthy: can tolerate 1 member failure\n"), "{output}");
     for number in 1..=4 {
         assert!(output.contains(&format!("10.0.0.{number}:2379")), "{output}");
     }
@@ -100,10 +100,10 @@ terminal n1 'trimaran status || true; trimaran ctl endpoint health --cluster 2>&
 "#,
     );
     assert!(output.contains("this node advertises a loopback address"), "{output}");
-    assert!(!output.contains("healthy: any"), "{output}");
+    assert!(!output.contains("healthy: can tolerate"), "{output}");
     for name in ["n2", "n3"] {
         let told = format!(
-            "  {name} cannot be queried: from here, http://localhost:2379 leads to another member\n"
+            "  {name} cannot be queried: from this machine, http://localhost:2379 points to another member\n"
         );
         assert!(output.contains(&told), "{output}");
     }

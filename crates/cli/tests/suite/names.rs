@@ -68,7 +68,7 @@ node 2; serves n1
 "#;
     let output = play(&(world("files", r"10.0.0.101 n1.test\n") + script));
     assert!(
-        output.contains("n1 cannot reach n2: the DNS lookup of its peer URL fails"),
+        output.contains("n1 cannot reach n2 because the DNS lookup of its peer URL failed"),
         "{output}"
     );
     assert_eq!(output.matches("the DNS lookup of n2.test failed").count(), 2, "{output}");

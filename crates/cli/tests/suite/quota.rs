@@ -42,7 +42,7 @@ fn perform(endpoint: &str, remedy: &str) {
 fn assert_reported(endpoint: &str, keyspace: &str) {
     let listed = at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "list"]).ok();
     assert!(listed.contains("alarm:NOSPACE"), "{listed}");
-    let problem = format!("{keyspace}: writes that need space are refused");
+    let problem = format!("{keyspace}: writes that need more space are rejected");
     wait_until("status shows it", || at(endpoint, &["status"]).out.contains(&problem));
     let address = endpoint.trim_start_matches("http://");
     view_when(address, "the dashboard shows it", |view| view.to_string().contains(&problem));
@@ -73,7 +73,7 @@ fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the
         let health =
             std::io::read_to_string(consul::send(endpoint, "GET /health", "", TIMEOUT).unwrap());
         assert!(health.unwrap().contains(r#""health":"true""#), "etcd's clients are served");
-        let event = format!("{keyspace} refuses writes in shard 0");
+        let event = format!("{keyspace} is rejecting writes in shard 0");
         wait_until("it is an event", || at(endpoint, &["events"]).out.contains(&event));
         at(endpoint, &["--keyspace", keyspace, "ctl", "alarm", "disarm"]).ok();
 
@@ -103,7 +103,7 @@ fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
 
         let deletion = match shards {
             "1" => "delete keys, or",
-            _ => "delete keys (a range needs del --each-shard), or",
+            _ => "delete keys (use `del --each-shard` for ranges), or",
         };
         assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains(deletion));
         (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));

@@ -157,7 +157,7 @@ fn one_keyspace_is_restored_into_the_running_cluster() {
         "nothing was changed",
     );
     fails(restore("orders"), "--yes");
-    fails(restore("carts"), "only of: default, orders");
+    fails(restore("carts"), "it contains: default, orders");
     fails(restore("orders --as consul"), "different APIs");
     fails(restore("default"), "--as NEW");
     fails(restore("default --as past --to-revision 99"), "before revision 99");
@@ -226,7 +226,10 @@ fn a_long_lock_delay_needs_consent_shows_in_the_health_and_can_be_lifted() {
     let impatient = format!("--endpoints {at} --command-timeout=2s {put}");
     assert_ne!(run(&impatient.split(' ').collect::<Vec<_>>()).code, Some(0));
     let status = cli(&at, "status").ok();
-    assert!(status.contains("degraded") && status.contains("orders: no lock"), "{status}");
+    assert!(
+        status.contains("degraded") && status.contains("orders: locks cannot be acquired"),
+        "{status}"
+    );
     assert!(cli(&at, "doctor").out.contains("trimaran keyspace allow-locks orders"));
 
     fails(cli(&at, "keyspace allow-locks carts"), "keyspace");

@@ -141,7 +141,7 @@ fn a_plain_backup_is_refused_in_place_of_an_encrypted_one() {
         &["recover", "keyspace", "default", "--as=copy", "--identity=key", "--from"],
     ] {
         let refused = call(words);
-        assert!(refused.err.contains("it is not encrypted"), "{words:?}: {refused:?}");
+        assert!(refused.err.contains("the backup is not encrypted"), "{words:?}: {refused:?}");
     }
     std::fs::remove_file(file).unwrap();
 }
@@ -164,7 +164,7 @@ fn a_backup_fails_if_age_does_not_write_an_encrypted_file() {
         let save = ["--endpoints", endpoint, "snapshot", "save", "--encrypt-to=age1x", "saved"];
         let refused = output(program, &save);
         assert!(
-            refused.err.contains("not written a whole encrypted file"),
+            refused.err.contains("did not write a complete encrypted file"),
             "{script}: {refused:?}"
         );
         assert!(["saved", "saved.part"].iter().all(|it| !cluster.dir.join(it).exists()));

@@ -36,7 +36,7 @@ impl Servers {
             let listed = servers.ask_all(&["member", "list", "-w=json"]).out;
             let listed: serde_json::Value = serde_json::from_str(&listed).unwrap_or_default();
             let leads = |node: &usize| listed["members"][node]["leads"] == "1";
-            leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: any one"));
+            leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: can tolerate 1 "));
             leader.is_some()
         });
         let leader = leader.expect("it was found");
@@ -229,12 +229,13 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
         let stopped = format!("n{leader}: this member has stopped serving");
         wait_until("status says so", || {
             let status = servers.ask_all(&["status"]).out;
-            status.starts_with("degraded: no node can be lost") && status.contains(&stopped)
+            status.starts_with("degraded: cannot tolerate another member failure")
+                && status.contains(&stopped)
         });
         let doctor = servers.ask_all(&["doctor"]).out;
         println!("{}{doctor}", servers.ask_all(&["status"]).out);
         assert!(
-            doctor.contains(&stopped) && doctor.contains("keep its data directory"),
+            doctor.contains(&stopped) && doctor.contains("keep the member's data directory"),
             "{doctor}"
         );
         assert!(!doctor.contains("member remove"), "{doctor}");
@@ -278,6 +279,6 @@ fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {
         fs::write(chunk, "damaged").expect("it is written");
     }
     servers.start(victim);
-    let finding = format!("n{victim} has found a damaged checkpoint");
+    let finding = format!("n{victim} has detected a damaged checkpoint");
     wait_until(&finding, || doctor(&servers).contains(&finding));
 }

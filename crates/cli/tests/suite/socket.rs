@@ -372,7 +372,7 @@ fn root_reads_from_a_consul_server_without_flags_and_is_told_how_to_change_it() 
         assert_eq!(saved.code, Some(0), "{saved:?}");
         wait_until("it is healthy", || call_as(by(0), "status").code == Some(0));
         let doctor = call_as(by(0), "doctor");
-        assert!(doctor.out.contains("administration needs"), "{doctor:?}");
+        assert!(doctor.out.contains("administration requires"), "{doctor:?}");
 
         let named =
             format!("--endpoints unix://{}", admin_socket(&dir.join("data/trimaran")).display());

@@ -184,7 +184,7 @@ fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_gu
     let readiness =
         http::page(&disks.cluster.node("n3").endpoint, "/readyz?verbose&exclude=linearizable_read");
     assert!(readiness.contains("[-]disk_space failed: the disk lacks"), "{readiness}");
-    assert!(disks.cli("doctor").out.contains("free space on its disk, or enlarge it"));
+    assert!(disks.cli("doctor").out.contains("free up space on the disk, or enlarge it"));
     assert!(!disks.log("n3").contains("No space left"), "it has not begun the copy");
 
     let size = DataSize { small: keys * 300, large: keys * VALUE_BYTES };
@@ -219,7 +219,7 @@ fn deleting_keys_frees_disks_that_other_files_have_filled() {
     disks.cluster.dev(&["kill", "n2"]).ok();
     disks.names.iter().for_each(|it| disks.fill(it));
     disks.cluster.dev(&["start", "n2"]).ok();
-    assert!(disks.cli("doctor").out.contains("delete keys, then trimaran ctl compaction"));
+    assert!(disks.cli("doctor").out.contains("delete keys, then run `trimaran ctl compaction`"));
     disks.delete_and_compact("default");
     wait_until("all are free", || disks.names.iter().all(|it| disks.used(it) < 90 * MIB));
     disks.await_health();

@@ -65,7 +65,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     let mut output = String::new();
     wait_until("the node is no spare", || {
         output = ask(&cluster, &["status"]).ok();
-        output.starts_with("degraded: no node can be lost\n")
+        output.starts_with("degraded: cannot tolerate another member failure\n")
     });
     assert!(output.contains(&format!("  {}: {silent}", one.name)), "{output}");
     let ready = page(&one.endpoint, "/readyz");
@@ -95,7 +95,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     disks.iter().for_each(|disk| disk.delay(Duration::ZERO));
     // The leader hears of it with the next heartbeats.
     wait_until("every node is a spare again", || {
-        ask(&cluster, &["status"]).out.starts_with("healthy: any one node can be lost\n")
+        ask(&cluster, &["status"]).out.starts_with("healthy: can tolerate 1 member failure\n")
     });
     for node in [one, two] {
         let log = cluster.dir.join(format!("{}.log", node.name));

@@ -23,7 +23,7 @@ fn status(cluster: &Cluster, words: &[&str]) -> Output {
 fn status_headline_reports_the_remaining_fault_tolerance() {
     let cluster = Cluster::up("status", 3);
     let output = status(&cluster, &["--wait"]).ok();
-    assert!(output.starts_with("healthy: any one node can be lost\n"), "{output}");
+    assert!(output.starts_with("healthy: can tolerate 1 member failure\n"), "{output}");
     let leader = cluster.leader().name;
     let row = output.lines().find(|line| line.starts_with(&leader)).expect("it has a line");
     let row: Vec<&str> = row.split_whitespace().collect();
@@ -32,7 +32,7 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
 
     cluster.dev(&["kill", &others[0].name]).ok();
     let output = status(&cluster, &[]).ok();
-    assert!(output.starts_with("degraded: no node can be lost\n"), "{output}");
+    assert!(output.starts_with("degraded: cannot tolerate another member failure\n"), "{output}");
     assert!(output.contains(&format!("  {} is down\n", others[0].name)), "{output}");
 
     send(others[1].pid.expect("it runs"), Signal::KILL);
@@ -45,7 +45,7 @@ fn status_headline_reports_the_remaining_fault_tolerance() {
 
     others.iter().for_each(|node| drop(cluster.dev(&["start", &node.name]).ok()));
     let output = status(&cluster, &["--wait"]).ok();
-    assert!(output.starts_with("healthy: any one node can be lost\n"), "{output}");
+    assert!(output.starts_with("healthy: can tolerate 1 member failure\n"), "{output}");
 }
 
 /// No member has published its client URLs yet, and all three used to be reported as not answering.
@@ -127,7 +127,7 @@ fn members_that_only_the_command_cannot_reach_are_not_reported_as_down() {
     for hidden in [&["n2", "n3"][..], &["n1", "n2", "n3"]] {
         let cluster = Firewalled::start("status-firewall", hidden);
         // Nobody has reported the link between n2 and n3.
-        cluster.never_alarms(&["status"], "degraded: it is unknown whether a node can be lost\n");
+        cluster.never_alarms(&["status"], "degraded: fault tolerance is unknown\n");
         for verb in ["status", "doctor"] {
             cluster.never_alarms(&[verb], "n3 cannot be queried, but other members can reach it");
         }
@@ -149,7 +149,7 @@ fn shards_whose_holders_the_command_cannot_reach_are_unknown_and_not_lost() {
     cluster
         .never_alarms(&["recover", "shards", "orders", "--dry-run"], "other members can reach it");
     cluster.never_alarms(&["status"], "orders: it is unknown whether a quorum is reachable");
-    cluster.never_alarms(&["doctor"], "shards of orders is unknown");
+    cluster.never_alarms(&["doctor"], "cannot determine whether there is a quorum for");
 }
 
 /// Nothing said which voters were missing. Later, `status` declared the whole cluster down on the word of one member.
@@ -190,7 +190,7 @@ fn status_never_reports_no_quorum_while_members_join() {
         }
     });
     let output = status(&cluster, &["--wait"]).ok();
-    assert!(output.starts_with("healthy: any one node can be lost\n"), "{output}");
+    assert!(output.starts_with("healthy: can tolerate 1 member failure\n"), "{output}");
 }
 
 /// Logs and numbers named members in decimal, lists in hexadecimal: no search found both.
@@ -254,7 +254,7 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let left = cluster.dir.join("n3");
     let data = directory("status-split-new");
     let into = ["--into", text(&data), "--name", "n3", "--initial-advertise-peer-urls", peer];
-    let recovered = run(&[&["recover", "quorum", text(&left)][..], &into].concat());
+    let recovered = run(&[&["recover quorum", text(&left)][..], &into].concat());
     assert!(recovered.code == Some(0) && recovered.err.contains("second cluster"), "{recovered:?}");
     let mut server = command();
     server.args(["server", "--data-dir", text(&data), "--listen-peer-urls", peer]);
@@ -262,7 +262,7 @@ fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let _server = Running::start(server);
     let both = format!("{new},{old}");
     for (at, said) in
-        [(&old, "2 clusters respond"), (&both, "2 clusters respond"), (&new, "another cluster")]
+        [(&old, "2 different clusters"), (&both, "2 different clusters"), (&new, "another cluster")]
     {
         for verb in ["status", "doctor"] {
             wait_until(&format!("{verb} at {at} says so"), || {
@@ -299,7 +299,7 @@ fn status_from_a_diverged_sole_voter_is_marked_incomplete() {
         let incomplete =
             "may be incomplete: the member list comes from n1, which has stopped serving";
         assert!(
-            output.contains(incomplete) && output.contains("--endpoints of another"),
+            output.contains(incomplete) && output.contains("--endpoints set to another"),
             "{output}"
         );
     }

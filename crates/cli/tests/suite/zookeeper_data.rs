@@ -58,8 +58,8 @@ fn three_members_serve_an_imported_zookeeper_tree() {
         }
         let imported = trimaran(&home, "snapshot import --zookeeper-config zoo.cfg");
         assert!(imported.err.contains("is 0x2a, and the tree matches"), "{imported:?}");
-        assert!(imported.err.contains("ephemeral znodes (2) are left out"), "{imported:?}");
-        assert_eq!(imported.err.contains("An older snapshot was used"), id == 2);
+        assert!(imported.err.contains("ephemeral znodes (2) are not imported"), "{imported:?}");
+        assert_eq!(imported.err.contains("Used an older snapshot"), id == 2);
         imported.ok();
         let listen = format!("--listen-client-urls http://127.0.0.1:{}", etcd[id]);
         serve(&home, &format!("--zookeeper-config zoo.cfg {listen}"))

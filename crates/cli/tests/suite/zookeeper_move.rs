@@ -130,11 +130,11 @@ fn a_start_is_refused_if_zookeeper_has_run_since_the_import() {
     machine.write("data/version-2/currentEpoch", "0");
     machine.run(IMPORT);
     for (file, content, why) in [
-        (LOG, golden("log.16"), "go to zxid 0x2a, and the import ended at 0x29"),
-        ("logs/version-2/log.2a", golden("log.16"), "go to zxid 0x2a"),
-        ("data/version-2/snapshot.30.gz", Vec::new(), "go to zxid 0x30"),
-        ("data/version-2/snapshot.100000000", Vec::new(), "of epoch 1"),
-        ("data/version-2/acceptedEpoch", b"2".into(), "of epoch 2"),
+        (LOG, golden("log.16"), "end at zxid 0x2a, but the import ended at 0x29"),
+        ("logs/version-2/log.2a", golden("log.16"), "end at zxid 0x2a"),
+        ("data/version-2/snapshot.30.gz", Vec::new(), "end at zxid 0x30"),
+        ("data/version-2/snapshot.100000000", Vec::new(), "from epoch 1"),
+        ("data/version-2/acceptedEpoch", b"2".into(), "from epoch 2"),
     ] {
         machine.write(file, content);
         machine.refuses_start(why);
@@ -181,7 +181,7 @@ fn a_rehearsal_fences_zookeeper_and_is_neither_resumed_nor_overwritten_after_it_
     machine.write(LOG, golden("log.16"));
     machine.refuses_start("move data/trimaran away on every member, and import again");
     machine.refuses(EXPORT, "may be newer than the source");
-    machine.refuses(IMPORT, "as after a rehearsal");
+    machine.refuses(IMPORT, "after a trial run");
     fs::rename(machine.dir.join("data/trimaran"), machine.dir.join("rehearsal")).unwrap();
     machine.run(IMPORT);
     let (_node, mut client) = machine.start();
@@ -193,7 +193,8 @@ fn an_import_from_another_directory_is_compared_with_the_members_own() {
     let machine = Machine::new("zookeeper-other");
     machine.write("copy/snapshot.15", golden("snapshot.15"));
     machine.write("copy/log.16", torn_log());
-    machine.refuses("snapshot import copy --zookeeper-config zoo.cfg", "own files go on to 0x2a");
+    machine
+        .refuses("snapshot import copy --zookeeper-config zoo.cfg", "own files continue to 0x2a");
     machine.remove(LOG);
     machine.write("data/version-2/acceptedEpoch", "3");
     machine.run("snapshot import copy --zookeeper-config zoo.cfg");
@@ -221,9 +222,9 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
 
     machine.run("snapshot export backup.snap --into fresh");
     machine.refuses("snapshot export backup.snap --into fresh/version-2", "nothing was changed");
-    machine.refuses("snapshot export fresh --into other", "no data directory of Trimaran");
+    machine.refuses("snapshot export fresh --into other", "not a Trimaran data directory");
     machine.write(LOG, golden("log.16"));
-    assert!(machine.run(EXPORT).contains("ephemeral znodes (1) are left out"));
+    assert!(machine.run(EXPORT).contains("ephemeral znodes (1) were not exported"));
     assert!(machine.has("logs/before-export-1/log.16") && !machine.has(LOG) && !machine.has(FENCE));
     assert!(!machine.has("data/version-2/snapshot.15") && !machine.has("other"));
     assert_eq!(fs::read(machine.dir.join("data/version-2/currentEpoch")).unwrap(), b"2");
@@ -260,7 +261,7 @@ fn imported_files_move_aside_and_a_copy_that_is_put_back_is_refused_until_it_is_
     let doctor = trimaran(&machine.dir, &format!("--endpoints 127.0.0.1:{} doctor", machine.etcd));
     assert!(doctor.out.contains("jobs that copy"), "{doctor:?}");
     drop(node);
-    machine.refuses("snapshot status data/version-2", "is no backup");
+    machine.refuses("snapshot status data/version-2", "no longer holds the data");
 
     // The first copy replaces the fence and the notes. The second has the fence of release 0.1.
     machine.empty();
@@ -377,7 +378,7 @@ fn logs_without_a_snapshot_are_imported_only_if_they_begin_at_an_empty_tree() {
     let log = golden("../3.4/log.1");
     for name in [LOG, "logs/version-2/log.500000001"] {
         machine.write(name, &log);
-        machine.refuses(IMPORT, "it has no snapshot");
+        machine.refuses(IMPORT, "no snapshot found");
         machine.remove(name);
     }
     machine.write("logs/version-2/log.1", log);
@@ -486,7 +487,7 @@ fn an_import_reports_what_clients_could_not_read_or_write_again() {
         "at most 256 parts",
         "and 2 more\n",
         "hard limits",
-        "of a quota of 1000000. Beyond it, writes are refused: start with --quota-backend-bytes",
+        "of the 1000000-byte quota. Writes are rejected once the quota is reached",
     ] {
         assert!(report.code == Some(0) && report.err.contains(part), "{part}: {report:?}");
     }

@@ -1,8 +1,8 @@
-//! Serves the page's files, which `build.rs` embeds from `web/`.
+//! Serves the dashboard's static files, which `build.rs` embeds from `web/`.
 //!
-//! `index.html` refers to the others as `v/VERSION/PATH`, so a browser can keep them without asking again. A node also
-//! answers for another version, because a load balancer mixes versions during an upgrade. The browser
-//! revalidates that response.
+//! `index.html` refers to the other files as `v/VERSION/PATH`, so browsers can cache them
+//! indefinitely. A node also serves requests for other versions, because a load balancer may mix
+//! versions during an upgrade. Those responses must be revalidated by the browser.
 
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
@@ -14,12 +14,13 @@ struct WebFile {
 }
 
 const FILES: &[WebFile] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
-/// A hash of all files.
+/// A hash of the contents of all files.
 const VERSION: &str = env!("WEB_VERSION");
-/// The entity tag of every file (RFC 9110, 8.8.3).
+/// The ETag shared by all files (RFC 9110, section 8.8.3).
 const TAG: &str = concat!("\"", env!("WEB_VERSION"), "\"");
 
-/// The response for a path below `/ui/`, if there is such a file. Those in `dev/` exist only in a dev cluster's own page.
+/// Returns the response for a path under `/ui/`, or `None` if there is no such file. Files in
+/// `dev/` are only served by `trimaran dev`.
 pub(crate) fn get(path: &str, headers: &HeaderMap, is_dev: bool) -> Option<Response<Bytes>> {
     let path = if path.is_empty() { "index.html" } else { path };
     let (version, path) =
@@ -49,7 +50,8 @@ pub(crate) fn get(path: &str, headers: &HeaderMap, is_dev: bool) -> Option<Respo
     Some(response)
 }
 
-/// Adds the version to the addresses in `index.html`, and marks the page of a dev cluster.
+/// Renders `index.html`, adding the version to asset URLs and marking the page if it belongs to a
+/// dev cluster.
 fn index(text: &str, is_dev: bool) -> String {
     let text = text
         .replace(" src=\"", &format!(" src=\"v/{VERSION}/"))

@@ -1,7 +1,9 @@
-//! The dashboard without its I/O: the page's files in `web/`, the rules for requests from browsers (`site`), what each member
-//! reports (`report`), and the view of the cluster that is made from those reports (`view`).
+//! The I/O-free parts of the web dashboard.
 //!
-//! A node and `trimaran dev` serve it. See docs/decisions/0060-dashboard.md and docs/reference/dashboard-api.md.
+//! This crate contains the static files (`web/`), request routing and browser security checks
+//! (`site`), the report that each member provides (`report`), and the cluster view built from those
+//! reports (`view`). Both regular nodes and `trimaran dev` serve the dashboard. See
+//! docs/decisions/0060-dashboard.md and docs/reference/dashboard-api.md.
 
 mod files;
 pub mod report;

@@ -1,4 +1,5 @@
-//! Records what a node serves in each second, and adds that up over the members for the charts.
+//! Records per-second request statistics on each node, and aggregates them across members for the
+//! dashboard's charts.
 
 use prost::Message;
 use serde::Serialize;
@@ -6,17 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How many seconds a node remembers, and a chart shows.
+/// The number of seconds of history that a node keeps and a chart displays.
 pub const SECONDS_KEPT: usize = 180;
 
-/// A histogram has eight buckets for each doubling, from 1 µs to about a minute, so a quantile is at most 12.5 % too high.
+/// The base-2 logarithm of the number of buckets per power of two. Histograms cover 1 µs to about a
+/// minute, and eight buckets per power of two overestimate a quantile by at most 12.5%.
 const STEPS_LOG: u32 = 3;
 const BUCKETS: usize = 24 << STEPS_LOG;
 
-/// The counts of a histogram, by bucket.
+/// Histogram counts, by bucket index.
 type Counts = BTreeMap<u32, u64>;
 
-/// A histogram of durations that many threads fill.
+/// A latency histogram that can be updated concurrently from multiple threads.
 #[derive(Debug)]
 pub struct LiveHistogram([AtomicU64; BUCKETS]);
 
@@ -27,7 +29,7 @@ impl Default for LiveHistogram {
 }
 
 impl LiveHistogram {
-    /// Counts one duration.
+    /// Records a duration.
     pub fn observe(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let shift = micros.checked_ilog2().unwrap_or(0).saturating_sub(STEPS_LOG);
@@ -37,7 +39,7 @@ impl LiveHistogram {
         }
     }
 
-    /// Returns the counts and begins again.
+    /// Returns the counts of all non-empty buckets and resets the histogram.
     pub fn take(&self) -> BTreeMap<u32, u64> {
         let used = (0..).zip(&self.0).filter(|(_, count)| count.load(Ordering::Relaxed) > 0);
         used.map(|(bucket, count)| (bucket, count.swap(0, Ordering::Relaxed))).collect()
@@ -48,7 +50,7 @@ fn total(counts: &Counts) -> f64 {
     counts.values().fold(0.0, |sum, count| sum + *count as f64)
 }
 
-/// The upper end of the bucket in which this share of the counts is reached, in milliseconds.
+/// Returns the upper bound of the bucket that contains the given quantile, in milliseconds.
 fn quantile_ms(counts: &Counts, share: f64) -> Option<f64> {
     let rank = total(counts) * share;
     let mut seen = 0.0;
@@ -60,22 +62,22 @@ fn quantile_ms(counts: &Counts, share: f64) -> Option<f64> {
     Some(f64::from(bucket - (shift << STEPS_LOG) + 1) * f64::from(shift).exp2() / 1000.0)
 }
 
-/// What one node served in one second.
+/// The statistics of a single node for a one-second interval.
 #[derive(Clone, PartialEq, Message)]
 pub struct Sample {
-    /// The end of that second, in seconds since 1970.
+    /// The end of the interval, in seconds since the Unix epoch.
     #[prost(uint64, tag = "1")]
     pub second: u64,
-    /// The durations of unary calls on keys and leases.
+    /// The latency histogram of unary key and lease requests.
     #[prost(btree_map = "uint32, uint64", tag = "2")]
     pub requests: BTreeMap<u32, u64>,
-    /// How many of them failed through no fault of their caller.
+    /// The number of those requests that failed, excluding client errors.
     #[prost(uint64, tag = "3")]
     pub errors: u64,
-    /// The durations of log writes.
+    /// The latency histogram of log writes.
     #[prost(btree_map = "uint32, uint64", tag = "4")]
     pub syncs: BTreeMap<u32, u64>,
-    /// The size of its replicas.
+    /// The total size of the node's replicas, in bytes.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
 }
@@ -95,14 +97,15 @@ impl Sample {
     }
 }
 
-/// The 99th percentile of the log writes in the last minute of these samples, in milliseconds.
+/// Returns the p99 log write latency over the last minute of samples, in milliseconds.
 pub(crate) fn recent_sync_p99_ms(samples: &[Sample]) -> Option<f64> {
     let mut sum = Sample::default();
     samples.iter().rev().take(60).for_each(|sample| sum.add(sample));
     quantile_ms(&sum.syncs, 0.99)
 }
 
-/// The points of the charts. A second of which no member knows is `None`.
+/// The data points for the charts, one per second. A point is `None` if no member has a sample for
+/// that second.
 #[derive(Debug, Serialize)]
 pub(crate) struct Series {
     end_ms: u64,
@@ -116,9 +119,11 @@ pub(crate) struct Series {
 }
 
 impl Series {
-    /// Adds up the samples of members, each with the seconds by which its clock is ahead.
+    /// Aggregates the samples of all members. Each member's samples are paired with its clock
+    /// offset in seconds.
     pub(crate) fn new<'a>(now_ms: u64, members: impl Iterator<Item = (i64, &'a [Sample])>) -> Self {
-        // The newest second may be missing at a member whose clock is a little behind.
+        // End slightly in the past, since a member whose clock is a little behind may not have the
+        // latest sample yet.
         let end = now_ms.saturating_sub(700) / 1000;
         let mut sums: BTreeMap<u64, Sample> = BTreeMap::new();
         for (ahead, samples) in members {

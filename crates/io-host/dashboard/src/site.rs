@@ -1,8 +1,11 @@
-//! Sorts the requests of browsers, and refuses those that the page of another site could have caused.
+//! Routes dashboard requests, and protects against attacks from other websites.
 //!
-//! - **Cross-site requests.** A call needs a header of its own. Another site can send that only after a preflight, which fails.
-//! - **DNS rebinding.** The listener's guard has checked `Host` before.
-//! - **Frames and injected markup.** Every response forbids frames, and all scripts and hosts but the page's own.
+//! - **Cross-site requests.** Every API call must include a custom header. Another site can only
+//!   send that header after a CORS preflight request, which always fails.
+//! - **DNS rebinding.** The listener's guard validates the `Host` header before the request gets
+//!   here.
+//! - **Framing and markup injection.** Every response forbids framing, and only allows scripts and
+//!   connections from the dashboard's own origin.
 
 use crate::files;
 use bytes::Bytes;
@@ -14,16 +17,16 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use serde_json::json;
 
-/// The header that every call of the page has.
+/// The header that the dashboard sends with every API call.
 pub const CALL_HEADER: &str = "trimaran-dashboard";
 
-/// The paths of [`Route::View`] begin with this.
+/// The path prefix of [`Route::View`] requests.
 pub const VIEW_PREFIX: &str = "/ui/api/view/";
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// The calls of the JSON gateway that the page makes.
+/// The JSON gateway endpoints that the dashboard uses.
 const READS: [&str; 7] = [
     "/v3/auth/authenticate",
     "/v3/auth/user/get",
@@ -35,39 +38,41 @@ const READS: [&str; 7] = [
 ];
 const WRITES: [&str; 2] = ["/v3/kv/txn", "/v3/lease/revoke"];
 
-/// The settings of the dashboard.
+/// The dashboard's configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Site {
-    /// Whether calls that change something are refused.
+    /// If true, requests that modify data are rejected.
     pub is_read_only: bool,
 
-    /// Whether it is the page of `trimaran dev`, with the fault controls.
+    /// If true, the dashboard is served by `trimaran dev` and includes the fault injection
+    /// controls.
     pub is_dev: bool,
 }
 
-/// What a request asks for.
+/// The result of routing a request.
 #[derive(Debug)]
 pub enum Route {
-    /// A file or a refusal, ready to be sent.
+    /// A static file or an error response that is ready to send.
     Done(Box<Response<Bytes>>),
-    /// Who the caller is.
+    /// A request for the caller's identity.
     Session,
-    /// The view of the cluster.
+    /// A request for the cluster view.
     Cluster,
-    /// The data of a view that the JSON gateway cannot supply. It changes nothing.
+    /// A read-only request for data that is not available through the JSON gateway.
     View,
-    /// The call of the JSON gateway with this path.
+    /// A request to forward to the JSON gateway at this path.
     Gateway(&'static str),
-    /// The state or a command of the dev cluster.
+    /// A request to inspect or control the dev cluster.
     Dev,
 }
 
-/// Whether a request with this path is for the dashboard.
+/// Returns true if the path belongs to the dashboard.
 pub fn has_path(path: &str) -> bool {
     path == "/ui" || path.starts_with("/ui/")
 }
 
-/// Whether a person has opened the root of the port in a browser. Other callers get a 404 there, as in etcd.
+/// Returns true if the request is a browser navigating to the root path. Other clients get a 404
+/// for that path, as they do in etcd.
 pub fn is_browser_at_root(parts: &Parts) -> bool {
     let accepted = parts.headers.get(ACCEPT).and_then(|it| it.to_str().ok());
     parts.method == Method::GET
@@ -75,17 +80,17 @@ pub fn is_browser_at_root(parts: &Parts) -> bool {
         && accepted.is_some_and(|it| it.contains("text/html"))
 }
 
-/// Sends a browser from `/` or `/ui` to the dashboard's page.
+/// Returns a redirect from `/` or `/ui` to the dashboard.
 pub fn redirect() -> Response<Bytes> {
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = StatusCode::FOUND;
-    // Relative, so that it also works behind a path prefix.
+    // Use a relative URL so that the redirect also works behind a proxy with a path prefix.
     response.headers_mut().insert(LOCATION, HeaderValue::from_static("ui/"));
     response
 }
 
 impl Site {
-    /// Sorts a request whose path is the dashboard's.
+    /// Routes a request. Its path must belong to the dashboard.
     pub fn route(&self, parts: &Parts) -> Route {
         let refuse = |status, message| Route::Done(Box::new(error(status, message)));
 
@@ -97,7 +102,7 @@ impl Site {
         if is_cross_site || !parts.headers.contains_key(CALL_HEADER) {
             return refuse(
                 StatusCode::FORBIDDEN,
-                "only the dashboard's own page may call this path",
+                "this endpoint only accepts requests from the dashboard",
             );
         }
         match (&parts.method, call) {
@@ -106,26 +111,26 @@ impl Site {
             (&Method::GET, _) if parts.uri.path().starts_with(VIEW_PREFIX) => Route::View,
             (&Method::GET | &Method::POST, "/dev") if self.is_dev => Route::Dev,
             (&Method::POST, _) if self.is_read_only && WRITES.contains(&call) => {
-                refuse(StatusCode::FORBIDDEN, "the dashboard of this node is read-only")
+                refuse(StatusCode::FORBIDDEN, "the dashboard on this member is read-only")
             }
             (method, _) => match READS.into_iter().chain(WRITES).find(|it| *it == call) {
                 Some(path) if method == Method::POST => Route::Gateway(path),
-                _ => refuse(StatusCode::NOT_FOUND, "the dashboard has no such call"),
+                _ => refuse(StatusCode::NOT_FOUND, "unknown dashboard endpoint"),
             },
         }
     }
 
     fn file(&self, parts: &Parts) -> Response<Bytes> {
         if ![Method::GET, Method::HEAD].contains(&parts.method) {
-            return error(StatusCode::METHOD_NOT_ALLOWED, "use GET");
+            return error(StatusCode::METHOD_NOT_ALLOWED, "method not allowed; use GET");
         }
         let Some(path) = parts.uri.path().strip_prefix("/ui/") else { return redirect() };
         files::get(path, &parts.headers, self.is_dev)
-            .unwrap_or_else(|| error(StatusCode::NOT_FOUND, "the dashboard has no such file"))
+            .unwrap_or_else(|| error(StatusCode::NOT_FOUND, "dashboard file not found"))
     }
 }
 
-/// Adds the headers that every response under `/ui` has.
+/// Adds the security headers that every response under `/ui` must have.
 pub fn protect(headers: &mut HeaderMap) {
     let all = [
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -139,14 +144,15 @@ pub fn protect(headers: &mut HeaderMap) {
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
 }
 
-/// A response with this JSON text.
+/// Returns a response with the given JSON body.
 pub fn json(text: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = Response::new(text.into());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
-/// An error in the gateway's form, with the gRPC code that fits the status.
+/// Returns an error response in the JSON gateway's format, with the gRPC code that corresponds to
+/// the HTTP status.
 pub fn error(status: StatusCode, message: &str) -> Response<Bytes> {
     let code = match status {
         StatusCode::BAD_REQUEST => 3,
@@ -166,7 +172,7 @@ mod tests {
     use super::*;
     use http::Request;
 
-    /// The route, or the status of a finished response.
+    /// Returns the route's name, or the status code if the request is handled directly.
     fn route(site: &Site, line: &str, headers: &[(&str, &str)]) -> String {
         let (method, uri) = line.split_once(' ').unwrap();
         let request = Request::builder().method(method).uri(uri);

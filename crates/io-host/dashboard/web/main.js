@@ -1,4 +1,4 @@
-// Starts the page, and shows the view that the address names.
+// The dashboard's entry point. Shows the view selected by the URL.
 
 import { cluster, keyspaces } from "./data/cluster.js";
 import { needsLogin, session } from "./data/session.js";
@@ -9,16 +9,16 @@ import { empty, notice } from "./parts/widgets.js";
 import { Login } from "./views/login.js";
 
 /**
- * A view is the default export of its module. It is created once the cluster is known, and keeps its state outside
- * the DOM, so an edit survives a login.
+ * A view is the default export of its module. It is created once the cluster state has loaded. Views keep their state
+ * outside the DOM, so unsaved edits survive logging in again.
  *
  * @typedef {object} View
  * @property {() => import("./lib/dom.js").Content} draw
- * @property {(parameters: Record<string, string>) => void} [open] Called at first, and when the address changes.
+ * @property {(parameters: Record<string, string>) => void} [open] Called initially and whenever the URL changes.
  * @property {() => void} [close] Stops the view's requests.
  */
 
-/** A view with a `model` is offered only while the cluster has a keyspace of that data model. */
+/** A view with a `model` is only shown if the cluster has a keyspace with that data model. */
 const VIEWS = [
   { path: "overview", title: "Overview", load: () => import("./views/overview.js") },
   { path: "cluster", title: "Cluster", load: () => import("./views/cluster.js") },
@@ -32,13 +32,13 @@ const VIEWS = [
   { path: "failovers", title: "Failovers", load: () => import("./views/failovers.js") },
 ];
 
-/** Why a view is empty while the session lists its `data` as closed. */
+/** The explanations shown when the session reports that a view's `data` is closed. */
 const CLOSED = {
-  etcd: "It serves etcd's keys only to users.",
-  views: "This page shows the data of ZooKeeper and Consul only to users. Their own clients work as usual.",
+  etcd: "etcd keys are only available to authenticated users.",
+  views: "The dashboard only shows ZooKeeper and Consul data to authenticated users. Other clients are not affected.",
 };
 
-/** The other views are loaded this much later, so that they still work if the node dies. */
+/** The delay before the other views are preloaded, so that they still work if the node goes down. */
 const PRELOAD_AFTER_MS = 500;
 
 const login = new Login();
@@ -64,15 +64,15 @@ function isOffered({ model }) {
 
 function content() {
   if (needsLogin()) return login.draw();
-  if (current.error) return notice("bad", "This view could not be loaded.", "Reload the page when the node is back.");
+  if (current.error) return notice("bad", "This view could not be loaded.", "Reload the page once the server is back up.");
   if (!current.View || !cluster.value) return empty(session.error || cluster.error ? "No data yet" : "Loading…");
   if (!isOffered(current.entry)) return empty(`This port serves no ${current.entry.title} data yet`);
   if (session.value?.closed?.[current.entry.data]) {
     current.view?.close?.();
     current.view = current.address = undefined;
-    return notice("info", "This cluster is closed, and has no users.", CLOSED[current.entry.data],
+    return notice("info", "This cluster is closed and has no users.", CLOSED[current.entry.data],
       " To log in here, run ", h("code", "trimaran auth user add root"), " and ", h("code", "trimaran auth enable"),
-      " on a member's machine. The clients of all APIs then need credentials.");
+      " on a member's machine. After that, clients of all APIs will need credentials.");
   }
   current.view ??= new current.View();
   if (current.address !== location.hash) {
@@ -87,7 +87,7 @@ addEventListener("hashchange", navigate);
 addEventListener("resize", redraw);
 mount(document.getElementById("page"),
   () => frame(VIEWS.filter(isOffered), current.entry, content(), !needsLogin() && lab?.draw()));
-setInterval(redraw, 1000); // Ages grow while nothing arrives.
+setInterval(redraw, 1000); // Keeps relative times up to date.
 setTimeout(() => Promise.allSettled(VIEWS.filter(isOffered).map((it) => it.load())), PRELOAD_AFTER_MS);
 
 if (document.documentElement.dataset.host === "dev") {

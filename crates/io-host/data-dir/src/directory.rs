@@ -1,5 +1,5 @@
-//! Creates, locks and syncs the data directory, and changes its files atomically. Only files with names that a node
-//! makes are ever removed.
+//! Creates, locks and syncs the data directory, and updates its files atomically. This module only
+//! ever removes files with names that a node would create.
 
 use super::layout::{self, AGENT, MEMBER, RECORD, UNFINISHED, check, files_in, is_ignored};
 use crate::error::DirectoryError;
@@ -13,16 +13,18 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Prefix of this module's internal files: the lock and temporary files.
+/// The name prefix of this module's internal files, i.e. the lock file and temporary files.
 const HIDDEN: &str = ".";
 const LOCK: &str = ".lock";
-/// Suffix of temporary files.
+/// The name suffix of temporary files.
 const TEMPORARY: &str = ".new";
 
-/// With more files than this, a start syncs the file system instead of each chunk.
+/// If there are more files than this, startup syncs the whole file system instead of each chunk
+/// individually.
 const SYNCED_SINGLY_MAX: usize = 256;
 
-/// Describes the process that has locked this data directory, as in `process 4711`. Does not keep the lock.
+/// Describes the process that holds the lock on a data directory, such as `process 4711`. Returns
+/// `None` if the directory is not locked. Does not keep the lock.
 pub fn holder(path: &Path) -> Option<String> {
     let lock = File::open(files_in(path).join(LOCK)).ok()?;
     let taken = flock(&lock, FlockOperation::NonBlockingLockShared);
@@ -41,7 +43,8 @@ pub fn holder(path: &Path) -> Option<String> {
     Some(process.unwrap_or_else(|| "another process".into()))
 }
 
-/// Removes the files of a stopped node and of its agent, and the directory if nothing else is in it.
+/// Deletes the files of a stopped node and its agent. The directory itself is also removed if
+/// nothing else is left in it.
 pub fn delete(path: &Path) -> io::Result<()> {
     let files = files_in(path);
     if files.is_dir() {
@@ -51,14 +54,14 @@ pub fn delete(path: &Path) -> io::Result<()> {
     }
     agent_runtime::Store::delete(&path.join(AGENT))?;
     layout::remove(path);
-    // It may hold other files, or be a mount point.
+    // Ignore errors, since the directory may contain other files or be a mount point.
     let _ = fs::remove_dir(path);
     Ok(())
 }
 
 fn remove_lock(path: &Path) -> io::Result<()> {
     let lock = path.join(LOCK);
-    // A node writes nothing into it.
+    // A node never writes to its lock file, so a non-empty file belongs to something else.
     if fs::metadata(&lock).is_ok_and(|it| it.len() == 0) { fs::remove_file(lock) } else { Ok(()) }
 }
 
@@ -72,13 +75,17 @@ fn remove_files(path: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<()>
     Ok(())
 }
 
-/// Whether [`Directory::create_atomically`] gives this name to one of a node's files while it writes it.
+/// Returns true if this is a temporary name that [`Directory::create_atomically`] uses while
+/// writing one of the node's files.
 fn is_temporary(name: &str) -> bool {
     name.strip_prefix(HIDDEN).and_then(|name| name.strip_suffix(TEMPORARY)).is_some_and(is_own_file)
 }
 
-/// A data directory that a restore fills. It is filled in place, because a mount point cannot be replaced, and no node
-/// starts in it before [`NewDirectory::finish`]. If it is dropped earlier, the files that were made are removed.
+/// A data directory that is being populated by a restore.
+///
+/// The directory is populated in place, because it may be a mount point and those cannot be
+/// replaced. A node refuses to start in it until [`NewDirectory::finish`] has been called. If it is
+/// dropped before then, the files created so far are removed.
 #[derive(Debug)]
 pub struct NewDirectory {
     data_dir: PathBuf,
@@ -88,14 +95,14 @@ pub struct NewDirectory {
 }
 
 impl NewDirectory {
-    /// Takes a directory that is missing, empty, or left by an interrupted restore. Hidden files and `lost+found` may
-    /// be in it.
+    /// Locks the directory and prepares it for a restore. It must be missing, empty, or left over
+    /// from an interrupted restore. Hidden files and `lost+found` are ignored.
     pub fn begin(path: &Path) -> Result<Self, DirectoryError> {
         let fault = |why| DirectoryError::Io { path: path.into(), why };
         let existed = path.exists();
         Self::refuse_used(path)?;
         let directory = Arc::new(Directory::lock(path)?);
-        // Another process may have used it before the lock was taken.
+        // Check again, since another process may have used the directory before we took the lock.
         Self::refuse_used(path)?;
         let new = Self { data_dir: path.into(), directory, existed, finished: false };
         let files = &new.directory.path;
@@ -116,7 +123,7 @@ impl NewDirectory {
         Arc::clone(&self.directory)
     }
 
-    /// Makes the directory usable. All its files must be durable.
+    /// Marks the restore as complete, allowing a node to start. All files must already be durable.
     pub fn finish(mut self) -> Result<(), DirectoryError> {
         let fault = |why| DirectoryError::Io { path: self.data_dir.clone(), why };
         layout::mark_initialized(&self.data_dir).map_err(fault)?;
@@ -132,7 +139,8 @@ impl Drop for NewDirectory {
         if self.finished {
             return;
         }
-        // After an error the marker stays, and the next restore removes the rest.
+        // On error, the marker file is left in place so that the next restore cleans up the
+        // remaining files.
         let removed = remove_files(path, is_own_file)
             .and_then(|()| self.directory.sync())
             .and_then(|()| fs::remove_file(path.join(UNFINISHED)))
@@ -146,7 +154,7 @@ impl Drop for NewDirectory {
     }
 }
 
-/// Fails if a folder has a visible entry that is not allowed.
+/// Returns an error if the directory contains a non-hidden entry that is not allowed.
 fn refuse_entries(path: &Path, is_allowed: impl Fn(&str) -> bool) -> Result<(), DirectoryError> {
     let fault = |why| DirectoryError::Io { path: path.into(), why };
     let entries = match fs::read_dir(path) {
@@ -162,22 +170,24 @@ fn refuse_entries(path: &Path, is_allowed: impl Fn(&str) -> bool) -> Result<(), 
     Ok(())
 }
 
-/// A data directory that belongs to this process until it is dropped.
+/// A data directory that is locked by this process until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Directory {
-    /// The folder with the files.
+    /// The subdirectory that contains the node's files.
     path: PathBuf,
     handle: File,
     _lock: File,
 }
 
 impl Directory {
-    /// Creates the directory if missing, locks it and syncs its files. The page cache may hold unsynced writes of the
-    /// previous process, which recovery would take for durable.
+    /// Creates the directory if necessary, locks it, and syncs its files.
+    ///
+    /// The sync is needed because the page cache may hold unsynced writes from the previous
+    /// process, which recovery would otherwise mistake for durable data.
     pub(crate) fn open(path: &Path) -> Result<Self, DirectoryError> {
         check(path)?;
         let directory = Self::lock(path)?;
-        // A restore may have begun and died before the lock was taken.
+        // Check again, since a restore may have started and crashed before we took the lock.
         check(path).map(|()| directory)
     }
 
@@ -196,21 +206,23 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Removes the node's temporary files and syncs its others.
+    /// Removes the node's temporary files and syncs the remaining ones.
     fn clean_and_sync(&self) -> io::Result<()> {
         remove_files(&self.path, is_temporary)?;
         let mut files = self.list("")?;
         if files.len() > SYNCED_SINGLY_MAX {
-            // A chunk is durable before it gets its name, unless somebody has copied the directory. Each sync would
-            // flush the disk's cache, which takes seconds for a large store.
+            // Chunks are synced before they are renamed into place, so they are already durable
+            // unless the directory was copied. Syncing each one would flush the disk cache every
+            // time, which takes seconds for a large store.
             syncfs(&self.handle)?;
             files.retain(|(name, _)| !name.ends_with(".chunk"));
         }
         for (name, _) in files.iter().filter(|(name, _)| is_own_file(name)) {
             let file = File::open(self.path.join(name))?;
             file.sync_all()?;
-            // After a failed write, Linux keeps the pages as if they were on the disk, and reports the failure only
-            // once. Recovery must read what the disk has. A chunk whose write has failed never gets its name.
+            // After a failed write, Linux marks the pages as clean and only reports the error once.
+            // Evict them so that recovery reads what is actually on disk. Chunks are exempt,
+            // because a chunk is never renamed into place if its write fails.
             if !name.ends_with(".chunk") {
                 fadvise(&file, 0, None, Advice::DontNeed)?;
             }
@@ -218,13 +230,14 @@ impl Directory {
         self.sync()
     }
 
-    /// The sorted names and sizes of the files with this prefix. Other files are skipped without a `stat`: hundreds
-    /// of shards have thousands of files.
+    /// Returns the names and sizes of the files with the given prefix, sorted by name. Other files
+    /// are skipped without calling `stat`, since a node with hundreds of shards has thousands of
+    /// files.
     pub(crate) fn list(&self, begins: &str) -> io::Result<Vec<(String, u64)>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            // Every file of a node has a name in ASCII.
+            // A node only creates files with ASCII names.
             let Ok(name) = entry.file_name().into_string() else { continue };
             if name.starts_with(HIDDEN) || !name.starts_with(begins) {
                 continue;
@@ -238,10 +251,11 @@ impl Directory {
         Ok(files)
     }
 
-    /// The space of the file system; `None` if that does not report it.
+    /// Returns the file system's space usage, or `None` if the file system does not report it.
     pub(crate) fn usage(&self) -> Option<DiskUsage> {
         let found = fstatvfs(&self.handle).ok().filter(|it| it.f_blocks > 0)?;
-        // Blocks are of no use without inodes. Some file systems have no limit on those, and report 0 of 0.
+        // Free blocks are useless if there are no free inodes. File systems without an inode limit
+        // report 0 of 0.
         let has_inodes = found.f_favail > 0 || found.f_files == 0;
         Some(DiskUsage {
             size: found.f_blocks.saturating_mul(found.f_frsize),
@@ -255,8 +269,8 @@ impl Directory {
         File::options().read(true).write(true).open(self.path.join(validate_name(name)?))
     }
 
-    /// Creates or replaces a file atomically: `fill` writes a temporary file, which is synced and renamed, or removed
-    /// on failure.
+    /// Atomically creates or replaces a file. `fill` writes to a temporary file, which is then
+    /// synced and renamed into place. The temporary file is removed on failure.
     pub(crate) fn create_atomically(
         &self,
         name: &str,
@@ -268,28 +282,33 @@ impl Directory {
         match made.and_then(|()| fs::rename(&staging_path, &target)) {
             Ok(()) => self.sync_names(),
             Err(why) => {
-                // The file may not exist; the original error is what matters.
+                // Ignore cleanup errors, since the file may not exist and the original error is
+                // more useful.
                 let _ = fs::remove_file(&staging_path);
                 Err(why)
             }
         }
     }
 
-    /// Creates files that do not exist yet, each atomically, or none of them on failure.
+    /// Creates several new files, each atomically. On failure, none of them are left behind.
     pub(crate) fn create_all(&self, files: &[(String, Bytes)]) -> io::Result<()> {
         files.iter().try_for_each(|(name, _)| validate_name(name).map(drop))?;
         let Err(why) = self.stage_and_rename(files) else { return self.sync_names() };
         for (name, _) in files {
-            // The file may not exist; the original error is what matters.
+            // Ignore cleanup errors, since the file may not exist and the original error is more
+            // useful.
             let _ = fs::remove_file(self.staging_path(name));
         }
         let names: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
-        // Some may be left after this fails, so that error must not pass for a full disk.
-        self.remove(&names).map_err(|next| io::Error::other(format!("{why}, then {next}")))?;
+        // If the cleanup fails, some files may remain. Wrap the error so that it isn't mistaken for
+        // a recoverable full disk.
+        self.remove(&names)
+            .map_err(|next| io::Error::other(format!("{why}; cleanup also failed: {next}")))?;
         Err(why)
     }
 
-    /// Writes all files before it syncs the first, so that the file system commits them together.
+    /// Writes all files before syncing any of them, so that the file system can commit them
+    /// together.
     fn stage_and_rename(&self, files: &[(String, Bytes)]) -> io::Result<()> {
         let stage = |(name, content): &(String, Bytes)| {
             make(&self.staging_path(name), |mut file| file.write_all(content))
@@ -303,7 +322,7 @@ impl Directory {
         self.path.join(format!("{HIDDEN}{name}{TEMPORARY}"))
     }
 
-    /// Removes those of these files that are there, with one sync for all.
+    /// Removes the given files, ignoring any that don't exist, and then syncs the directory once.
     pub(crate) fn remove(&self, names: &[String]) -> io::Result<()> {
         for name in names {
             match fs::remove_file(self.path.join(validate_name(name)?)) {
@@ -320,10 +339,11 @@ impl Directory {
         self.sync_names()
     }
 
-    /// Makes new names durable. After a failure it is unknown which ones are, so the OS error is wrapped: it must
-    /// never be treated as recoverable.
+    /// Syncs the directory to make new file names durable. After a failure it is unknown which
+    /// names are durable, so the OS error is wrapped to prevent callers from treating it as
+    /// recoverable.
     fn sync_names(&self) -> io::Result<()> {
-        self.sync().map_err(|why| io::Error::other(format!("sync of the directory: {why}")))
+        self.sync().map_err(|why| io::Error::other(format!("failed to sync the directory: {why}")))
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -331,7 +351,8 @@ impl Directory {
     }
 }
 
-/// Makes the names of the folders durable, from that of the files up to the data directory.
+/// Syncs the parent directories of the node's files, up to and including the parent of the data
+/// directory.
 pub(super) fn sync_parents(data_dir: &Path) -> io::Result<()> {
     let files = files_in(data_dir);
     let resolved = data_dir.canonicalize()?;
@@ -350,7 +371,7 @@ fn new_file(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)
 }
 
-/// Rejects paths outside the directory and this module's internal names.
+/// Rejects names that would escape the directory or are reserved by this module.
 fn validate_name(name: &str) -> io::Result<&str> {
     let is_internal = name.starts_with(HIDDEN) && name != RESERVE_FILE;
     let bad = name.is_empty() || is_internal || name.contains(['/', '\0']);
@@ -364,7 +385,7 @@ mod tests {
     #[test]
     fn holder_reports_the_process_that_locks_a_directory() {
         let path = std::env::temp_dir().join(format!("trimaran-holder-{}", std::process::id()));
-        assert_eq!(holder(&path), None, "nobody has made it");
+        assert_eq!(holder(&path), None, "the directory does not exist yet");
         let directory = Directory::open(&path).unwrap();
         let me = format!("process {}", std::process::id());
         assert!([me, "another process".into()].contains(&holder(&path).unwrap()));

@@ -1,4 +1,4 @@
-//! Performs [`DiskOp`]s in a data directory.
+//! Executes [`DiskOp`]s against a data directory.
 
 use crate::directory::{Directory, NewDirectory};
 use crate::error::DirectoryError;
@@ -13,15 +13,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Linux's limit on the slices in one vectored write.
+/// The maximum number of slices in a vectored write on Linux.
 const PARTS_MAX: usize = 1024;
 
-/// The size of one write of zeros. The kernel caches a file in pieces as large as its writes, and every later append and
-/// sync takes time in proportion to the piece that it touches. `write_bytes` of proc(5) also counts that whole piece.
+/// The size of each write when zero-filling a file.
+///
+/// The kernel caches a file in blocks as large as the writes that created them. The cost of every
+/// later append and sync is proportional to the size of the block it touches, and `write_bytes` in
+/// proc(5) counts the whole block too.
 const ZEROS_BYTES: usize = 16 << 10;
 
-/// Zeros are synced after so many bytes, because a sync of the log waits for all that the disk was given before it. Where that
-/// takes longer than [`SLOW_SYNC`], they are synced less often, or a segment would take minutes.
+/// The minimum number of zero bytes to write between syncs.
+///
+/// Syncing often keeps log syncs fast, since they have to wait for all earlier writes to the disk.
+/// If a sync takes longer than [`SLOW_SYNC`], the interval is increased, because creating a segment
+/// would otherwise take minutes.
 const ZEROS_PER_SYNC_MIN: u64 = 256 << 10;
 const SLOW_SYNC: Duration = Duration::from_millis(5);
 
@@ -29,31 +35,34 @@ const SLOW_SYNC: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub struct RealDisk {
     directory: Arc<Directory>,
-    /// The last file written stays open, because the log appends to one file for a long time. No other does: a
-    /// removed file occupies space until it is closed.
+    /// The most recently written file. It is kept open because the log appends to the same file for
+    /// a long time. No other files are kept open, since a deleted file takes up space until it is
+    /// closed.
     written: Option<WrittenFile>,
-    /// The first write failure, which fails all later operations: the kernel may have discarded the dirty pages, and
-    /// a second sync would report success. Read errors and a lack of space for a new file do not count, because they
-    /// change nothing.
+    /// The first write error, which causes all later operations to fail. The kernel may have
+    /// discarded the dirty pages, so retrying the sync would falsely report success. Read errors
+    /// and running out of space while creating a file are not recorded, because they leave the disk
+    /// unchanged.
     failed: Option<DiskError>,
 }
 
-/// A file that stays open between writes.
+/// A file that is kept open between writes.
 #[derive(Debug)]
 struct WrittenFile {
     name: String,
     file: File,
-    /// Whether it had a name when it was opened. Some file systems count none.
+    /// True if the file had a nonzero link count when it was opened. Some file systems always
+    /// report zero.
     counts_names: bool,
 }
 
 impl RealDisk {
-    /// The data directory at `path`; it is made if it is not there.
+    /// Opens and locks the data directory at `path`, creating it if necessary.
     pub fn open(path: &Path) -> Result<Self, DirectoryError> {
         Directory::open(path).map(Arc::new).map(Self::of)
     }
 
-    /// The disk of a directory that a restore fills.
+    /// Returns a disk for a directory that is being populated by a restore.
     pub fn of_new(new: &NewDirectory) -> Self {
         Self::of(new.directory())
     }
@@ -62,7 +71,7 @@ impl RealDisk {
         Self { directory, written: None, failed: None }
     }
 
-    /// Another handle to the same data directory, for another thread.
+    /// Returns another handle to the same data directory, for use by another thread.
     pub fn new_handle(&self) -> Self {
         Self::of(Arc::clone(&self.directory))
     }
@@ -103,14 +112,16 @@ impl RealDisk {
         }
     }
 
-    /// Closes the cached file if it has this name, which is about to be replaced or removed.
+    /// Closes the cached file if it has the given name. Must be called before that file is replaced
+    /// or removed.
     fn close(&mut self, name: &str) {
         self.written.take_if(|it| it.name == name);
     }
 
     fn write(&mut self, name: &str, offset: u64, parts: &[Bytes]) -> io::Result<DiskDone> {
         if parts.is_empty() && self.written.as_ref().is_none_or(|it| it.name != name) {
-            // It does not stay open: another handle may replace it before this one writes to it.
+            // Don't cache the file, since another handle may replace it before this one writes to
+            // it.
             return self.directory.open_file(name)?.sync_data().map(|()| DiskDone::Synced);
         }
         let WrittenFile { file, counts_names, .. } = match &self.written {
@@ -124,7 +135,7 @@ impl RealDisk {
         let mut slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         write_all_at(file, offset, &mut slices)?;
         file.sync_data()?;
-        // The sync of such a file succeeds, although no later start can read it.
+        // Syncing an unlinked file succeeds, but its data would be gone after a restart.
         if *counts_names && has_no_name(file) {
             return Err(io::Error::other("the file was deleted or replaced while it was open"));
         }
@@ -158,8 +169,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// Whether the operation has no effect if it fails before its final sync. An error from that sync is never reported
-/// as a full disk.
+/// Returns true if the operation has no effect when it fails before its final sync. An error from
+/// that final sync is never reported as a full disk.
 const fn makes_names(op: &DiskOp) -> bool {
     matches!(
         op,
@@ -170,8 +181,8 @@ const fn makes_names(op: &DiskOp) -> bool {
     )
 }
 
-/// Whether the file system says that no directory has this file. Unlike `fstat`, this asks for no timestamps, which would
-/// make the next write update the inode.
+/// Returns true if the file has been unlinked. This avoids `fstat`, because querying the timestamps
+/// would force the next write to update the inode.
 fn has_no_name(file: &File) -> bool {
     let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
     statx(file, c"", flags, StatxFlags::NLINK).is_ok_and(|it| it.stx_nlink == 0)
@@ -189,7 +200,7 @@ fn read(mut file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Writes all parts in order, continuing after short writes.
+/// Writes all parts in order, retrying after short writes.
 fn write_all_at(file: &File, mut at: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
     IoSlice::advance_slices(&mut parts, 0);
     while !parts.is_empty() {
@@ -207,7 +218,8 @@ fn write_all_at(file: &File, mut at: u64, mut parts: &mut [IoSlice<'_>]) -> io::
     Ok(())
 }
 
-/// Reserves space that reads as zeros. Not every file system can.
+/// Allocates space that reads as zeros. Falls back to writing zeros if the file system does not
+/// support `fallocate`.
 fn reserve(file: &File, size: u64) -> io::Result<()> {
     match fallocate(file, FallocateFlags::empty(), 0, size) {
         Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::INTR) => {
@@ -217,8 +229,8 @@ fn reserve(file: &File, size: u64) -> io::Result<()> {
     }
 }
 
-/// Zeros that are really written: space that is only reserved would make every
-/// later sync write metadata too.
+/// Fills a file by writing zeros. If the space were only allocated, every later sync would have to
+/// write file system metadata as well.
 fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
     let zeros = vec![0; ZEROS_BYTES];
     let mut left = size;
@@ -244,10 +256,10 @@ fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
 fn describe(op: &DiskOp) -> String {
     match op {
         DiskOp::List { .. } => "list the data directory".into(),
-        DiskOp::Measure => "measure the disk".into(),
-        DiskOp::Read { file, offset, .. } => format!("read {file} at {offset}"),
-        DiskOp::Create { file, size, .. } => format!("create {file} of {size} bytes"),
-        DiskOp::Write { file, offset, .. } => format!("write {file} at {offset}"),
+        DiskOp::Measure => "get the disk usage".into(),
+        DiskOp::Read { file, offset, .. } => format!("read {file} at offset {offset}"),
+        DiskOp::Create { file, size, .. } => format!("create {file} ({size} bytes)"),
+        DiskOp::Write { file, offset, .. } => format!("write {file} at offset {offset}"),
         DiskOp::Replace { file, .. } => format!("replace {file}"),
         DiskOp::CreateAll { files } => match files.as_slice() {
             [(file, _)] => format!("create {file}"),

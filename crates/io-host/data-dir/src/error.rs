@@ -1,88 +1,90 @@
-//! Why a data directory, or the files of another store, cannot be used.
+//! Errors for unusable data directories, including those of other systems.
 
 use node::lane::boot::BootError;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a directory or a file cannot be used.
+/// An error that makes a directory or file unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
-    /// The data directory cannot be used. Nothing was changed.
-    #[error("the data directory {}: {why}", path.display())]
+    /// An I/O error occurred while accessing the data directory. Nothing was changed.
+    #[error("cannot use data directory {}: {why}", path.display())]
     Io {
-        /// The path.
+        /// The data directory.
         path: PathBuf,
-        /// The OS error.
+        /// The underlying I/O error.
         why: io::Error,
     },
-    /// Another process serves from the data directory. Nothing was changed.
+    /// The data directory is locked by another process. Nothing was changed.
     #[error("the data directory {} is in use by another process", .0.display())]
     InUse(PathBuf),
-    /// The directory holds the data of another store. Nothing was changed.
+    /// The directory contains data from another system, such as etcd. Nothing was changed.
     #[error(
-        "{} is a data directory of {store}, in which trimaran cannot start; nothing was changed\n  try: {}",
+        "cannot start in {} because it contains {store} data; nothing was changed\n  try: {}",
         path.display(),
         way_in(store, path)
     )]
     Foreign {
-        /// The path.
+        /// The data directory.
         path: PathBuf,
-        /// The name of the store.
+        /// The name of the other system.
         store: &'static str,
     },
-    /// The files in the data directory are not those that a node has left there. Nothing was changed.
-    #[error("cannot start in {}, and nothing was changed: {why}", path.display())]
+    /// The data directory is not in the state in which a node would have left it. Nothing was
+    /// changed.
+    #[error("cannot start in {} (nothing was changed): {why}", path.display())]
     Layout {
-        /// The path.
+        /// The data directory.
         path: PathBuf,
-        /// What is wrong.
+        /// The problem with the directory's contents.
         why: LayoutError,
     },
     /// A restore into the data directory has not finished. Nothing was changed.
     #[error(
-        "a restore into {} is running or was interrupted. Restore again, or empty the directory to start without data",
+        "a restore into {} is in progress or was interrupted. Run the restore again, or empty \
+         the directory to start without data",
         .0.display()
     )]
     Unfinished(PathBuf),
-    /// The directory for a new member is in use. Nothing was changed.
+    /// The data directory for a new member is not empty. Nothing was changed.
     #[error(
-        "{} holds {name}: the data directory of a new cluster must be empty or missing; nothing was \
-         changed",
+        "{} already contains {name}, but the data directory of a new cluster must be empty or \
+         missing; nothing was changed",
         path.display()
     )]
     NotEmpty {
-        /// The path.
+        /// The data directory.
         path: PathBuf,
-        /// One of the files in it.
+        /// The name of one of the existing files.
         name: String,
     },
-    /// A file cannot be read or written.
+    /// A file could not be read or written.
     #[error("{}: {why}", path.display())]
     File {
-        /// The path.
+        /// The path of the file.
         path: PathBuf,
-        /// The OS error.
+        /// The underlying I/O error.
         why: io::Error,
     },
-    /// A file or a directory does not hold what is needed.
+    /// A file or directory has invalid or unexpected contents.
     #[error("{}: {why}", path.display())]
     Unfit {
-        /// The path.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// The cause.
+        /// A description of the problem.
         why: String,
     },
-    /// The identity of the node cannot be decoded.
+    /// The node's identity file could not be decoded.
     #[error("cannot start: {0}")]
     Identity(BootError),
 }
 
-/// Says what is wrong with the content at `path`.
+/// Returns an error for invalid or unexpected contents at `path`.
 pub fn unfit(path: &Path, why: impl ToString) -> DirectoryError {
     DirectoryError::Unfit { path: path.into(), why: why.to_string() }
 }
 
-/// Adds `path` to an error of the operating system.
+/// Returns a function that adds `path` to an I/O error, for use with `map_err`.
 pub fn fault(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
     |why| DirectoryError::File { path: path.into(), why }
 }
@@ -90,39 +92,48 @@ pub fn fault(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError {
 fn way_in(store: &str, path: &Path) -> String {
     match store {
         "etcd" => format!(
-            "trimaran snapshot import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/etcd/move.md)",
+            "run `trimaran snapshot import {} --data-dir DIR` with --name, --initial-cluster \
+             and --initial-advertise-peer-urls, then start the server in DIR (docs/etcd/move.md)",
             path.display()
         ),
-        "ZooKeeper" => "--zookeeper-config FILE without --data-dir (docs/zookeeper/move.md)".into(),
+        "ZooKeeper" => {
+            "use --zookeeper-config FILE without --data-dir (docs/zookeeper/move.md)".into()
+        }
         _ => {
-            format!("--data-dir with another directory, and copy the keys from the running {store}")
+            format!(
+                "use a different --data-dir, and copy the keys from the running {store} cluster"
+            )
         }
     }
 }
 
-/// What is wrong with the files in a data directory.
+/// A problem with the contents of a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
-    /// Somebody has put this file beside those of the node, probably to restore it.
+    /// An unexpected file was found among the node's files, probably copied there in an attempt to
+    /// restore it.
     #[error(
-        "{} is not one of the node's files, and copying a file there restores nothing\n  \
-         try: move it away; to restore it, remove the folder `member` and use `trimaran recover cluster`",
+        "unexpected file {}; copying a file into the data directory does not restore it\n  \
+         try: move the file elsewhere; to restore from it, remove the `member` directory and \
+         run `trimaran recover cluster`",
         .0.display()
     )]
     Stray(PathBuf),
-    /// The node's files are in the directory itself.
+    /// The node's files are at the top level of the data directory instead of in `member/snap/db`.
     #[error(
-        "it holds a node's files directly, as a build before release 0.1 has left them, or a copy of member/snap/db\n  \
-         try: for a copy, move them into its folder member/snap/db; otherwise start that build"
+        "the data files are at the top level, so this is either a copy of member/snap/db or a \
+         directory from a build before release 0.1\n  \
+         try: if it is a copy, move the files into a member/snap/db subdirectory; otherwise, \
+         use the build that created it"
     )]
     Misplaced,
-    /// It is a part of this data directory.
-    #[error("it is inside a data directory\n  try: --data-dir {}", .0.display())]
+    /// The directory is inside the given data directory.
+    #[error("it is inside another data directory\n  try: --data-dir {}", .0.display())]
     Inside(PathBuf),
-    /// The node's files were removed, but not the whole member.
+    /// The node's files were deleted, but the rest of the `member` directory was not.
     #[error(
-        "the node's files in member/snap/db are gone, but member/wal is left\n  \
-         try: put them back, or remove the folder `member` to start without data"
+        "the data files in member/snap/db are missing, but member/wal still exists\n  \
+         try: restore the files, or remove the `member` directory to start without data"
     )]
     Emptied,
 }

@@ -1,5 +1,5 @@
-//! Changes the directories of a ZooKeeper: keeps it from starting there, and moves its files aside
-//! (docs/decisions/0076-data-directory.md). Each operation can be repeated after a crash.
+//! Fences a ZooKeeper server's directories so that it cannot start, and moves its files aside
+//! (docs/decisions/0076-data-directory.md). Every operation is safe to repeat after a crash.
 
 use crate::error::{DirectoryError, fault};
 use crate::zookeeper::{Directories, files_of, is_blank, sync};
@@ -8,10 +8,12 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// ZooKeeper takes this for its newest log, and exits because it cannot read it or has no snapshot.
+/// The fence file. ZooKeeper treats it as its newest log, and exits because the log is unreadable
+/// or there is no snapshot.
 const FENCE: &str = "log.7fffffffffffffff";
-/// ZooKeeper refuses a log among the snapshots, so this name stops it also if its `dataLogDir` was lost. A second
-/// [`FENCE`] would too, but the export of release 0.1 would leave that one in place.
+/// The README file. ZooKeeper refuses to start if there is a log file among its snapshots, so this
+/// name stops it even if its `dataLogDir` was lost. A second [`FENCE`] would also work, but an
+/// export with release 0.1 would not remove it.
 const NOTE: &str = "log.README";
 const TEXT: &str = "\
 Trimaran has taken the place of this ZooKeeper, and keeps its data elsewhere: by default in DATADIR/trimaran.
@@ -26,31 +28,34 @@ To go back without Trimaran's writes, as after a rehearsal, stop Trimaran. Then,
 move ZooKeeper's files back into version-2, and only then delete those two files.
 ";
 
-/// How the name of a directory with the files that a node has moved aside begins.
+/// The name prefix of the directories that a node moves ZooKeeper's files into.
 pub const BEFORE_TRIMARAN: &str = "before-trimaran";
 
 impl Directories {
-    /// Whether the fence exists. If so, ZooKeeper has not started here since a node did.
+    /// Returns true if the fence exists, which means that ZooKeeper has not run here since a
+    /// Trimaran node did.
     pub fn is_fenced(&self) -> bool {
         self.logs.join(FENCE).exists()
     }
 
-    /// Keeps ZooKeeper from starting here.
+    /// Creates the fence, preventing ZooKeeper from starting in these directories.
     pub fn fence(&self) -> Result<(), DirectoryError> {
         write_text(&self.logs, FENCE).map_err(fault(&self.logs))
     }
 
-    /// Whether a node has left a note. If so, it had moved all files of ZooKeeper aside.
+    /// Returns true if a node has written the README, which it does after moving all ZooKeeper
+    /// files aside.
     pub fn has_note(&self) -> bool {
         self.each().any(|it| it.join(NOTE).exists())
     }
 
-    /// Says in each directory that it holds no data any more.
+    /// Writes a README to each directory, explaining that the data is now stored elsewhere.
     pub fn leave_notes(&self) -> Result<(), DirectoryError> {
         self.each().try_for_each(|it| write_text(it, NOTE).map_err(fault(it)))
     }
 
-    /// Lets ZooKeeper start again. The fence goes last, because an export can be repeated while it exists.
+    /// Removes the fence, allowing ZooKeeper to start again. The fence file is removed last,
+    /// because an export can be retried as long as it exists.
     pub fn remove_fence(&self) -> Result<(), DirectoryError> {
         for directory in self.each() {
             remove(directory, NOTE).map_err(fault(directory))?;
@@ -58,9 +63,11 @@ impl Directories {
         remove(&self.logs, FENCE).map_err(fault(&self.logs))
     }
 
-    /// Moves ZooKeeper's files to new directories `LABEL-N`, and returns those. The fence must exist.
+    /// Moves ZooKeeper's files into new `LABEL-N` directories, and returns their paths. The fence
+    /// must exist.
     ///
-    /// The newest log goes last. So what a crash leaves has the whole tree or a gap, and no import gets an older tree.
+    /// The newest log is moved last. After a crash, the remaining files therefore either contain
+    /// the whole tree or have a detectable gap, so an import can never produce an outdated tree.
     pub fn set_aside(&self, label: &str) -> Result<Vec<PathBuf>, DirectoryError> {
         let mut made = Vec::new();
         for directory in self.each() {
@@ -70,7 +77,8 @@ impl Directories {
         Ok(made)
     }
 
-    /// The directories in which nodes have set files aside, and which still have data.
+    /// Returns the directories that ZooKeeper's files were moved into, skipping those that no
+    /// longer contain data.
     pub fn kept(&self) -> Vec<PathBuf> {
         let mut kept = Vec::new();
         for place in self.each().flat_map(|it| it.ancestors().take(2)) {
@@ -88,7 +96,8 @@ impl Directories {
     }
 }
 
-/// Also replaces the text of release 0.1, which says that it is enough to delete the fence.
+/// Writes the explanatory text to a file. This also replaces the text from release 0.1, which says
+/// that deleting the fence is enough to go back to ZooKeeper.
 fn write_text(directory: &Path, name: &str) -> io::Result<()> {
     if !directory.exists() {
         fs::create_dir_all(directory)?;
@@ -96,14 +105,14 @@ fn write_text(directory: &Path, name: &str) -> io::Result<()> {
     }
     let path = directory.join(name);
     if !fs::read(&path).is_ok_and(|it| it == TEXT.as_bytes()) {
-        // ZooKeeper deletes an empty log, so the name must not come before the content.
+        // ZooKeeper deletes empty logs, so write the contents before renaming the file into place.
         let staged = directory.join(".fence.new");
         let mut file = File::create(&staged)?;
         file.write_all(TEXT.as_bytes())?;
         file.sync_all()?;
         fs::rename(&staged, &path)?;
     }
-    // An earlier process may have ended before this step.
+    // Always sync, since an earlier process may have crashed before this step.
     sync(directory)
 }
 
@@ -114,7 +123,8 @@ fn remove(directory: &Path, name: &str) -> io::Result<()> {
     }
 }
 
-/// The files gather in `LABEL.partial`, so that an interrupted move continues in the same directory.
+/// Moves the files into a new `LABEL-N` directory. They are staged in `LABEL.partial` first, so
+/// that an interrupted move can resume in the same directory.
 fn set_aside(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Option<PathBuf>> {
     let name = format!("{label}.partial");
     let beside = directory.with_file_name(&name);
@@ -124,14 +134,15 @@ fn set_aside(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Opt
         return Ok(None);
     }
     if files.iter().filter_map(|it| it.file_name()).any(|it| staged.join(it).exists()) {
-        // It holds the files of an earlier move, which must not be overwritten.
+        // The staging directory has files from an earlier move, which must not be overwritten.
         give_number(staged, label)?;
     }
     if let Err(why) = move_files(directory, files, staged) {
         if staged.exists() && fs::remove_dir(staged).is_err() {
             return Err(why);
         }
-        // No file can leave the directory: it is a mount point, or its parent is read-only.
+        // Files cannot be moved out of the directory, because it is a mount point or its parent is
+        // read-only.
         staged = &inside;
         move_files(directory, files, staged)?;
     }
@@ -139,7 +150,7 @@ fn set_aside(directory: &Path, files: &[PathBuf], label: &str) -> io::Result<Opt
 }
 
 fn move_files(from: &Path, files: &[PathBuf], to: &Path) -> io::Result<()> {
-    // The mode of the directory may be all that protects the files.
+    // Copy the directory's permissions, since they may be the only protection that the files have.
     let mode = from.metadata()?.permissions().mode();
     DirBuilder::new().recursive(true).mode(mode).create(to)?;
     to.ancestors().take(2).try_for_each(sync)?;

@@ -1,4 +1,5 @@
-//! Records how far ZooKeeper's files went at an import, so that a start can tell whether ZooKeeper has run since.
+//! Records the position of ZooKeeper's files at import time, so that startup can detect whether
+//! ZooKeeper has run since.
 
 use crate::error::{DirectoryError, fault, unfit};
 use crate::layout::files_in;
@@ -12,25 +13,29 @@ use std::path::Path;
 
 const RECORD_BYTES_MAX: u64 = 64 << 10;
 
-/// The content of [`IMPORTED_FILE`]. The default is that of a node that has imported nothing.
+/// The contents of [`IMPORTED_FILE`]. The default value represents a node that has not imported
+/// anything.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ImportRecord {
-    /// Where the source ended.
+    /// The last zxid in the imported files.
     zxid: i64,
-    /// The newest epoch in any of the directories.
+    /// The highest epoch in any of the directories.
     epoch: i64,
     tails: Vec<Tail>,
-    /// Those of the import's `zoo.cfg`. A start with a `zoo.cfg` uses the ones in that.
+    /// The directories in the `zoo.cfg` used for the import. If the node is started with a
+    /// `zoo.cfg`, the directories in that file are used instead.
     pub own: Option<Directories>,
-    /// The source, unless it is `own`.
+    /// The directories that were imported, if they differ from `own`.
     pub other: Option<Directories>,
-    /// A start has moved all files out of `own`. Release 0.1 neither writes nor reads this.
+    /// True once the node has moved all files out of `own` at startup. Release 0.1 does not read or
+    /// write this field.
     #[serde(default)]
     pub is_vacated: bool,
 }
 
 impl ImportRecord {
-    /// Call it before the source is read, so that what ZooKeeper writes meanwhile counts as newer.
+    /// Creates the record for an import. Must be called before reading the source, so that anything
+    /// ZooKeeper writes during the import is detected as newer.
     pub fn of(source: &Directories, own: Option<Directories>) -> Result<Self, DirectoryError> {
         let other = Some(source.clone()).filter(|it| Some(it) != own.as_ref());
         let at = source.position(&[])?;
@@ -47,8 +52,10 @@ impl ImportRecord {
             let own_at = own.position(&record.tails)?;
             if own_at.zxid > record.zxid {
                 let why = format!(
-                    "it ends at zxid {:#x}, but this member's own files go on to {:#x}\n  try: import those on every \
-                     member; or, to give up their transactions, move {} away",
+                    "these files end at zxid {:#x}, but this member's own files continue to \
+                     {:#x}\n  \
+                     try: import the newer files on every member, or move {} elsewhere to \
+                     discard their transactions",
                     record.zxid,
                     own_at.zxid,
                     own.names()
@@ -61,7 +68,8 @@ impl ImportRecord {
         Ok(record)
     }
 
-    /// Reads that of a data directory, without its lock. `None` if it is missing or damaged.
+    /// Reads the record from a data directory without locking it. Returns `None` if the record is
+    /// missing or damaged.
     pub fn load(data_dir: &Path) -> Result<Option<Self>, DirectoryError> {
         let path = files_in(data_dir).join(IMPORTED_FILE);
         if !path.exists() {
@@ -73,24 +81,24 @@ impl ImportRecord {
         Ok(serde_json::from_slice(&content).ok())
     }
 
-    /// Writes it to the data directory.
+    /// Writes the record to the data directory.
     pub fn store(&self, disk: &mut dyn Disk, data_dir: &Path) -> Result<(), DirectoryError> {
         let content = serde_json::to_vec(self).map_err(|why| unfit(data_dir, why))?.into();
         let written = disk.sync(DiskOp::Replace { file: IMPORTED_FILE.into(), content });
         written.map_err(|why| unfit(data_dir, why))
     }
 
-    /// Says in what way these files go further than the import, if they do.
+    /// Describes how the given files are newer than the import, or returns `None` if they are not.
     pub fn outdated_by(&self, files: &Directories) -> Result<Option<String>, DirectoryError> {
         let at = files.position(&self.tails)?;
         Ok(if at.zxid > self.zxid {
             Some(format!(
-                "its files go to zxid {:#x}, and the import ended at {:#x}",
+                "its files end at zxid {:#x}, but the import ended at {:#x}",
                 at.zxid, self.zxid
             ))
         } else if at.epoch > self.epoch {
             Some(format!(
-                "its files are of epoch {}, and the import was of epoch {}",
+                "its files are from epoch {}, but the import was from epoch {}",
                 at.epoch, self.epoch
             ))
         } else {

@@ -1,11 +1,11 @@
-//! Lays a data directory out so that scripts which were written for etcd have the same effect on it, or fail
-//! (docs/decisions/0076-data-directory.md).
+//! Defines the data directory layout. It is designed so that scripts written for etcd either have
+//! the same effect or fail (docs/decisions/0076-data-directory.md).
 //!
 //! ```text
-//! DIR/member/snap/db/   all files of the node. etcd has a file of this name, and so cannot start here
-//! DIR/member/wal/README exists once the node has an identity
+//! DIR/member/snap/db/       the node's files; etcd expects a file here, so it cannot start
+//! DIR/member/wal/README     created once the node has an identity
 //! DIR/member/trimaran.sock  the administration socket
-//! DIR/agent/            what is registered at the node's agent
+//! DIR/agent/                registrations with the node's agent
 //! ```
 
 use crate::error::{DirectoryError, LayoutError};
@@ -19,7 +19,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 pub(super) const MEMBER: &str = "member";
-/// It is outside of `member`, so a restore keeps the services of the host.
+/// The agent's subdirectory. It is outside `member` so that a restore preserves the host's service
+/// registrations.
 pub const AGENT: &str = "agent";
 /// The file name of the administration socket.
 pub const SOCKET_NAME: &str = "trimaran.sock";
@@ -29,34 +30,38 @@ const MARKER: &str = "member/wal/README";
 const MARKER_TEXT: &str = "This is a data directory of Trimaran. Its log and its checkpoints are in ../snap/db.\n\
     etcd cannot start here. To back it up, or to go back to etcd, use `etcdctl snapshot save`.\n";
 
-/// The record of the node's start, among its files. It is hidden, because release 0.1 refuses other files that it does not know.
+/// The startup record, stored among the node's files. It is a hidden file because release 0.1
+/// rejects any other unknown file.
 pub(super) const RECORD: &str = ".startup";
 
-/// Exists among the files while a restore fills the directory.
+/// A marker that exists among the node's files while a restore is in progress.
 pub(super) const UNFINISHED: &str = ".unfinished-restore";
 
-/// Paths by which a data directory of Consul is known.
+/// Paths that identify a Consul data directory.
 const OF_CONSUL: [&str; 2] = ["raft/raft.db", "raft/wal"];
 
-/// The folder of a data directory that holds the node's files.
+/// Returns the subdirectory that contains the node's files.
 #[must_use]
 pub fn files_in(data_dir: &Path) -> PathBuf {
     data_dir.join(FILES)
 }
 
-/// The administration socket of the node with this data directory. It is in `member`, so a stale one makes no directory look used.
+/// Returns the path of the administration socket for a data directory. It is inside `member` so
+/// that a stale socket does not make the directory look non-empty.
 #[must_use]
 pub fn admin_socket(data_dir: &Path) -> PathBuf {
     data_dir.join(MEMBER).join(SOCKET_NAME)
 }
 
-/// Whether a data directory is already initialized. If so, the bootstrap settings are ignored.
+/// Returns true if the data directory is already initialized, in which case the bootstrap settings
+/// are ignored.
 #[must_use]
 pub fn has_node(data_dir: &Path) -> bool {
     files_in(data_dir).join(IDENTITY_FILE).exists()
 }
 
-/// Refuses a directory in which a node would serve other data than its operator expects. Changes nothing.
+/// Returns an error if a node started in this directory would serve different data than the
+/// operator expects. Does not modify the directory.
 pub fn check(data_dir: &Path) -> Result<(), DirectoryError> {
     let refuse = |why| Err(DirectoryError::Layout { path: data_dir.into(), why });
     let files = files_in(data_dir);
@@ -89,7 +94,8 @@ fn foreign_store(data_dir: &Path) -> Option<&'static str> {
     {
         return Some("etcd");
     }
-    // A start script, or a node whose --data-dir is its dataDir, makes a `version-2` without data.
+    // An empty `version-2` is not a sign of ZooKeeper data. It may have been created by a startup
+    // script, or by a node whose --data-dir is its dataDir.
     let version_2 = data_dir.join(VERSION_2);
     let is_vacant = files_of(&version_2).is_ok_and(|it| it.is_empty());
     if version_2.exists() && (!is_vacant || has_node(&data_dir.join("trimaran"))) {
@@ -98,7 +104,7 @@ fn foreign_store(data_dir: &Path) -> Option<&'static str> {
     OF_CONSUL.iter().any(|sign| data_dir.join(sign).exists()).then_some("Consul")
 }
 
-/// The directories in whose folder `member` this one is.
+/// Returns the directories whose `member` subdirectory contains `path`.
 fn enclosing(path: &Path) -> impl Iterator<Item = &Path> {
     path.ancestors().filter(|it| it.ends_with(MEMBER)).filter_map(Path::parent)
 }
@@ -114,23 +120,26 @@ fn first_entry(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> Option<PathBu
     entries.find(|it| is_wanted(&it.file_name().to_string_lossy())).map(|it| it.path())
 }
 
-/// Whether a name is hidden, or that which a file system puts at the root of a new volume.
+/// Returns true for hidden files and for `lost+found`, which file systems create at the root of a
+/// new volume.
 pub(super) fn is_ignored(name: &str) -> bool {
     name.starts_with('.') || name == "lost+found"
 }
 
-/// Creates a folder and its parents, for their owner alone.
+/// Creates a directory and its parents, accessible only to the owner.
 pub(super) fn create(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-/// Fails if this process could not create a folder with its parents, or files in it. Changes nothing.
+/// Returns an error if this process could not create the directory and its parents, or create files
+/// in it. Does not modify anything.
 pub fn can_create(folder: &Path) -> io::Result<()> {
     let existing = folder.ancestors().find(|it| it.symlink_metadata().is_ok());
     can_write(&existing.unwrap_or(Path::new("")).join("."))
 }
 
-/// Fails if this process could neither append to a file nor create it. Changes nothing.
+/// Returns an error if this process could neither append to the file nor create it. Does not modify
+/// anything.
 pub fn can_append(file: &Path) -> io::Result<()> {
     match file.metadata() {
         Ok(found) if found.is_dir() => Err(Errno::ISDIR.into()),
@@ -139,7 +148,8 @@ pub fn can_append(file: &Path) -> io::Result<()> {
         Err(_) => {
             let folder = file.parent().unwrap_or(file);
             match file.read_link() {
-                // A loop of links would have given another error.
+                // This recursion terminates, since a symlink loop would have returned a different
+                // error.
                 Ok(target) => can_append(&folder.join(target)),
                 Err(_) => can_write(&folder.join(".")),
             }
@@ -149,13 +159,14 @@ pub fn can_append(file: &Path) -> io::Result<()> {
 
 fn can_write(path: &Path) -> io::Result<()> {
     match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
-        // Old kernels and old filters of system calls refuse the question itself.
+        // Old kernels and seccomp filters may reject the system call itself.
         Ok(()) | Err(Errno::NOSYS | Errno::PERM) => Ok(()),
         Err(why) => Err(why.into()),
     }
 }
 
-/// Notes that the node has its identity. The marker is not synced, because every start makes it again.
+/// Writes the marker which records that the node has an identity. It is not synced, because it is
+/// recreated at every startup.
 pub fn mark_initialized(data_dir: &Path) -> io::Result<()> {
     if data_dir.join(MARKER).exists() {
         return Ok(());
@@ -164,17 +175,17 @@ pub fn mark_initialized(data_dir: &Path) -> io::Result<()> {
     fs::write(data_dir.join(MARKER), MARKER_TEXT)
 }
 
-/// Removes the marker, the socket and those folders below the data directory that are empty.
+/// Removes the marker, the socket and any empty subdirectories.
 pub(super) fn remove(data_dir: &Path) {
     let _ = fs::remove_file(data_dir.join(MARKER));
     let _ = fs::remove_file(admin_socket(data_dir));
     for folder in [FILES, "member/snap", LOG, MEMBER] {
-        // It may hold other files, or be a mount point.
+        // Ignore errors, since the directory may contain other files or be a mount point.
         let _ = fs::remove_dir(data_dir.join(folder));
     }
 }
 
-/// Exchanges the folders `member` of two data directories.
+/// Atomically swaps the `member` subdirectories of two data directories.
 pub fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     renameat_with(CWD, one.join(MEMBER), CWD, other.join(MEMBER), RenameFlags::EXCHANGE)?;
     [one, other].iter().try_for_each(|it| fs::File::open(it)?.sync_all())

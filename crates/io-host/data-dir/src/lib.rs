@@ -1,7 +1,7 @@
-//! A node's data directory on a real disk. The server and the offline tools both reach it through this crate, so
-//! they agree on its layout and exclude each other by its lock.
+//! Access to a node's data directory on a real disk. Both the server and the offline tools use this
+//! crate, so they share the same layout and the same lock.
 //!
-//! [`zookeeper`] has the directories of a ZooKeeper whose place the node takes.
+//! The [`zookeeper`] module handles the directories of a ZooKeeper server that the node replaces.
 
 mod directory;
 mod disk;

@@ -1,4 +1,5 @@
-//! Reads the directories of a ZooKeeper: which files they have, how far those go, and whether it runs.
+//! Inspects a ZooKeeper server's directories: the files they contain, the last transaction, and
+//! whether the server is still running.
 
 use crate::error::{DirectoryError, fault, unfit};
 use recovery::zk::RecordHead;
@@ -9,42 +10,46 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// How the name of a snapshot begins.
+/// The file name prefix of snapshots.
 pub const SNAPSHOT: &str = "snapshot.";
-/// How the name of a transaction log begins.
+/// The file name prefix of transaction logs.
 pub const LOG: &str = "log.";
-/// The files in which the member of an ensemble keeps its epochs, in decimal.
+/// The files in which an ensemble member stores its epochs, as decimal numbers.
 pub const EPOCHS: [&str; 2] = ["acceptedEpoch", "currentEpoch"];
-/// The high bits of a zxid are its epoch.
+/// The bit offset of the epoch within a zxid.
 pub const EPOCH_SHIFT: u32 = 32;
 
-/// A snapshot with only ZooKeeper's own znodes has up to 478 bytes.
+/// The maximum size of an empty snapshot. A snapshot with only the built-in znodes takes up to 478
+/// bytes.
 const EMPTY_SNAPSHOT_BYTES_MAX: u64 = 512;
 
 pub(crate) const VERSION_2: &str = "version-2";
 
-/// The directories that hold the files themselves. They may be the same, and need not exist.
+/// The directories that directly contain ZooKeeper's files. They may be the same directory, and do
+/// not have to exist.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Directories {
-    /// The `version-2` of `dataDir`.
+    /// The `version-2` subdirectory of `dataDir`.
     pub snapshots: PathBuf,
-    /// The `version-2` of `dataLogDir`.
+    /// The `version-2` subdirectory of `dataLogDir`.
     pub logs: PathBuf,
 }
 
-/// How far the files of a ZooKeeper go. It does not depend on their times, nor on those that a purge deletes.
+/// The latest state in a ZooKeeper server's files. It is not affected by modification times or by
+/// purging old files.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Position {
-    /// The last transaction.
+    /// The zxid of the last transaction.
     pub(crate) zxid: i64,
-    /// No transaction up to this zxid is missing. It may be the start of an epoch.
+    /// All transactions up to this zxid are present. This may be the first zxid of an epoch, which
+    /// has no transaction.
     pub(crate) covered: i64,
-    /// The newest epoch, which may have no transaction.
+    /// The highest epoch, which may not have any transactions.
     pub(crate) epoch: i64,
     pub(crate) tail: Option<Tail>,
 }
 
-/// The last complete record of a log. A later search begins there.
+/// The last complete record in a log. Later scans can resume from here.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Tail {
     zxid: i64,
@@ -52,13 +57,14 @@ pub(crate) struct Tail {
 }
 
 impl Directories {
-    /// Those that ZooKeeper uses with this `dataDir` and `dataLogDir`.
+    /// Returns the directories that ZooKeeper uses for the given `dataDir` and `dataLogDir`.
     pub fn below(directories: &[PathBuf; 2]) -> Self {
         let [snapshots, logs] = directories.each_ref().map(|it| absolute(&it.join(VERSION_2)));
         Self { snapshots, logs }
     }
 
-    /// Each path may also be a `version-2`, or a copy of its files.
+    /// Like [`Self::below`], but each path may also be a `version-2` directory itself, or a copy of
+    /// its files.
     pub fn found_in(snapshots: &Path, logs: &Path) -> Self {
         let [snapshots, logs] = [snapshots, logs].map(|path| {
             let inner = path.join(VERSION_2);
@@ -67,7 +73,7 @@ impl Directories {
         Self { snapshots, logs }
     }
 
-    /// Each of the directories once.
+    /// Returns the distinct directories.
     pub fn each(&self) -> impl Iterator<Item = &Path> {
         let is_same = self.logs.canonicalize().ok() == self.snapshots.canonicalize().ok()
             && (self.logs == self.snapshots || self.logs.exists());
@@ -78,12 +84,13 @@ impl Directories {
         })
     }
 
-    /// Their names, for a message.
+    /// Formats the directory paths for use in a message.
     pub fn names(&self) -> String {
         self.each().map(|it| it.display().to_string()).collect::<Vec<_>>().join(" and ")
     }
 
-    /// Whether a snapshot or a log has transactions. Some start scripts supply the empty `snapshot.0` if they find no other.
+    /// Returns true if any snapshot or log contains transactions. Some startup scripts create an
+    /// empty `snapshot.0` if there is no snapshot, so that file is ignored.
     pub fn has_data(&self) -> Result<bool, DirectoryError> {
         for directory in self.each() {
             let has_snapshot = list(directory, SNAPSHOT)?.iter().any(|(zxid, _)| *zxid > 0);
@@ -94,12 +101,12 @@ impl Directories {
         Ok(false)
     }
 
-    /// Whether they have no file of ZooKeeper but the empty `snapshot.0`.
+    /// Returns true if the directories contain no ZooKeeper files other than an empty `snapshot.0`.
     pub fn is_blank(&self) -> Result<bool, DirectoryError> {
         Ok(is_blank(&self.snapshots)? && is_blank(&self.logs)?)
     }
 
-    /// The first of the directories that has any file of ZooKeeper.
+    /// Returns the first directory that contains any ZooKeeper files.
     pub fn first_used(&self) -> Result<Option<&Path>, DirectoryError> {
         for directory in self.each() {
             if !files_of(directory)?.is_empty() {
@@ -109,7 +116,8 @@ impl Directories {
         Ok(None)
     }
 
-    /// Reads names, epochs, and the heads of the newest log's records, beginning at one of `known` if it has that.
+    /// Determines the position from the file names, the epoch files, and the record headers in the
+    /// newest log. The log scan resumes from one of the `known` records if the log contains it.
     pub(crate) fn position(&self, known: &[Tail]) -> Result<Position, DirectoryError> {
         let mut position = Position::default();
         for (_, log) in list(&self.logs, LOG)?.iter().rev() {
@@ -122,7 +130,7 @@ impl Directories {
         position.covered = position.zxid;
         for (zxid, _) in list(&self.snapshots, SNAPSHOT)? {
             position.covered = position.covered.max(zxid);
-            // The first zxid of an epoch belongs to no transaction.
+            // The first zxid of an epoch does not correspond to a transaction.
             if zxid.trailing_zeros() < EPOCH_SHIFT {
                 position.zxid = position.zxid.max(zxid);
             }
@@ -136,11 +144,13 @@ impl Directories {
         Ok(position)
     }
 
-    /// Fails if `version-2` has its own volume, and the node's `data_dir` would be next to that volume instead of on one.
+    /// Returns an error if `version-2` is a separate volume and the node's `data_dir` would be next
+    /// to that volume rather than on one.
     ///
-    /// ZooKeeper keeps all of its data in `version-2`, so a container may persist only that directory. The node's data would
-    /// then disappear with the container. It does not help that `dataDir` is a mount point too: images declare it as an
-    /// anonymous volume, which a new container does not inherit.
+    /// ZooKeeper keeps all of its data in `version-2`, so a container may persist only that
+    /// directory. The node's data would then be lost with the container. This is true even if
+    /// `dataDir` is also a mount point, because images declare it as an anonymous volume, which a
+    /// new container does not inherit.
     pub fn check_volume(&self, data_dir: &Path) -> Result<(), DirectoryError> {
         let Some(parent) = self.snapshots.parent() else { return Ok(()) };
         let data_dir = absolute(data_dir);
@@ -152,11 +162,11 @@ impl Directories {
             return Ok(());
         }
         let why = format!(
-            "this directory is a separate volume, but the node keeps its data outside it, in {data_dir}. Recreating a \
-             container would lose that data\n  \
-             try: mount the volume at {parent}, with its files in a subdirectory version-2\n  \
-             or: set TRIMARAN_DATA_DIR={volume}/trimaran, for both the import and the node\n  \
-             If {data_dir} already exists, first move it to the volume",
+            "this directory is a separate volume, but Trimaran stores its data outside it, in \
+             {data_dir}. That data would be lost if the container were recreated\n  \
+             try: mount the volume at {parent}, with its files in a version-2 subdirectory\n  \
+             or: set TRIMARAN_DATA_DIR={volume}/trimaran, for both the import and the server\n  \
+             If {data_dir} already exists, move it to the volume first",
             data_dir = data_dir.display(),
             parent = parent.display(),
             volume = self.snapshots.display(),
@@ -164,11 +174,14 @@ impl Directories {
         Err(unfit(&self.snapshots, why))
     }
 
-    /// Fails if a process is seen to write the newest log.
+    /// Returns an error if a process is found to have the newest log open for writing.
     pub fn refuse_running(&self) -> Result<(), DirectoryError> {
         match list(&self.logs, LOG)?.last().and_then(|(_, newest)| process_with(newest)) {
             Some(pid) => {
-                let why = format!("process {pid} has its log open\n  try: stop ZooKeeper");
+                let why = format!(
+                    "process {pid} has the transaction log open\n  \
+                     try: stop ZooKeeper"
+                );
                 Err(unfit(&self.logs, why))
             }
             None => Ok(()),
@@ -186,7 +199,8 @@ enum Mount {
 }
 
 impl Mount {
-    /// The mount that holds `path`, or that would hold it if it were created. Follows symlinks.
+    /// Returns the mount that contains `path`, or that would contain it if it were created. Follows
+    /// symlinks.
     fn of(path: &Path) -> Option<Self> {
         let existing = path.ancestors().find(|it| it.exists())?;
         match statx(CWD, existing, AtFlags::empty(), StatxFlags::MNT_ID) {
@@ -198,7 +212,8 @@ impl Mount {
     }
 }
 
-/// ZooKeeper's files in a directory: the epochs, the snapshots and the logs, each from the oldest to the newest.
+/// Returns the ZooKeeper files in a directory: first the epoch files, then the snapshots, then the
+/// logs, each from oldest to newest.
 pub(crate) fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
     let mut files = Vec::from(EPOCHS.map(|name| directory.join(name)));
     files.retain(|it| it.exists());
@@ -208,7 +223,7 @@ pub(crate) fn files_of(directory: &Path) -> Result<Vec<PathBuf>, DirectoryError>
     Ok(files)
 }
 
-/// Whether a directory has no file of ZooKeeper but the empty `snapshot.0`.
+/// Returns true if the directory contains no ZooKeeper files other than an empty `snapshot.0`.
 pub(crate) fn is_blank(directory: &Path) -> Result<bool, DirectoryError> {
     Ok(files_of(directory)?.iter().all(|file| {
         file.ends_with("snapshot.0")
@@ -220,12 +235,13 @@ fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.into())
 }
 
-/// Makes the names in a directory durable.
+/// Syncs a directory, making its entries durable.
 pub fn sync(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// The files `PREFIX.ZXID[.EXTENSION]` except the fence, by ascending zxid. A missing directory has none.
+/// Returns the files named `PREFIX.ZXID[.EXTENSION]` in ascending zxid order, excluding the fence.
+/// Returns an empty list if the directory does not exist.
 pub fn list(directory: &Path, prefix: &str) -> Result<Vec<(i64, PathBuf)>, DirectoryError> {
     let entries = match fs::read_dir(directory) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -260,7 +276,7 @@ fn last_record(log: &Path, known: &[Tail]) -> io::Result<Option<Tail>> {
     Ok(last)
 }
 
-/// Skips a record. `None` if there is no complete one.
+/// Skips over the next record and returns its header, or `None` if there is no complete record.
 fn next_record(log: &mut BufReader<File>) -> io::Result<Option<RecordHead>> {
     let mut read = || -> io::Result<_> {
         let mut bytes = [0; RecordHead::BYTES];
@@ -277,7 +293,8 @@ fn next_record(log: &mut BufReader<File>) -> io::Result<Option<RecordHead>> {
     }
 }
 
-/// A process that has this file open for writing, among those that this user can see. ZooKeeper takes no lock.
+/// Returns the ID of a process that has the file open for writing. Only processes visible to the
+/// current user are found. This is necessary because ZooKeeper does not lock its files.
 fn process_with(file: &Path) -> Option<u32> {
     let file = file.canonicalize().ok()?;
     let mut processes = fs::read_dir("/proc").ok()?.flatten();
@@ -285,7 +302,7 @@ fn process_with(file: &Path) -> Option<u32> {
         let pid = process.file_name().to_str()?.parse().ok()?;
         let mut open = fs::read_dir(process.path().join("fd")).ok()?.flatten();
         let is_writing = |link: &fs::DirEntry| {
-            // The permissions of the link say how the file was opened.
+            // The symlink's permissions reflect the mode that the file was opened with.
             fs::read_link(link.path()).is_ok_and(|it| it == file)
                 && link.metadata().is_ok_and(|it| !it.permissions().readonly())
         };

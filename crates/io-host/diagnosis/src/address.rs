@@ -1,11 +1,11 @@
-//! Interprets the URLs and endpoints of members.
+//! Helpers for member URLs and endpoints.
 
-/// The host and port of a URL.
+/// Returns the `host:port` part of a URL.
 pub fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
-/// Whether an address, with or without a scheme, is a loopback address or a Unix socket.
+/// Returns true if the address is a loopback address or a Unix socket. The scheme is optional.
 pub fn is_loopback(address: &str) -> bool {
     if address.starts_with("unix://") || address.starts_with("unixs://") {
         return true;
@@ -15,15 +15,17 @@ pub fn is_loopback(address: &str) -> bool {
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// The command that joins a new node through `endpoint`. A node on another machine must give its own address, so that
-/// the members can reach it.
+/// Returns a command that joins a new node to the cluster through `endpoint`. Unless the cluster is
+/// local, the command includes placeholders for the new node's address, which the existing members
+/// must be able to reach.
 pub fn joining(endpoint: &str) -> String {
     let start = format!("trimaran server --name NAME --join {endpoint}");
     if endpoint.starts_with("https://") {
         return format!(
-            "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls https://ADDRESS:2380, and \
-             certificates like those of the other nodes; if the cluster has users, also --root-password-file with \
-             the current password of root"
+            "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls \
+             https://ADDRESS:2380, plus the same kind of certificates as the other members; if \
+             authentication is enabled, also pass the current root password with \
+             --root-password-file"
         );
     }
     match is_loopback(endpoint) {

@@ -1,4 +1,4 @@
-//! Merges the shard status that the members report.
+//! Merges the shard reports of individual members into a cluster-wide view.
 
 use base::{NodeId, mutant};
 use placement::tolerance::{Group, VoterSet};
@@ -8,80 +8,86 @@ use proto::trimaranpb::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The group of the cluster's metadata.
+/// The ID of the metadata group.
 pub const METADATA: u64 = 0;
 
-/// The group of the keyspace `default`, which every voter holds.
+/// The group ID of the `default` keyspace, which is replicated on every voter.
 pub const DEFAULT: u64 = 1;
 
-/// Until the switch, the new shards of a rebuild are listed under the name of their keyspace with this ending.
+/// The suffix for the new shards of a keyspace that is being rebuilt. They are listed as `NAME+new`
+/// until the keyspace switches over to them.
 pub const STAGING: &str = "+new";
 
-/// What the members that answer know of another one. That the caller cannot reach a member says nothing about it.
+/// A member's liveness, as observed by the members that responded. This is independent of whether
+/// the caller can reach the member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Liveness {
-    /// Some member exchanges heartbeats with it.
+    /// At least one member is exchanging heartbeats with this member.
     Heard,
-    /// Some member expects its heartbeats, and none gets them.
+    /// At least one member expects heartbeats from this member, but none are arriving.
     Silent,
-    /// No member that answers expects its heartbeats, or those that answer are cut off themselves.
+    /// None of the responding members expects heartbeats from this member, or the responding
+    /// members are themselves partitioned from the cluster.
     Unknown,
 }
 
-/// One member's list of keyspaces, and its replicas.
+/// The keyspace list and replica status reported by a single member.
 pub struct ShardReport {
-    /// Whether a leader has confirmed the list.
+    /// True if a leader has confirmed that the keyspace list is up to date.
     pub is_current: bool,
-    /// What the member has answered.
+    /// The member's response.
     pub response: KeyspacesResponse,
 }
 
-/// All keyspaces other than `default`, and the status of their shards.
+/// The status of every keyspace except `default`, including its shards.
 #[derive(Default)]
 pub struct ClusterStatus {
     /// The keyspaces, with the planned placement of their shards.
     pub keyspaces: Vec<Keyspace>,
-    /// Whether that list may be outdated, because no leader of the metadata has confirmed it.
+    /// True if the keyspace list may be out of date, because no metadata leader has confirmed it.
     pub is_stale: bool,
-    /// The members that were asked.
+    /// The members that were queried.
     pub members: Vec<Member>,
-    /// The members that are drained or draining.
+    /// The IDs of the members that are draining or already drained.
     pub drained: Vec<u64>,
-    /// The level and the listeners of each member that has reported them.
+    /// The protection level and listeners reported by each member, by member ID.
     pub exposures: BTreeMap<u64, Exposure>,
-    /// The encryption of each member that has reported.
+    /// The encryption state reported by each member, by member ID.
     pub encryption: BTreeMap<u64, EncryptionState>,
-    /// The room of each member that has reported it.
+    /// The free disk space and memory reported by each member, by member ID.
     pub spare: BTreeMap<u64, proto::trimaranpb::CopySize>,
-    /// The members that have not taken their place yet, or lack a vote that they should have.
+    /// The members that are still joining, or that are not yet voters in a group where they should
+    /// be.
     joining: BTreeSet<u64>,
-    /// The rebuild of a keyspace that runs, or else the last one.
+    /// The keyspace rebuild in progress, or the most recent one if none is running.
     pub rebuild: Option<Rebuild>,
-    /// The replicas that know no leader, by group and member.
+    /// The replicas that have no leader, by group ID and then member ID.
     leaderless_replicas: BTreeMap<u64, BTreeMap<u64, Held>>,
-    /// The status of each group as reported by its leader, or by any replica if it has none.
+    /// The status of each group. The leader's report is preferred; a leaderless group uses the
+    /// report of any replica.
     held: BTreeMap<u64, Held>,
-    /// The members that have reported.
+    /// The members that returned a report.
     reporters: BTreeSet<u64>,
-    /// What they know of the members whose heartbeats they get or expect.
+    /// The liveness of each member that a reporting member receives or expects heartbeats from.
     liveness: BTreeMap<u64, Liveness>,
     /// The reported replicas, by (member, group).
     replicas: BTreeMap<(u64, u64), Held>,
-    /// The members of release 0.1. They report a joint configuration as if it were a single set of voters.
+    /// The members that run release 0.1, which reports a joint configuration as a single set of
+    /// voters.
     legacy_reporters: BTreeSet<u64>,
-    /// What the replicas of each group together serve per second.
+    /// The request rate of each group, summed over its replicas.
     loads: BTreeMap<u64, Load>,
-    /// The moves that some replica reports as stalled, by group.
+    /// The shard moves that at least one replica reports as stalled, by group ID.
     stalled_moves: BTreeMap<u64, proto::trimaranpb::StalledMove>,
 }
 
-/// A way into a keyspace that needs no credentials.
+/// A way to access a keyspace without credentials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Gap {
-    /// The anonymous token of this keyspace may read something, and perhaps also write.
+    /// The keyspace's anonymous token has read access, and also write access if `writes` is set.
     AnonymousToken { keyspace: String, writes: bool },
-    /// A peer port verifies no certificates, although this keyspace has ACLs.
+    /// The keyspace has ACLs, but a peer port accepts connections without verifying certificates.
     PeerPort { keyspace: String },
 }
 
@@ -90,27 +96,29 @@ impl std::fmt::Display for Gap {
         match self {
             Self::AnonymousToken { keyspace, writes } => {
                 let rights = if *writes { "read and write" } else { "read" };
-                write!(f, "the anonymous token of {keyspace} has rights to {rights}")
+                write!(f, "the anonymous token has {rights} access to keyspace {keyspace}")
             }
             Self::PeerPort { keyspace } => {
-                write!(f, "a peer port without TLS bypasses the ACLs of {keyspace}")
+                write!(f, "a peer port without TLS bypasses the ACLs of keyspace {keyspace}")
             }
         }
     }
 }
 
 impl ClusterStatus {
-    /// Whether the leader of some group says that this member needs more than five seconds for its entries.
+    /// Returns true if any group leader reports that replication to this member lags by more than
+    /// five seconds.
     pub fn lags(&self, member: u64) -> bool {
         self.held.values().any(|held| held.behind.contains(&member))
     }
 
-    /// Starts from one member's metadata, without replica status.
+    /// Creates a status from one member's metadata, with no replica reports yet.
     pub fn new(keyspaces: Vec<Keyspace>, members: Vec<Member>, drained: Vec<u64>) -> Self {
         Self { keyspaces, members, drained, ..Self::default() }
     }
 
-    /// The keyspaces of `listed`, with the replicas of these reports, which are in the order of `members`.
+    /// Combines the keyspaces in `listed` with the replica status in `reports`. `reports` must be
+    /// in the same order as `members`.
     pub fn merge(
         listed: KeyspacesResponse,
         members: Vec<Member>,
@@ -127,9 +135,10 @@ impl ClusterStatus {
         Self { members, ..status }
     }
 
-    /// Like [`Self::merge`], with the best list among the reports. It needs no quorum; `None` if there is no report.
+    /// Like [`Self::merge`], but takes the keyspace list from the most authoritative report, so it
+    /// works without a quorum. Returns `None` if there are no reports.
     pub fn as_reported(members: Vec<Member>, reports: Vec<Option<ShardReport>>) -> Option<Self> {
-        // A member on an empty disk lists no keyspaces.
+        // A member that started with an empty disk lists no keyspaces.
         let best = reports
             .iter()
             .flatten()
@@ -140,12 +149,12 @@ impl ClusterStatus {
         })
     }
 
-    /// The shards of all keyspaces.
+    /// Returns the shards of all keyspaces.
     pub(crate) fn shards(&self) -> impl Iterator<Item = &Shard> {
         self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards)
     }
 
-    /// Adds what a member reports of itself and of its peers.
+    /// Adds a member's report about itself and its peers.
     pub fn add_report(&mut self, member: u64, report: KeyspacesResponse) {
         if report.metadata.is_none() {
             self.legacy_reporters.insert(member);
@@ -154,7 +163,8 @@ impl ClusterStatus {
         replicas.extend(report.metadata);
         for held in &replicas {
             self.liveness.extend(held.reached.iter().map(|id| (*id, Liveness::Heard)));
-            // The leader may hear a voter that one of its followers does not.
+            // Only infer that a voter is unresponsive from a leader or a leaderless replica. A
+            // follower may be unable to reach a voter that its leader can reach.
             if held.leader == 0 || held.leader == member {
                 for voter in &held.voters {
                     self.liveness.entry(*voter).or_insert(Liveness::Silent);
@@ -169,21 +179,22 @@ impl ClusterStatus {
         self.exposures.extend(report.exposure.map(|it| (member, it)));
     }
 
-    /// Whether a member has reported.
+    /// Returns true if the member returned a report.
     pub fn has_reported(&self, id: u64) -> bool {
         self.reporters.contains(&id)
     }
 
-    /// Whether a member reports that it votes wherever it should. Without a leader of `default`, it cannot tell.
+    /// Returns true if the member reports that it is a voter in every group where it should be. A
+    /// member cannot determine this while `default` has no leader.
     pub fn has_its_votes(&self, id: u64) -> bool {
         let is_leaderless =
             self.leaderless_replicas.get(&DEFAULT).is_some_and(|it| it.contains_key(&id));
         self.has_reported(id) && !self.joining.contains(&id) && !is_leaderless
     }
 
-    /// What the members that have reported know of this one.
+    /// Returns the member's liveness according to the reports received.
     pub fn liveness(&self, member: &Member) -> Liveness {
-        // The leader of the metadata expects the heartbeats of all members.
+        // The metadata leader expects heartbeats from every member.
         let is_expected = self.of(METADATA).is_some_and(|it| self.has_reported(it.leader));
         match self.liveness.get(&member.id) {
             Some(Liveness::Heard) => Liveness::Heard,
@@ -194,17 +205,18 @@ impl ClusterStatus {
         }
     }
 
-    /// Whether the members that have reported reach no leader, while the others could have a quorum without them.
+    /// Returns true if the reporting members cannot reach a leader, and the remaining members could
+    /// form a quorum without them.
     ///
-    /// A member cannot tell whether its peers have stopped or the network to them has failed. So its reports then
-    /// prove nothing about the rest of the cluster.
+    /// A member cannot distinguish crashed peers from a network partition, so in this situation its
+    /// reports prove nothing about the rest of the cluster.
     pub fn is_cut_off(&self) -> bool {
         let Some(held) = self.of(METADATA).or_else(|| self.of(DEFAULT)) else { return false };
         let group = Group::intact(voter_sets(held));
         let is_reached = |node: NodeId| held.reached.contains(&node.0);
-        // A leader that has just lost its followers has not stepped down yet.
+        // A leader that has only just lost its followers may not have stepped down yet.
         let is_led = if held.leader == 0 {
-            // A member that reaches a quorum is waiting for an election, and is not isolated.
+            // A member that can reach a quorum is not isolated; it is just waiting for an election.
             held.reaches_quorum
         } else if self.has_reported(held.leader) {
             held.reaches_quorum || group.has_quorum(is_reached)
@@ -215,8 +227,8 @@ impl ClusterStatus {
         mutant!(CutOffMemberReportsOutage, !is_led && others_may_serve, false)
     }
 
-    /// The quorums of a group, with all its voters counted as available. If no replica has reported them, they are the
-    /// majorities of the `planned` voters.
+    /// Returns the quorum configuration of a group, with all voters marked as available. Falls back
+    /// to a majority of the `planned` voters if no replica has reported a configuration.
     pub fn configuration(&self, group: u64, planned: &[u64]) -> Group {
         match self.of(group).map(voter_sets).filter(|it| !it.is_empty()) {
             Some(reported) => Group::intact(reported),
@@ -224,11 +236,12 @@ impl ClusterStatus {
         }
     }
 
-    /// Adds the replicas that a member reports. `member` is `None` if the sender is unknown.
+    /// Adds the replica status reported by `member`, which is `None` if the sender is unknown.
     pub fn add(&mut self, held: Vec<Held>, member: Option<u64>) {
         for held in held {
             self.replicas.extend(member.map(|member| ((member, held.group), held.clone())));
-            // A report from an unknown sender repeats that of a member.
+            // A report from an unknown sender duplicates a member's report, so don't count its load
+            // twice.
             if let Some(load) = held.load.filter(|_| member.is_some()) {
                 let sum = self.loads.entry(held.group).or_default();
                 sum.reads += load.reads;
@@ -252,8 +265,11 @@ impl ClusterStatus {
         }
     }
 
-    /// Whether `from` reaches the voter `to` of a group. If `from` has reported nothing, the report of `to` counts: a cut
-    /// link also keeps a command at one end from asking the other. `None` if neither has reported.
+    /// Returns whether `from` can reach the voter `to` in the given group, or `None` if neither has
+    /// reported.
+    ///
+    /// Falls back to the report from `to` if there is none from `from`. This matters because a
+    /// broken link also prevents a command that runs at one end from querying the other end.
     pub fn reaches(&self, group: u64, from: u64, to: u64) -> Option<bool> {
         let report = |member: u64, of: u64| {
             let reached = &self.replica(member, group)?.reached;
@@ -262,12 +278,12 @@ impl ClusterStatus {
         report(from, to).or_else(|| report(to, from))
     }
 
-    /// The pairs of members that both run, hold a group together and do not reach each other.
+    /// Returns the pairs of running members that share a group but cannot reach each other.
     pub fn broken_links(&self) -> BTreeSet<(u64, u64)> {
         let mut links = BTreeSet::new();
         for (from, group) in self.replicas.keys().copied() {
             if group == METADATA {
-                // A standby has this replica too, and needs no link to most voters.
+                // Standbys replicate the metadata too, but don't need a connection to most voters.
                 continue;
             }
             let voters = self.of(group).map_or(&[][..], |held| &held.voters);
@@ -281,21 +297,23 @@ impl ClusterStatus {
         links
     }
 
-    /// The status of a group, if any member reported it.
+    /// Returns the status of a group, if any member reported it.
     pub fn of(&self, group: u64) -> Option<&Held> {
         self.held.get(&group)
     }
 
-    /// The replicas of a group that know no leader, each with its member.
+    /// Returns the group's replicas that have no leader, each with its member ID.
     pub fn survivors(&self, group: u64) -> impl Iterator<Item = (u64, &Held)> {
         let replicas = self.leaderless_replicas.get(&group).into_iter().flatten();
         replicas.map(|(member, held)| (*member, held))
     }
 
-    /// The member with the newest log of a group without a leader, and its replica. An empty log does not count.
+    /// Returns the member with the most recent log in a leaderless group, along with its replica.
+    /// Empty logs are ignored.
     ///
-    /// A non-voting replica competes with the voting ones only if it reports that it awaits a repair. Otherwise the
-    /// metadata counts it as a voter, and would reject a recovery that keeps it together with a real one.
+    /// A non-voting replica ranks below the voting replicas unless it reports that it is awaiting
+    /// repair. Otherwise the metadata group still considers it a voter, and would reject a recovery
+    /// that keeps it alongside a real voter.
     pub fn best_survivor(&self, group: u64) -> Option<(u64, &Held)> {
         let written =
             self.survivors(group).filter(|(_, held)| held.log_end.is_some_and(|it| it.index > 0));
@@ -305,7 +323,7 @@ impl ClusterStatus {
         })
     }
 
-    /// The keyspaces that use the ACLs of their data model, each with the status of its shard.
+    /// Returns the keyspaces that have ZooKeeper or Consul ACLs, each with the status of its shard.
     pub fn with_acls(&self) -> impl Iterator<Item = (&str, &Held)> {
         let all = self
             .keyspaces
@@ -314,7 +332,7 @@ impl ClusterStatus {
         all.filter(|(_, held)| held.has_acls)
     }
 
-    /// What needs no credentials although a keyspace has ACLs or the cluster has users.
+    /// Returns the ways in which keyspaces with ACLs can still be accessed without credentials.
     pub fn gaps(&self) -> Vec<Gap> {
         let mut gaps = Vec::new();
         for (name, held) in self.with_acls() {
@@ -339,40 +357,42 @@ impl ClusterStatus {
         self.keyspaces.iter().find(|keyspace| keyspace.name == name)
     }
 
-    /// Whether the keyspace of Consul's clients exists.
+    /// Returns true if the `consul` keyspace exists.
     pub fn has_consul(&self) -> bool {
         self.keyspace("consul").is_some()
     }
 
-    /// The status of those shards of a keyspace that were reported.
+    /// Returns the status of each shard in the keyspace, skipping shards that no member reported.
     pub fn shards_of(&self, keyspace: &Keyspace) -> impl Iterator<Item = &Held> {
         keyspace.shards.iter().filter_map(|shard| self.of(shard.group))
     }
 
-    /// For how many more milliseconds a keyspace grants no locks. The new shards of a rebuild have no clients that could wait.
+    /// Returns the remaining lock delay of a keyspace, in milliseconds. This is always 0 for the
+    /// new shards of a rebuild, since they have no clients yet.
     pub fn lock_delay_ms(&self, keyspace: &Keyspace) -> u64 {
         let longest = self.shards_of(keyspace).map(|held| held.lock_delay_ms).max();
         longest.filter(|_| !keyspace.name.ends_with(STAGING)).unwrap_or(0)
     }
 
-    /// The quota of a keyspace: its own, or the one that its shards report. `None` if that is unknown.
+    /// Returns the keyspace's quota in bytes, or `None` if it is unknown. If the keyspace has no
+    /// explicit quota, it is derived from the quotas that its shards report.
     pub fn quota(&self, keyspace: &Keyspace) -> Option<u64> {
         let share = self.shards_of(keyspace).map(|held| held.quota).min();
         let reported = share.map(|share| share.saturating_mul(keyspace.shards.len() as u64));
         [Some(keyspace.quota), reported].into_iter().flatten().find(|bytes| *bytes > 0)
     }
 
-    /// How many keys a keyspace has.
+    /// Returns the number of keys in a keyspace.
     pub fn keys(&self, keyspace: &Keyspace) -> u64 {
         self.shards_of(keyspace).map(|held| held.keys).sum()
     }
 
-    /// What the members that have reported serve of a group, per second.
+    /// Returns the per-second load on a group, summed over the members that reported.
     pub fn load(&self, group: u64) -> Load {
         self.loads.get(&group).copied().unwrap_or_default()
     }
 
-    /// The reads and writes of that load.
+    /// Returns the group's total reads and writes per second.
     pub fn requests(&self, group: u64) -> u64 {
         self.load(group).reads + self.load(group).writes
     }
@@ -381,12 +401,12 @@ impl ClusterStatus {
         self.of(group).is_some_and(|held| held.leader != 0)
     }
 
-    /// How many of its shards have a leader.
+    /// Returns the number of shards in the keyspace that have a leader.
     pub fn led(&self, keyspace: &Keyspace) -> usize {
         keyspace.shards.iter().filter(|shard| self.is_led(shard.group)).count()
     }
 
-    /// The shards without a known leader, such as `orders 11`.
+    /// Returns the names of the shards with no known leader, such as `orders 11`.
     pub fn leaderless(&self) -> Vec<String> {
         let of = |keyspace: &Keyspace| {
             let shards = keyspace.shards.iter().enumerate();
@@ -396,14 +416,14 @@ impl ClusterStatus {
         self.keyspaces.iter().flat_map(of).collect()
     }
 
-    /// The moves that have taken no step for long, each with its reason.
+    /// Returns a description of each stalled shard move, including the reason.
     pub fn stalled_moves(&self) -> Vec<String> {
         let mut all = Vec::new();
         for Keyspace { name, shards, .. } in &self.keyspaces {
             for (number, shard) in shards.iter().enumerate() {
                 if let Some(it) = self.stalled_moves.get(&shard.group) {
                     all.push(format!(
-                        "shard {number} of {name} has not moved on for {} s: {}",
+                        "the move of shard {number} of {name} has been stalled for {} s: {}",
                         it.seconds, it.obstacle
                     ));
                 }
@@ -412,59 +432,61 @@ impl ClusterStatus {
         all
     }
 
-    /// A member's own report of its replica of this group.
+    /// Returns the status that a member reported for its own replica of the group.
     pub(crate) fn replica(&self, id: u64, group: u64) -> Option<&Held> {
         self.replicas.get(&(id, group))
     }
 
-    /// Whether a member has reported the whole configuration of its replica, and which voters it reaches.
+    /// Returns true if the member reported both the full configuration of its replica and the
+    /// voters it can reach.
     pub(crate) fn has_full_report(&self, id: u64, group: u64) -> bool {
         self.replica(id, group).is_some_and(|it| !it.voters.is_empty() && !it.reached.is_empty())
             && !self.legacy_reporters.contains(&id)
     }
 
-    /// Whether a member reports a replica of this group.
+    /// Returns true if the member reports a replica of the group.
     pub fn holds(&self, id: u64, group: u64) -> bool {
         self.replica(id, group).is_some()
     }
 
-    /// Whether a member reports that its replica of this group does not vote.
+    /// Returns true if the member reports that its replica of the group is non-voting.
     pub fn is_non_voting(&self, id: u64, group: u64) -> bool {
         self.replica(id, group).is_some_and(|it| it.non_voting)
     }
 
-    /// How many shards a member holds or is assigned.
+    /// Returns the number of shards that are stored on or assigned to the member.
     pub fn shards_at(&self, id: u64) -> usize {
         let at = |group| self.holds(id, group);
         self.shards().filter(|shard| at(shard.group) || shard.nodes.contains(&id)).count()
     }
 
-    /// The size of the shards that a member holds, without `default`.
+    /// Returns the total size of the member's shards in bytes, excluding `default`.
     pub fn bytes_at(&self, id: u64) -> u64 {
         let held = self.shards().filter(|shard| self.holds(id, shard.group));
         held.filter_map(|shard| self.of(shard.group)).map(|held| held.bytes).sum()
     }
 
-    /// How many shards a member leads.
+    /// Returns the number of shards that the member leads.
     pub fn led_by(&self, id: u64) -> usize {
         self.shards()
             .filter(|shard| self.of(shard.group).is_some_and(|held| held.leader == id))
             .count()
     }
 
-    /// A member's name, or its id if it has none yet.
+    /// Returns the member's name, or its ID if it has no name yet.
     pub fn name(&self, id: u64) -> String {
         member_name(&self.members, id)
     }
 }
 
-/// A member's name, or its id if it has none or is not listed.
+/// Returns the member's name, or its ID if it has no name or is not in `members`.
 pub fn member_name(members: &[Member], id: u64) -> String {
     let member = members.iter().find(|it| it.id == id && !it.name.is_empty());
     member.map_or_else(|| format!("{id:x}"), |it| it.name.clone())
 }
 
-/// The sets of voters in which a replica needs a quorum: two during a joint change, and none if it knows no voters.
+/// Returns the voter sets in which a replica needs a quorum. There are two sets during a joint
+/// configuration, and none if the replica does not know the voters.
 pub(crate) fn voter_sets(held: &Held) -> Vec<VoterSet> {
     let set = |voters: &[u64]| VoterSet::majority(voters.iter().copied().map(NodeId));
     if !held.joint.is_empty() {
@@ -476,15 +498,15 @@ pub(crate) fn voter_sets(held: &Held) -> Vec<VoterSet> {
     vec![set(&held.voters)]
 }
 
-/// Orders the ends of the logs of one group: the newer log has the higher one.
+/// Returns a sort key for comparing logs within a group. The more recent log has the greater key.
 pub(crate) const fn recency(end: LogEnd) -> impl Ord + Copy {
     [end.round, end.proposer, end.index]
 }
 
 #[cfg(test)]
 impl ClusterStatus {
-    /// Adds the reports that a test has left out. Each of the `responding` members agrees with the newest report of a
-    /// group, and a group without a reported configuration has its planned voters.
+    /// Fills in the reports that a test omitted. Each member in `responding` repeats the group's
+    /// latest report. A group with no reported configuration uses its planned voters.
     pub(crate) fn with_remaining_reports(mut self, voters: &[u64], responding: &[u64]) -> Self {
         let mut groups = vec![(METADATA, voters.to_vec()), (DEFAULT, voters.to_vec())];
         groups.extend(self.shards().map(|it| (it.group, it.nodes.clone())));

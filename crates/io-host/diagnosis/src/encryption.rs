@@ -1,25 +1,25 @@
-//! Describes the encryption of the members' data directories.
+//! Summarizes the state of encryption at rest across members.
 
 use crate::size::size;
 use proto::trimaranpb::EncryptionState;
 
-/// How far the files of a member are encrypted, from worst to best.
+/// The encryption state of a member's data directory, ordered from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Stage {
-    /// It has no key.
+    /// The member has no encryption key.
     Plain,
-    /// It has a key, and plaintext may be left.
+    /// The member has a key, but some files may still be in plaintext.
     Encrypting,
-    /// It has not answered.
+    /// The member did not respond.
     Unknown,
-    /// No plaintext is left, but files under a former data key may be.
+    /// All files are encrypted, but some may still use an old data key.
     Rotating,
-    /// All files are under its current keys.
+    /// All files are encrypted with the current keys.
     Encrypted,
 }
 
 impl Stage {
-    /// The stage of a member with this report.
+    /// Returns the stage for a member's report, which is `None` if the member did not respond.
     pub const fn of(state: Option<&EncryptionState>) -> Self {
         match state {
             None => Self::Unknown,
@@ -30,7 +30,7 @@ impl Stage {
         }
     }
 
-    /// One word. Only the last stage has `encrypted` in it.
+    /// Returns the name of the stage. Only the final stage's name contains the word `encrypted`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain",
@@ -42,30 +42,32 @@ impl Stage {
     }
 }
 
-/// What a member still has to write again, such as `64 MB of 200 MB`. `None` if nothing, or if that is not known yet.
+/// Describes how much data a member has left to rewrite, such as `64 MB of 200 MB`. Returns `None`
+/// if there is nothing left or the amount is not known yet.
 pub fn left(state: &EncryptionState) -> Option<String> {
     let EncryptionState { left_bytes, total_bytes, awaits_repair, .. } = *state;
     let note = if awaits_repair { ", until its log is repaired" } else { "" };
     (left_bytes > 0).then(|| format!("{} of {}{note}", size(left_bytes), size(total_bytes)))
 }
 
-/// The stage of a cluster whose members have these names and stages.
+/// Returns the worst stage among the given members.
 pub fn worst(members: &[(String, Stage)]) -> Stage {
     members.iter().map(|(_, stage)| *stage).min().unwrap_or(Stage::Unknown)
 }
 
-/// One line about members with these names and stages. It begins with the name of the worst stage.
+/// Returns a one-line summary of the members' encryption state, starting with the name of the worst
+/// stage.
 pub fn headline(members: &[(String, Stage)]) -> String {
     let worst = worst(members);
     let names: Vec<&str> =
         members.iter().filter(|it| it.1 == worst).map(|it| it.0.as_str()).collect();
     let names = names.join(", ");
     let detail = match worst {
-        Stage::Plain => format!("no key was given to {names}"),
-        Stage::Encrypting => format!("plaintext is left on {names}"),
-        Stage::Unknown => format!("no answer from {names}"),
-        Stage::Rotating => format!("files under a former data key are left on {names}"),
-        Stage::Encrypted => "no member has a file with plaintext".into(),
+        Stage::Plain => format!("no encryption key is configured on {names}"),
+        Stage::Encrypting => format!("unencrypted files remain on {names}"),
+        Stage::Unknown => format!("no response from {names}"),
+        Stage::Rotating => format!("files encrypted with an old data key remain on {names}"),
+        Stage::Encrypted => "all files on all members are encrypted".into(),
     };
     format!("{}: {detail}", worst.name())
 }
@@ -75,16 +77,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cluster_is_called_encrypted_only_if_every_member_says_so() {
+    fn a_cluster_is_encrypted_only_if_all_members_are() {
         let done = EncryptionState { master_key: 1, data_key: 2, ..Default::default() };
         let rotating = EncryptionState { is_rotating: true, ..done };
         let converting = EncryptionState { has_plaintext: true, ..rotating };
         for (other, expected) in [
-            (Some(done), "encrypted: no member has a file with plaintext"),
-            (Some(rotating), "rotating: files under a former data key are left on b"),
-            (Some(converting), "encrypting: plaintext is left on b"),
-            (Some(EncryptionState::default()), "plain: no key was given to b"),
-            (None, "unknown: no answer from b"),
+            (Some(done), "encrypted: all files on all members are encrypted"),
+            (Some(rotating), "rotating: files encrypted with an old data key remain on b"),
+            (Some(converting), "encrypting: unencrypted files remain on b"),
+            (Some(EncryptionState::default()), "plain: no encryption key is configured on b"),
+            (None, "unknown: no response from b"),
         ] {
             let members =
                 [("a".into(), Stage::of(Some(&done))), ("b".into(), Stage::of(other.as_ref()))];

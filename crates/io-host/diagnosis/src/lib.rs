@@ -1,7 +1,8 @@
-//! Judges the health of a cluster or a machine: facts in, findings out.
+//! Evaluates the health of a cluster or a machine.
 //!
-//! The crate does no I/O and knows neither the client nor the server. Its caller collects the facts and formats the
-//! result, as `trimaran status`, `trimaran doctor` and the dashboard do. The simulator runs it too, and checks its answers.
+//! This crate performs no I/O and depends on neither the client nor the server. Callers such as
+//! `trimaran status`, `trimaran doctor` and the dashboard collect the facts, pass them in, and
+//! format the results. The simulator also runs this code and verifies its conclusions.
 
 pub mod address;
 pub mod cluster_status;

@@ -1,6 +1,8 @@
-//! Formats byte counts for people, exactly as etcdctl does, spans of time, and counts.
+//! Human-readable formatting of sizes, durations and counts. Sizes are formatted exactly as in
+//! etcdctl.
 
-/// `20 kB`, `1.5 MB`: at least two significant digits, in decimal units.
+/// Formats a byte count in decimal units with at least two significant digits, such as `20 kB` or
+/// `1.5 MB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["kB", "MB", "GB", "TB", "PB", "EB"];
     let mut unit = "B";
@@ -12,7 +14,7 @@ pub fn size(bytes: u64) -> String {
         unit = next;
         divisor *= 1000;
     }
-    // Round to tenths first: the result decides whether a decimal is shown.
+    // Round to tenths first, since the rounded value determines whether to show a decimal place.
     let tenths = (u128::from(bytes) * 10 + u128::from(divisor) / 2) / u128::from(divisor);
     match (unit, tenths) {
         ("B", _) => format!("{bytes} B"),
@@ -21,7 +23,8 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// A limit in the unit in which it was probably given: `2 GiB` or `512 MiB` if that is exact, and otherwise as [`size`] does.
+/// Formats a configured limit in the unit that the user most likely wrote it in. Exact binary
+/// multiples are shown as `2 GiB` or `512 MiB`, and anything else is passed to [`size`].
 pub fn limit(bytes: u64) -> String {
     for (unit, shift) in [("GiB", 30), ("MiB", 20)] {
         if bytes > 0 && bytes.trailing_zeros() >= shift {
@@ -31,7 +34,7 @@ pub fn limit(bytes: u64) -> String {
     size(bytes)
 }
 
-/// `720h`, `1m30s`: rounded up to seconds, as a flag takes it.
+/// Formats a duration in flag syntax, such as `720h` or `1m30s`, rounding up to whole seconds.
 pub fn span(ms: u64) -> String {
     let seconds = ms.div_ceil(1_000);
     let part = |count: u64, unit| if count > 0 { format!("{count}{unit}") } else { String::new() };
@@ -42,7 +45,7 @@ pub fn span(ms: u64) -> String {
     }
 }
 
-/// `1 shard`, `2 shards`.
+/// Formats a count with a singular or plural noun, such as `1 shard` or `2 shards`.
 pub fn counted(count: impl TryInto<u64>, noun: &str) -> String {
     match count.try_into().unwrap_or(u64::MAX) {
         1 => format!("1 {noun}"),

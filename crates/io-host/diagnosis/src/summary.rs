@@ -1,70 +1,72 @@
-//! Says in words and counts what `status` and the dashboard show of a cluster's health.
+//! Summarizes cluster health for display in `status` and the dashboard.
 
 use crate::cluster_status::{ClusterStatus, DEFAULT, METADATA};
 use crate::health::{ClusterHealth, HealthState, NodeHealth};
 use proto::etcdserverpb::{Member, StatusResponse};
 use proto::trimaranpb::Keyspace;
 
-/// One member, as `status`, `member list` and the dashboard show it. What is not known is `None`.
+/// A member as displayed by `status`, `member list` and the dashboard. Unknown values are `None`.
 ///
-/// Role, health and mode are independent: a voter can be down and in maintenance.
+/// Role, health and mode are independent of each other. For example, a voter can be both down and
+/// in maintenance.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberSummary {
-    /// Its client URLs in the form that `--endpoints` accepts.
+    /// The member's client URLs, in the format accepted by `--endpoints`.
     pub address: String,
-    /// Its part in the cluster.
+    /// The member's role in the cluster.
     pub role: MemberRole,
-    /// What can be observed of it.
+    /// The member's observed health.
     pub health: MemberHealth,
-    /// What an operator has asked for.
+    /// The mode set by an operator.
     pub mode: MemberMode,
-    /// The shards that it holds or is assigned, with that of `default`.
+    /// The number of shards stored on or assigned to the member, including `default`.
     pub shards: Option<usize>,
-    /// The shards that it leads.
+    /// The number of shards that the member leads.
     pub leads: Option<usize>,
-    /// The entries of `default` that it has yet to apply.
+    /// The number of log entries in `default` that the member has not applied yet.
     pub behind: Option<u64>,
 }
 
-/// A member's part in the metadata group and in `default`. Leadership is not a role, because each shard has its own leader.
+/// A member's role in the metadata group and the `default` keyspace. Leader is not a role, because
+/// each shard has its own leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberRole {
-    /// It votes.
+    /// A voting member.
     Voter,
-    /// It holds shards, and gets a vote when one is free.
+    /// A member that stores shards, and is promoted to voter when there is a vacancy.
     Standby,
-    /// It only replicates, until an operator promotes it.
+    /// A member that only replicates the log until an operator promotes it.
     Learner,
 }
 
-/// What can be observed of a member.
+/// The observed health of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberHealth {
-    /// It responds, and takes part in the cluster.
+    /// The member is responding and participating in the cluster.
     Up,
-    /// It responds, but has no leader or cannot vote yet.
+    /// The member is responding, but has no leader or cannot vote yet.
     Impaired,
-    /// It has never started, or the other members cannot reach it either.
+    /// The member has never started, or is also unreachable from the other members.
     Down,
-    /// The caller cannot reach it, but it may be running.
+    /// The member is unreachable from the caller, but may be running.
     Unknown,
 }
 
-/// What an operator has asked of a member.
+/// The operating mode of a member, as set by an operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberMode {
-    /// Nothing: the cluster replaces it if it stays down.
+    /// The default mode. The cluster replaces the member if it stays down.
     Active,
-    /// It keeps its vote and its shards while it is down.
+    /// The member keeps its vote and its shards while it is down.
     Maintenance,
-    /// It is to hold no shards, and still has some.
+    /// The member's shards are being moved to other members.
     Draining,
-    /// It holds no shards.
+    /// All shards have been moved off the member.
     Drained,
 }
 
 impl MemberRole {
-    /// Its name in output for people and for scripts.
+    /// Returns the name used in text and JSON output.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Voter => "voter",
@@ -75,7 +77,7 @@ impl MemberRole {
 }
 
 impl MemberHealth {
-    /// Its name in output for people and for scripts.
+    /// Returns the name used in text and JSON output.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Up => "up",
@@ -97,7 +99,7 @@ impl MemberHealth {
 }
 
 impl MemberMode {
-    /// Its name in output for people and for scripts.
+    /// Returns the name used in text and JSON output.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Active => "active",
@@ -118,7 +120,7 @@ impl MemberMode {
 }
 
 impl HealthState {
-    /// Its name in output for people and for scripts.
+    /// Returns the name used in text and JSON output.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -133,7 +135,8 @@ impl HealthState {
 }
 
 impl ClusterHealth {
-    /// The state and what it means, such as `healthy: any one node can be lost`.
+    /// Returns the headline of `status`, such as `healthy: can tolerate 1 member failure`. Scripts
+    /// depend on the leading state word.
     pub fn sentence(&self) -> String {
         let meaning = match (self.state, self.spare) {
             (HealthState::Unknown, _) => &match &self.cut_off {
@@ -145,15 +148,16 @@ impl ClusterHealth {
             },
             (HealthState::Split, _) => "clients may write to different clusters",
             (state, _) if state > HealthState::Unknown => "some or all keys cannot be written",
-            (_, 0) if self.may_have_more_spare() => "it is unknown whether a node can be lost",
-            (_, 0) => "no node can be lost",
-            (_, 1) => "any one node can be lost",
-            (_, spare) => &format!("any {spare} nodes can be lost"),
+            (_, 0) if self.may_have_more_spare() => "fault tolerance is unknown",
+            (HealthState::Healthy, 0) => "cannot tolerate a member failure",
+            (_, 0) => "cannot tolerate another member failure",
+            (_, 1) => "can tolerate 1 member failure",
+            (_, spare) => &format!("can tolerate {spare} member failures"),
         };
         format!("{}: {meaning}", self.state.word())
     }
 
-    /// Describes one of its members.
+    /// Returns the summary of one member.
     pub fn summarize(&self, node: &NodeHealth) -> MemberSummary {
         let Member { id, client_urls, is_standby, is_learner, .. } = &node.member;
         let urls = Vec::from_iter(client_urls.iter().map(|url| url.trim_start_matches("http://")));
@@ -177,7 +181,8 @@ impl ClusterHealth {
         }
     }
 
-    /// The entries of `default` that the member with this status has yet to apply.
+    /// Returns the number of log entries in `default` that the member with this status has not
+    /// applied yet.
     pub(crate) fn entries_behind(&self, status: &StatusResponse) -> u64 {
         let all = self.nodes.iter().filter_map(|node| node.status.as_ref());
         all.map(|it| it.raft_index).max().unwrap_or(0).saturating_sub(status.raft_applied_index)
@@ -185,7 +190,7 @@ impl ClusterHealth {
 }
 
 impl ClusterStatus {
-    /// The names of these members, sorted and separated by spaces.
+    /// Returns the names of the given members, sorted and separated by spaces.
     pub fn names(&self, ids: &[u64]) -> String {
         let mut names: Vec<String> = ids.iter().map(|id| self.name(*id)).collect();
         names.sort();
@@ -198,7 +203,7 @@ pub fn sort_members(members: &mut [Member]) {
     members.sort_by(|a, b| (a.name.len(), &a.name).cmp(&(b.name.len(), &b.name)));
 }
 
-/// Replaces the ids of members in the text of an event with their names.
+/// Replaces member IDs in an event message with member names.
 pub fn with_names(text: &str, members: &[Member]) -> String {
     let known = members.iter().filter(|member| !member.name.is_empty());
     known.fold(text.to_owned(), |text, member| {
@@ -206,7 +211,7 @@ pub fn with_names(text: &str, members: &[Member]) -> String {
     })
 }
 
-/// Replaces the groups in the text of an event, such as `g17`, with what they hold.
+/// Replaces group IDs in an event message, such as `g17`, with keyspace and shard names.
 pub fn with_shard_names(text: &str, keyspaces: &[Keyspace]) -> String {
     let named = |word: &str| {
         let bare = word.trim_end_matches([':', ',', ' ']);
@@ -218,8 +223,8 @@ pub fn with_shard_names(text: &str, keyspaces: &[Keyspace]) -> String {
 
 fn group_name(group: u64, keyspaces: &[Keyspace]) -> String {
     match group {
-        METADATA => return "the metadata".into(),
-        DEFAULT => return "default".into(),
+        METADATA => return "the metadata group".into(),
+        DEFAULT => return "keyspace default".into(),
         _ => {}
     }
     for keyspace in keyspaces {
@@ -227,7 +232,7 @@ fn group_name(group: u64, keyspaces: &[Keyspace]) -> String {
             return format!("shard {number} of {}", keyspace.name);
         }
     }
-    "a shard that is no longer listed".into()
+    "an unknown shard".into()
 }
 
 #[cfg(test)]
@@ -241,7 +246,7 @@ mod tests {
         let orders = Keyspace { name: "orders".into(), shards, ..Keyspace::default() };
         assert_eq!(
             with_shard_names("g0, g1 goes g17: g170", &[orders]),
-            "the metadata, default goes shard 1 of orders: a shard that is no longer listed"
+            "the metadata group, keyspace default goes shard 1 of orders: an unknown shard"
         );
     }
 }

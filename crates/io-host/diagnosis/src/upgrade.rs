@@ -1,4 +1,4 @@
-//! Tells from the versions that the members support how far an upgrade is.
+//! Determines the progress of an upgrade from the versions that each member supports.
 
 use proto::trimaranpb::{MemberVersions, UpgradeStatusResponse};
 use std::fmt;
@@ -6,19 +6,19 @@ use std::fmt;
 /// The command that raises the cluster version.
 pub const FINISH: &str = "trimaran upgrade finish";
 
-/// How far an upgrade is.
+/// The progress of a cluster upgrade.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upgrade {
-    /// The cluster version.
+    /// The current cluster version.
     pub current: u32,
-    /// The highest version that some member supports, and at least `current`.
+    /// The highest version supported by any member. Never less than `current`.
     pub target: u32,
-    /// The names of the members that keep the cluster from rising to `target`.
+    /// The names of the members that do not support `target` yet, and so block the upgrade.
     pub awaited: Vec<String>,
 }
 
 impl Upgrade {
-    /// Judges a member's response.
+    /// Computes the upgrade progress from a member's response.
     pub fn new(status: &UpgradeStatusResponse) -> Self {
         let current = status.cluster_version;
         let target = status.members.iter().map(|it| it.newest).fold(current, u32::max);
@@ -28,7 +28,7 @@ impl Upgrade {
         Self { current, target, awaited }
     }
 
-    /// Whether some member supports a higher version than the cluster has.
+    /// Returns true if any member supports a newer version than the current cluster version.
     pub const fn is_under_way(&self) -> bool {
         self.target > self.current
     }
@@ -39,14 +39,16 @@ impl fmt::Display for Upgrade {
         let Self { current, target, awaited } = self;
         write!(f, "cluster version {current}; ")?;
         match (self.is_under_way(), awaited.as_slice()) {
-            (false, _) => write!(f, "no member supports a newer one"),
-            (true, []) => write!(f, "every member supports {target}"),
-            (true, _) => write!(f, "{target} is not yet supported by {}", awaited.join(", ")),
+            (false, _) => write!(f, "no member supports a newer version"),
+            (true, []) => write!(f, "all members support version {target}"),
+            (true, _) => {
+                write!(f, "version {target} is not yet supported by {}", awaited.join(", "))
+            }
         }
     }
 }
 
-/// A member's name, or its id if it has never started or was removed.
+/// Returns the member's name, or its ID if it has never started or was removed.
 pub fn name(member: &MemberVersions) -> String {
     if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
 }
@@ -69,9 +71,9 @@ mod tests {
     #[test]
     fn the_members_that_hold_an_upgrade_back_are_named() {
         for (members, end) in [
-            ([("a", 1), ("b", 1), ("", 0)], "no member supports a newer one"),
-            ([("a", 2), ("b", 1), ("", 0)], "2 is not yet supported by ab, b"),
-            ([("a", 2), ("b", 2), ("c", 2)], "every member supports 2"),
+            ([("a", 1), ("b", 1), ("", 0)], "no member supports a newer version"),
+            ([("a", 2), ("b", 1), ("", 0)], "version 2 is not yet supported by ab, b"),
+            ([("a", 2), ("b", 2), ("c", 2)], "all members support version 2"),
         ] {
             assert_eq!(sentence(&members), format!("cluster version 1; {end}"));
         }

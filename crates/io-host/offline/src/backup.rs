@@ -1,4 +1,5 @@
-//! Reads a backup, or the data of etcd or ZooKeeper, and makes a member's data directory from it. Needs no server.
+//! Reads Trimaran backups and etcd or ZooKeeper data, and restores them into a member's data
+//! directory. Does not require a running server.
 
 use super::age;
 pub use super::age::EncryptingWriter;
@@ -29,52 +30,55 @@ use std::fs::File;
 use std::io::{BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 
-/// The keyspace that every cluster has.
+/// The name of the keyspace that exists in every cluster.
 pub const DEFAULT: &str = "default";
 
-/// What to restore of a backup.
+/// Options that control what is restored from a backup, and how.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Selection<'a> {
-    /// The only keyspace; `None` selects all.
+    /// The single keyspace to restore, or `None` to restore all keyspaces.
     pub keyspace: Option<&'a str>,
     /// Whether to restore users and roles.
     pub users: bool,
-    /// Whether the shards that the backup lacks start empty. Otherwise the restore is refused.
+    /// If true, shards that are missing from the backup are created empty. Otherwise the restore
+    /// fails.
     pub allow_missing: bool,
-    /// Whether the backup of an encrypted cluster may become a plain directory.
+    /// If true, a backup of an encrypted cluster may be restored into an unencrypted directory.
     pub allow_plaintext: bool,
-    /// How far to raise every revision.
+    /// The amount by which to increase all revisions.
     pub bump: RevisionBump,
-    /// Whether the data of a cluster of several members may become a cluster of one.
+    /// If true, data from a multi-member cluster may be restored as a single-member cluster.
     pub allow_alone: bool,
-    /// Whether a file of etcd may lack its SHA-256, or have a wrong one, and whether ZooKeeper's digest is ignored.
-    /// Our own files are always verified.
+    /// If true, a missing or incorrect SHA-256 in an etcd snapshot is accepted, and the ZooKeeper
+    /// digest is ignored. Trimaran backups are always verified.
     pub skip_hash_check: bool,
-    /// ZooKeeper's `dataLogDir`, if its logs are not beside its snapshots.
+    /// ZooKeeper's `dataLogDir`, if the logs are stored separately from the snapshots.
     pub log_dir: Option<&'a Path>,
-    /// The file with the private key, if the backup is encrypted.
+    /// The path of the private key file, if the backup is encrypted.
     pub identity: Option<&'a Path>,
 }
 
 impl Selection<'_> {
-    /// Selects the keys of etcd's file, from a cluster of any size.
+    /// Returns options that select only the keys in an etcd snapshot, regardless of the cluster's
+    /// size.
     pub(super) fn keys_only() -> Self {
         Self { allow_alone: true, ..Self::default() }
     }
 }
 
-/// A data directory that was made from a backup.
+/// The result of restoring a backup into a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Restored {
-    /// The source backup.
+    /// A summary of the source backup.
     pub backup: Backup,
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster: ClusterId,
-    /// Authentication was enabled in the old one, and is not in the new one.
+    /// True if authentication was enabled in the old cluster but is disabled in the new one.
     pub lost_users: bool,
 }
 
-/// Verifies the whole file and returns its summary. An encrypted one needs the file with a private key.
+/// Verifies an entire backup and returns its summary. An encrypted backup requires `identity`, the
+/// path of a private key file.
 pub fn look(path: &Path, identity: Option<&Path>) -> Result<Backup, BackupFault> {
     check_file(path, identity)?;
     if is_zookeeper(path) {
@@ -91,12 +95,13 @@ pub fn look(path: &Path, identity: Option<&Path>) -> Result<Backup, BackupFault>
     let has_hash = path.metadata().is_ok_and(|it| etcd_files::has_hash(it.len()));
     let selection = Selection { users: true, skip_hash_check: !has_hash, ..Selection::keys_only() };
     let mut backup = read_etcd(path, selection, &mut |_| {})?.backup;
-    let unchecked = "It has no SHA-256, so damage inside its values cannot be detected.";
+    let unchecked = "The file has no SHA-256 checksum, so damaged values cannot be detected.";
     backup.remarks.extend((!has_hash).then(|| unchecked.to_owned()));
     Ok(backup)
 }
 
-/// Begins an encrypted backup in `file`, which is empty and has this path. A recipient is a public key, or a file of such keys.
+/// Starts writing an encrypted backup to `file`, which must be empty and located at `path`. Each
+/// recipient is either a public key or the path of a file of public keys.
 pub fn encrypt(
     file: &File,
     path: &Path,
@@ -107,16 +112,18 @@ pub fn encrypt(
     })
 }
 
-/// Refuses a pipe, and a plain file in place of an encrypted one.
+/// Returns an error if the path is a pipe, or if the file is unencrypted although an identity was
+/// given.
 pub(super) fn check_file(path: &Path, identity: Option<&Path>) -> Result<(), BackupFault> {
     let Ok(metadata) = path.metadata() else { return Ok(()) };
     if !metadata.is_file() && !metadata.is_dir() {
-        return Err(unfit(path, "it is read twice, so it must be a regular file"));
+        return Err(unfit(path, "the backup must be a regular file, because it is read twice"));
     }
     if identity.is_some() && File::open(path).is_ok() && !age::is_encrypted(path) {
         return Err(unfit(
             path,
-            "it is not encrypted, although --identity is given\n  try: without --identity, if you expect a plain backup",
+            "--identity was given, but the backup is not encrypted\n  \
+             try: omit --identity if you expect an unencrypted backup",
         ));
     }
     Ok(())
@@ -127,16 +134,18 @@ fn refuse_split(path: &Path, members: usize, selection: Selection<'_>) -> Result
         return Err(unfit(
             path,
             format!(
-                "it is from a cluster of {members} members, and without --initial-cluster each would become a cluster of its \
-             own\n  try: the --name, --initial-cluster and --initial-advertise-peer-urls of this member; for a cluster \
-             of one, an --initial-cluster with only this member"
+                "the data is from a cluster of {members} members, and without --initial-cluster \
+                 each member would form a separate cluster\n  \
+                 try: pass this member's --name, --initial-cluster and \
+                 --initial-advertise-peer-urls; for a single-member cluster, list only this \
+                 member in --initial-cluster"
             ),
         ));
     }
     Ok(())
 }
 
-/// What etcd's file holds.
+/// The contents of an etcd snapshot or data directory.
 pub(super) struct EtcdContents {
     pub(super) backup: Backup,
     pub(super) machine: etcd::Machine,
@@ -160,7 +169,8 @@ pub(super) fn read_etcd(
     let storage_version = Some(database.storage_version.clone());
     let had_users = database.is_auth_enabled();
     let from_encrypted = database.from_encrypted;
-    let corrupt = "etcd had raised the alarm CORRUPT: its members held different data.";
+    let corrupt =
+        "etcd had an active CORRUPT alarm, which means that its members had inconsistent data.";
     let mut remarks: Vec<_> =
         database.is_reported_corrupt.then(|| corrupt.to_owned()).into_iter().collect();
     let users = if selection.users { database.take_users() } else { Ok(Users::default()) };
@@ -168,7 +178,10 @@ pub(super) fn read_etcd(
     let (machine, orphans) =
         database.into_machine(!selection.bump.raises()).map_err(|why| unfit(path, why))?;
     remarks.extend((orphans > 0).then(|| {
-        format!("{orphans} keys name a lease that does not exist. They never expire, as in etcd.")
+        format!(
+            "{orphans} keys are attached to a lease that does not exist. As in etcd, they will \
+             never expire."
+        )
     }));
     let revision = machine.store.revision().0;
     let keys = machine.store.keys();
@@ -186,7 +199,8 @@ pub(super) fn read_etcd(
     Ok(EtcdContents { backup, machine, users, had_users, from_encrypted })
 }
 
-/// Parses the header from the first bytes of a download. `None` if it is not a Trimaran backup.
+/// Parses the backup header from the first bytes of a download. Returns `None` if it is not a
+/// Trimaran backup.
 #[must_use]
 pub fn head(begin: &Bytes) -> Option<Head> {
     let mut reading = Reading::new();
@@ -196,15 +210,15 @@ pub fn head(begin: &Bytes) -> Option<Head> {
     }
 }
 
-/// Whether this file begins like a backup of Trimaran or of etcd.
+/// Returns true if the file looks like a Trimaran backup or an etcd snapshot, based on its header.
 #[must_use]
 pub fn is_backup(path: &Path) -> bool {
     path.is_file() && (is_etcd(path) || age::is_encrypted(path))
         || age::open(path, None).is_ok_and(|input| BackupFile::new(path, input).head().is_ok())
 }
 
-/// Reads the shards of all keyspaces other than `default`, and whether the metadata restricts access, from the backup of
-/// the metadata group, with which the file at `path` starts.
+/// Parses the metadata group's backup, which is the first part of the file at `path`. Returns the
+/// shards of all keyspaces except `default`, and whether the metadata restricts access.
 pub fn shards(path: &Path, directory: Vec<u8>) -> Result<(Vec<ShardOf>, bool), BackupFault> {
     let mut file = BackupFile::new(path, Box::new(Cursor::new(directory)));
     file.head()?;
@@ -214,11 +228,13 @@ pub fn shards(path: &Path, directory: Vec<u8>) -> Result<(Vec<ShardOf>, bool), B
     }
 }
 
-/// Creates the data directory of a member of a new cluster from a backup. The directory must be empty or missing, and
-/// no node starts in it before everything is durable. The result lists only the selected keyspaces.
+/// Restores a backup into the data directory of a member of a new cluster. The directory must be
+/// empty or missing, and a node cannot start in it until everything is durable. The result lists
+/// only the selected keyspaces.
 ///
-/// The ids of the new cluster and its members follow from the contents too. So the old members cannot join it, and
-/// neither can a member that was restored from another file or with other options.
+/// The new cluster and member IDs are derived in part from the backup's contents. This prevents
+/// members of the old cluster from joining, as well as members that were restored from a different
+/// file or with different options.
 pub fn restore(
     path: &Path,
     selection: Selection<'_>,
@@ -226,11 +242,13 @@ pub fn restore(
     progress: Progress<'_>,
 ) -> Result<Restored, BackupFault> {
     check_file(path, selection.identity)?;
-    // With a dataLogDir, the dataDir of ZooKeeper 3.4 may be empty.
+    // With ZooKeeper 3.4, the dataDir may be empty if there is a separate dataLogDir.
     let is_of_zookeeper = selection.log_dir.is_some() || is_zookeeper(path);
     if is_of_zookeeper && has_node(&config.data_dir) {
-        let why = "it holds an earlier import, and all that was written to it since; nothing was changed\n  try: to \
-                   import again, as after a rehearsal, stop the nodes and move this directory away on every member";
+        let why = "the directory already contains an earlier import and any writes made since; \
+             nothing was changed\n  \
+             try: to import again, for example after a trial run, stop all members and move \
+             this directory elsewhere on each of them";
         return Err(unfit(&config.data_dir, why));
     }
     let master_keys = config.master_keys()?;
@@ -244,7 +262,8 @@ pub fn restore(
         let EtcdContents { mut backup, machine, users, had_users, from_encrypted } =
             read_etcd(path, selection, progress)?;
         target.check_key(from_encrypted, selection)?;
-        // Two members of etcd hold the same data in different files.
+        // Hash the logical state, because the files of two etcd members differ even when their data
+        // is identical.
         let contents = [machine.hash(), Metadata::of_users(users.clone()).state_hash()]
             .map(u64::to_le_bytes)
             .concat();
@@ -263,14 +282,15 @@ pub fn restore(
     Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users || had_users })
 }
 
-/// The member for which a directory is made.
+/// The member that a data directory is being restored for.
 struct Target<'a> {
     config: &'a ServerConfig,
     master_keys: Option<MasterKeys>,
 }
 
 impl Target<'_> {
-    /// A node would encrypt the directory at its start, but the freed blocks of the disk would keep the plaintext.
+    /// Refuses to restore an encrypted cluster's data without a key. The node would encrypt the
+    /// directory at startup, but the plaintext would remain in the disk's freed blocks.
     fn check_key(&self, from_encrypted: bool, selection: Selection<'_>) -> Result<(), BackupFault> {
         if from_encrypted && self.master_keys.is_none() && !selection.allow_plaintext {
             return Err(BackupFault::NeedsKey);
@@ -281,7 +301,10 @@ impl Target<'_> {
 
 fn quota_remark(config: &ServerConfig, bytes: u64) -> Option<String> {
     config.quota.is_some_and(|quota| bytes > quota / 10 * 9).then(|| {
-        format!("The data takes {bytes} bytes here: start with a --quota-backend-bytes above that.")
+        format!(
+            "The data takes up {bytes} bytes in Trimaran. Start the server with a higher \
+             --quota-backend-bytes than that."
+        )
     })
 }
 
@@ -301,7 +324,7 @@ fn import_zookeeper(
         max_buffer_bytes: config.zookeeper.settings.max_buffer_bytes,
     };
     let (mut backup, data) = zookeeper_files::read(&source, options, progress)?;
-    // What is wrong with the source itself is reported first.
+    // Report errors in the source itself first.
     let record = record?;
     refuse_split(path, backup.members, selection)?;
     backup.remarks.push(tree_quota_remark(config, data.summary().bytes));
@@ -312,16 +335,20 @@ fn import_zookeeper(
     Ok((importer, backup))
 }
 
-/// ZooKeeper has no quota for its whole tree, so its operators do not expect one.
+/// Returns a note about the quota. ZooKeeper has no limit on the total size of the tree, so its
+/// operators will not expect one.
 fn tree_quota_remark(config: &ServerConfig, bytes: u64) -> String {
     let quota = config.quota.unwrap_or(STATE_BYTES_MAX).min(STATE_BYTES_MAX);
     let needed = bytes.saturating_mul(2).min(STATE_BYTES_MAX);
     let advice = if needed > quota {
-        format!("Beyond it, writes are refused: start with --quota-backend-bytes {needed} or more.")
+        format!(
+            "Writes are rejected once the quota is reached, so start the server with \
+             --quota-backend-bytes {needed} or more."
+        )
     } else {
-        "--quota-backend-bytes sets it.".into()
+        "Use --quota-backend-bytes to change the quota.".into()
     };
-    format!("The tree takes {bytes} bytes of a quota of {quota}. {advice}")
+    format!("The tree uses {bytes} bytes of the {quota}-byte quota. {advice}")
 }
 
 fn import_own(
@@ -358,7 +385,7 @@ fn import_own(
     Ok((importer, backup))
 }
 
-/// `contents` identifies what the backup holds.
+/// Builds the import options. `contents` is a fingerprint of the backup's contents.
 fn import_options(
     Target { config, master_keys }: &Target<'_>,
     selection: Selection<'_>,
@@ -378,7 +405,7 @@ fn import_options(
         ]
         .concat(),
     );
-    // Only members that must find each other need the same id.
+    // The ID only needs to be deterministic if there are several members that must agree on it.
     let source = if config.initial_cluster.len() == 1 { random() } else { source };
     ImportOptions {
         name: config.name.clone(),
@@ -395,7 +422,7 @@ fn import_options(
     }
 }
 
-/// Reads the whole file and passes every header, chunk and trailer to `each`.
+/// Reads the entire file, calling `each` for every header, chunk and trailer.
 pub(super) fn read(
     path: &Path,
     identity: Option<&Path>,
@@ -405,7 +432,8 @@ pub(super) fn read(
     read_stream(path, age::open(path, identity)?, progress, each)
 }
 
-/// Reads the whole file, and passes on the state of each group for which `select` names a data model, one at a time.
+/// Reads the entire file, calling `each` with the state of every group for which `select` returns a
+/// data model. Groups are loaded one at a time.
 pub(super) fn read_states(
     path: &Path,
     identity: Option<&Path>,
@@ -430,7 +458,7 @@ pub(super) fn read_states(
     })
 }
 
-/// Like [`read`], for the plain bytes of that file.
+/// Like [`read`], but reads the file's plaintext from `input`.
 fn read_stream(
     path: &Path,
     input: Box<dyn Read>,
@@ -488,17 +516,18 @@ fn read_stream(
     Ok(Backup { parts, missing, partial, size: file.size, ..Backup::default() })
 }
 
-/// Reads a single backup, or a sequence of backups that starts with that of the metadata group.
+/// A reader for a backup file. The file contains either a single backup, or a sequence of backups
+/// starting with the metadata group's.
 struct BackupFile {
     path: PathBuf,
     file: BufReader<Box<dyn Read>>,
     reading: Reading,
     size: u64,
-    /// Whether the file is a sequence of backups.
+    /// True if the file contains a sequence of backups.
     multi_part: bool,
-    /// How many backups were begun.
+    /// The number of backups encountered so far.
     count: u64,
-    /// The shards that are recorded as missing.
+    /// The shards that the file records as missing.
     missing: Vec<GroupId>,
 }
 
@@ -510,7 +539,8 @@ impl BackupFile {
         Self { path: path.into(), file, reading, size: 0, multi_part: false, count: 0, missing }
     }
 
-    /// Reads the next backup's header. `None` at the end; trailing bytes are an error.
+    /// Reads the header of the next backup. Returns `None` at the end of the file, or an error if
+    /// there is trailing data.
     fn head(&mut self) -> Result<Option<Head>, BackupFault> {
         if self.count > 0 && !self.multi_part {
             return self.end();

@@ -1,4 +1,4 @@
-//! Opens etcd's snapshot file or stopped data directory, without changing it.
+//! Reads an etcd snapshot or the data directory of a stopped etcd member, without modifying it.
 
 use super::reading::{BackupFault, Progress, Stage, fault, hash_of, unfit};
 use base::checksum::SHA256_BYTES;
@@ -10,10 +10,11 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// A database is a multiple of this, so a file that is longer by a SHA-256 ends with one.
+/// The size of a database is always a multiple of this. A file with exactly 32 extra bytes
+/// therefore ends with a SHA-256 checksum.
 const ALIGN_BYTES: u64 = 512;
 
-/// Whether this is a directory, or a file that begins like etcd's.
+/// Returns true if the path is a directory, or a file with an etcd database header.
 pub(super) fn is_etcd(path: &Path) -> bool {
     let mut start = [0; 32];
     path.is_dir()
@@ -22,7 +23,7 @@ pub(super) fn is_etcd(path: &Path) -> bool {
             .is_ok_and(|()| is_bolt(&start))
 }
 
-/// Reads a snapshot, the database of a data directory, or the directory that has one.
+/// Reads an etcd database. `path` may be a snapshot, a database file, or a data directory.
 pub(super) fn read(
     path: &Path,
     checks_hash: bool,
@@ -32,20 +33,22 @@ pub(super) fn read(
         return read_file(path, checks_hash, progress);
     }
     if data_dir::has_node(path) || path.join(node::lane::boot::IDENTITY_FILE).exists() {
-        let why = "it holds the files of a Trimaran node, which are no snapshot\n  try: `trimaran snapshot save` while \
-                   the node runs, or `trimaran recover quorum` with its data directory";
+        let why = "this is a Trimaran data directory, not a snapshot\n  \
+             try: run `trimaran snapshot save` while the member is running, or `trimaran \
+             recover quorum` on its data directory";
         return Err(unfit(path, why));
     }
     let member =
         [path.join("member"), path.into()].into_iter().find(|it| it.join("snap/db").is_file());
     let member = member.ok_or_else(|| {
-        unfit(path, "it is no data directory of etcd (it has no member/snap/db) or of ZooKeeper")
+        unfit(path, "not an etcd or ZooKeeper data directory (member/snap/db is missing)")
     })?;
     let database = read_file(&member.join("snap/db"), false, progress)?;
     let log = member.join("wal");
     if !log.exists() {
         let why = format!(
-            "{} is missing\n  try: if etcd ran with --wal-dir, a link to that directory there",
+            "{} is missing\n  \
+             try: if etcd ran with --wal-dir, create a symlink to that directory at this path",
             log.display()
         );
         return Err(unfit(path, why));
@@ -53,17 +56,21 @@ pub(super) fn read(
     let doubt = match unapplied(&log, database.applied) {
         Ok(0) => return Ok(database),
         Ok(count) => format!(
-            "its log has {count} entries that its database lacks, which may be acknowledged writes"
+            "the etcd log has {count} entries that were not applied to the database, which may \
+             include acknowledged writes"
         ),
         Err(why) => format!(
-            "it is not known whether its database has all writes, because its log cannot be read ({why})"
+            "cannot verify that the etcd database contains all writes, because the log cannot \
+             be read ({why})"
         ),
     };
     Err(unfit(
         path,
         format!(
-            "{doubt}\n  try: start etcd again, and stop it with SIGTERM while no client writes; or `etcdctl snapshot \
-             save`. To do without these writes, give {} with --skip-hash-check",
+            "{doubt}\n  \
+             try: restart etcd and stop it with SIGTERM while no clients are writing, or use \
+             `etcdctl snapshot save`. To discard these writes instead, pass {} with \
+             --skip-hash-check",
             member.join("snap/db").display()
         ),
     ))
@@ -78,7 +85,8 @@ fn read_file(
     if flock(&file, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK) {
         return Err(unfit(
             path,
-            "etcd is running on it\n  try: stop etcd, or use `etcdctl snapshot save`",
+            "the database is in use by a running etcd\n  \
+             try: stop etcd, or use `etcdctl snapshot save`",
         ));
     }
     let size = file.metadata().map_err(fault(path))?.len();
@@ -110,8 +118,9 @@ fn check_hash(
     if !has_hash(size) {
         return Err(unfit(
             path,
-            "it has no SHA-256 at its end, so it is truncated or was copied from a data directory\n  \
-             try: --skip-hash-check for a copy of member/snap/db",
+            "the file does not end with a SHA-256 checksum, so it was either truncated or \
+             copied from a data directory\n  \
+             try: use --skip-hash-check if this is a copy of member/snap/db",
         ));
     }
     let covered = size - SHA256_BYTES as u64;
@@ -128,7 +137,7 @@ pub(super) const fn has_hash(file_bytes: u64) -> bool {
     file_bytes % ALIGN_BYTES == SHA256_BYTES as u64
 }
 
-/// The number of commands in a log after the index `applied`.
+/// Returns the number of commands in the log after the index `applied`.
 fn unapplied(log: &Path, applied: u64) -> io::Result<usize> {
     let mut files =
         fs::read_dir(log)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
@@ -138,5 +147,5 @@ fn unapplied(log: &Path, applied: u64) -> io::Result<usize> {
     for file in &files {
         entries.add(fs::read(file)?.into()).map_err(io::Error::other)?;
     }
-    if files.is_empty() { Err(io::Error::other("it has no files")) } else { Ok(entries.count()) }
+    if files.is_empty() { Err(io::Error::other("no WAL files found")) } else { Ok(entries.count()) }
 }

@@ -1,4 +1,5 @@
-//! What the readers of backups and of other stores' files share: the summary, progress, errors, and the hash of a file.
+//! Types and helpers shared by the backup, etcd and ZooKeeper readers: summaries, progress
+//! reporting, errors and file hashing.
 
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
 use config::SecretError;
@@ -13,92 +14,95 @@ use std::path::Path;
 /// A summary of a backup file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Backup {
-    /// The state of `default`, and of each shard of the other keyspaces, in the order of the file.
+    /// A summary of `default` and of each shard of the other keyspaces, in file order.
     pub parts: Vec<BackupPart>,
-    /// The shards that no member could provide.
+    /// The shards that could not be fetched from any member.
     pub missing: Vec<ShardOf>,
-    /// For some of the data, no majority confirmed that it was the latest.
+    /// True if some of the data was not confirmed as up to date by a majority.
     pub partial: bool,
-    /// Bytes of the file.
+    /// The file size, in bytes.
     pub size: u64,
-    /// The number of members that the cluster had, if etcd's or ZooKeeper's files say so; otherwise 0.
+    /// The number of members in the original etcd or ZooKeeper cluster, or 0 if unknown.
     pub members: usize,
-    /// The storage version, if the file is in etcd's format. It is empty before etcd 3.6.
+    /// The storage version, if this is an etcd snapshot. It is empty for versions before etcd 3.6.
     pub storage_version: Option<String>,
-    /// What an operator should know about it, as whole sentences.
+    /// Notes for the operator, as complete sentences.
     pub remarks: Vec<String>,
 }
 
 impl Backup {
-    /// The summary of another store's files, which hold one shard.
+    /// Returns the summary for etcd or ZooKeeper data, which always consists of a single shard.
     pub(super) fn of_part(part: BackupPart) -> Self {
         Self { size: part.bytes, parts: vec![part], ..Self::default() }
     }
 }
 
-/// The state of one shard.
+/// A summary of one shard in a backup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BackupPart {
-    /// The keyspace it belongs to.
+    /// The name of the shard's keyspace.
     pub keyspace: String,
-    /// The shard's number in the keyspace, from 0.
+    /// The zero-based shard number within the keyspace.
     pub number: usize,
-    /// The start of its checksum; for etcd's files, the hash that etcdutl prints.
+    /// The first four bytes of the shard's checksum. For etcd snapshots, this is the hash that
+    /// etcdutl prints.
     pub hash: u32,
-    /// The revision at which it was saved.
+    /// The revision at which the shard was saved.
     pub revision: u64,
-    /// The log index there.
+    /// The log index at which the shard was saved.
     pub index: u64,
-    /// How many keys exist.
+    /// The number of keys.
     pub keys: u64,
-    /// Its size in the file.
+    /// The shard's size in the file, in bytes.
     pub bytes: u64,
-    /// Writes after the revision may be missing.
+    /// True if the shard may have had writes after `revision` that are not in the backup.
     pub partial: bool,
 }
 
-/// What a restore is doing.
+/// The current stage of a restore.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the fields count bytes")]
 pub enum Stage {
-    /// It computes the file's SHA-256.
+    /// Computing the file's SHA-256 checksum.
     Hashing { done: u64, total: u64 },
-    /// It reads the file.
+    /// Reading the file.
     Reading { done: u64, total: u64 },
-    /// It builds the state from another store's data, and writes it.
+    /// Converting etcd or ZooKeeper data and writing it to the data directory.
     Writing,
-    /// It reads the new directory back.
+    /// Reading back the new data directory to verify it.
     Verifying,
 }
 
-/// Is told of each step of a restore.
+/// A callback that reports the progress of a restore.
 pub type Progress<'a> = &'a mut dyn FnMut(Stage);
 
-/// Why reading or restoring a backup failed. Nothing is left on disk.
+/// An error from reading or restoring a backup. No files are left behind on disk.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupFault {
-    /// The backup lacks these shards of the selected keyspaces.
-    #[error("the backup lacks {} shards", .0.len())]
+    /// These shards of the selected keyspaces are missing from the backup.
+    #[error("the backup is missing {} shards", .0.len())]
     Incomplete(Vec<ShardOf>),
-    /// The backup is from an encrypted cluster, and no master key was given.
+    /// The backup is from an encrypted cluster, but no master key was given.
     #[error(
-        "nothing was restored: the backup is from a cluster that encrypts its data, and this would write it as plaintext\n  \
-         try: the --encryption-key-file or --encryption-key-command with which the member will start, or --allow-plaintext"
+        "nothing was restored, because the backup is from an encrypted cluster and would be \
+         written to disk as plaintext\n  \
+         try: pass the --encryption-key-file or --encryption-key-command that the member will \
+         use, or --allow-plaintext"
     )]
     NeedsKey,
-    /// The master keys cannot be used.
+    /// The master keys could not be loaded.
     #[error("{0}")]
     Secret(#[from] SecretError),
-    /// A file or the new directory cannot be used.
+    /// The backup file or the new data directory is unusable.
     #[error("{0}")]
     Directory(#[from] DirectoryError),
-    /// The requested cluster member cannot be bootstrapped from the file.
+    /// The requested member could not be bootstrapped from the backup.
     #[error("cannot restore: {0}")]
     Found(#[from] ImportError),
 }
 
-/// The SHA-256 of the first bytes of a file.
+/// Returns the SHA-256 of the first `total` bytes of a file.
 pub(super) fn hash_of(
     file: &File,
     total: u64,
@@ -125,7 +129,7 @@ pub(crate) fn fault(path: &Path) -> impl FnOnce(io::Error) -> BackupFault {
     |why| data_dir::fault(path)(why).into()
 }
 
-/// An unpredictable number, from the seed that the operating system gives to hash maps.
+/// Returns a random number, using the OS-provided seed of the standard library's hash maps.
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(())
 }

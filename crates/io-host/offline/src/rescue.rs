@@ -1,5 +1,5 @@
-//! Inspects the data directories of a cluster that has lost its majority and builds a new cluster from them. Needs no
-//! running server.
+//! Inspects the data directories of a cluster that has lost its majority, and builds a new cluster
+//! from them. Does not require a running server.
 
 use crate::reading::random;
 use base::cipher::MasterKeys;
@@ -12,17 +12,19 @@ pub use recovery::rescue::{
 };
 use std::path::{Path, PathBuf};
 
-/// Why an inspection or rescue failed. Existing data is unchanged.
+/// An error from inspecting or recovering data directories. Existing data is never modified.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RescueFault {
-    /// There is no such directory.
+    /// The directory does not exist.
     #[error("{} does not exist", .0.display())]
     Missing(PathBuf),
-    /// No node has run in this directory.
-    #[error("{} is not the data directory of a node: it has no member/snap/db/node.id\n  try: for a zoo.cfg's dataDir or a Consul data_dir, its folder `trimaran`", .0.display())]
+    /// The directory has never been used by a node.
+    #[error("{} is not a Trimaran data directory (member/snap/db/node.id is missing)\n  \
+         try: if this is a ZooKeeper dataDir or a Consul data_dir, use its `trimaran` \
+         subdirectory", .0.display())]
     NoNode(PathBuf),
-    /// A directory cannot be read, perhaps because its node runs.
+    /// A directory could not be read, possibly because its node is still running.
     #[error("{0}")]
     Directory(#[from] DirectoryError),
     /// The directories cannot be combined into a new cluster.
@@ -30,7 +32,8 @@ pub enum RescueFault {
     Rescue(RescueError),
 }
 
-/// Inspects these data directories. Their nodes must be stopped. Each may be under another one of the keys, or plain.
+/// Inspects the given data directories, whose nodes must be stopped. Each directory may be
+/// unencrypted or encrypted with any of the master keys.
 pub fn look(
     directories: &[PathBuf],
     master_keys: Option<&MasterKeys>,
@@ -40,7 +43,7 @@ pub fn look(
             return Err(RescueFault::Missing(path.clone()));
         }
         data_dir::check(path)?;
-        // Opening it would create folders.
+        // Check this first, since opening the directory would create subdirectories in it.
         if !data_dir::has_node(path) {
             return Err(RescueFault::NoNode(path.clone()));
         }
@@ -51,19 +54,20 @@ pub fn look(
     directories.iter().map(look).collect()
 }
 
-/// Reports what a recovery would keep and lose of each keyspace and shard.
+/// Plans a recovery, reporting what it would keep and lose for each keyspace and shard.
 pub fn choose(survivors: &[Survivor]) -> Result<RescuePlan, RescueFault> {
     rescue::choose(survivors).map_err(RescueFault::Rescue)
 }
 
-/// Exchanges the nodes of two data directories on one file system, atomically.
+/// Atomically swaps the node data in two data directories, which must be on the same file system.
 pub fn exchange(one: &Path, other: &Path) -> Result<(), RescueFault> {
     let fault = |why| RescueFault::Directory(DirectoryError::Io { path: one.into(), why });
     data_dir::exchange(one, other).map_err(fault)
 }
 
-/// Creates the data directory of a new single-member cluster from the best copies, with revisions raised by `bump`.
-/// No node starts in the directory before everything is durable.
+/// Creates the data directory for a new single-member cluster from the best surviving replicas,
+/// increasing revisions by `bump`. A node cannot start in the directory until everything is
+/// durable.
 pub fn make(
     survivors: &[Survivor],
     into: &Path,

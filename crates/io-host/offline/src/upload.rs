@@ -1,4 +1,5 @@
-//! Reads one keyspace of a backup, to restore it into a running cluster. One shard at a time is in memory.
+//! Reads a single keyspace from a backup in order to restore it into a running cluster. Only one
+//! shard is held in memory at a time.
 
 use super::backup::{DEFAULT, DIRECTORY, Selection, check_file, read, read_etcd, read_states};
 use super::etcd_files::is_etcd;
@@ -20,90 +21,94 @@ use recovery::messages::{from_wire, log_end, to_wire};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// About what a data model counts for a key or a session beside its bytes.
+/// The approximate overhead that a data model charges for each key or session, in addition to its
+/// contents.
 const ITEM_OVERHEAD_BYTES: u64 = 300;
 
-/// A keyspace in a backup that was verified.
+/// A keyspace in a verified backup.
 #[derive(Clone, Debug, Default)]
 pub struct SavedKeyspace {
     path: PathBuf,
     identity: Option<PathBuf>,
     service: ServiceKind,
-    /// Its name, partition, protocol, quota and groups in its cluster.
+    /// The keyspace's name, partitioning, protocol, quota and groups in the original cluster.
     pub shape: wire::Keyspace,
-    /// The shards that the backup has.
+    /// The shards that are present in the backup.
     pub parts: Vec<BackupPart>,
-    /// What an operator should know about the backup, as whole sentences.
+    /// Notes about the backup for the operator, as complete sentences.
     pub remarks: Vec<String>,
-    /// The id of its cluster; 0 for a snapshot of etcd.
+    /// The ID of the original cluster, or 0 for an etcd snapshot.
     pub cluster: u64,
-    /// The last log entry in the state of each group.
+    /// The position of the last applied log entry in each group, by group ID.
     pub log_ends: BTreeMap<u64, wire::LogEnd>,
 }
 
-/// What to upload of a keyspace.
+/// The part of a keyspace to upload.
 #[derive(Clone, Default, Debug)]
 pub struct UploadScope {
-    /// A shard of the backup that is taken as it was earlier.
+    /// If set, this shard is uploaded as of an earlier revision.
     pub past: Option<PastShard>,
-    /// If set, only the keys and sessions of these shards.
+    /// If set, only the keys and sessions that belong to these shards are uploaded.
     pub only: Option<ShardSubset>,
 }
 
 /// A shard at an earlier revision.
 #[derive(Clone, Copy, Debug)]
 pub struct PastShard {
-    /// Its number in the backup.
+    /// The shard number in the backup.
     pub number: usize,
-    /// The revision.
+    /// The revision to restore.
     pub revision: u64,
 }
 
-/// Some shards of a keyspace as it is now.
+/// A subset of the shards in a live keyspace.
 #[derive(Clone, Debug)]
 pub struct ShardSubset {
-    /// The keyspace.
+    /// The keyspace's current layout.
     pub keyspace: wire::Keyspace,
-    /// Their numbers.
+    /// The selected shard numbers.
     pub numbers: Vec<usize>,
 }
 
-/// A part of an upload.
+/// One page of an upload.
 #[derive(Debug)]
 pub struct UploadPage {
-    /// The `page` of an [`wire::UploadRequest`].
+    /// The encoded `page` field of a [`wire::UploadRequest`].
     pub bytes: Bytes,
-    /// How many keys and sessions it has.
+    /// The number of keys and sessions in the page.
     pub items: usize,
 }
 
-/// What the plan of a rebuild must know of an upload.
+/// The properties of an upload that are needed to plan a rebuild.
 #[derive(Clone, Default, Debug)]
 pub struct UploadSurvey {
-    /// The size of its keys and sessions, by the number of the new shard.
+    /// The size of the uploaded keys and sessions, by target shard number.
     pub sizes: BTreeMap<usize, wire::DataSize>,
-    /// For how many milliseconds a client may count on a lock of those sessions.
+    /// The longest time that a client may assume it still holds a lock from one of the uploaded
+    /// sessions, in milliseconds.
     pub lock_lifetime_ms: u64,
-    /// The lowest cluster version at which every member can read it.
+    /// The minimum cluster version required for all members to read the upload.
     pub needed_version: u32,
-    /// What its ACLs protect. A data model with ACLs has one shard.
+    /// The protection provided by the upload's ACLs. Data models with ACLs always have a single
+    /// shard.
     protection: Option<AclCoverage>,
 }
 
 impl UploadSurvey {
-    /// Whether the upload has ACLs that deny anybody anything.
+    /// Returns true if the upload has ACLs that restrict access in any way.
     #[must_use]
     pub fn has_acls(&self) -> bool {
         self.protection.is_some_and(|it| it.has_acls)
     }
 
-    /// Whether the upload has the default policy `allow`.
+    /// Returns true if the upload's default ACL policy is `allow`.
     #[must_use]
     pub fn allows_by_default(&self) -> bool {
         self.protection.is_some_and(|it| it.allows_by_default)
     }
 
-    /// Whether the upload has weaker ACLs than the shard that it would replace, whose status lacks the default policy.
+    /// Returns true if the upload has weaker ACLs than the shard it would replace. The shard's
+    /// default policy is passed separately, because its status does not include it.
     #[must_use]
     pub fn weakens(&self, shard: &wire::Held, allows_by_default: bool) -> bool {
         let anonymous = Access { read: shard.anonymous_reads, write: shard.anonymous_writes };
@@ -118,7 +123,8 @@ impl UploadSurvey {
 }
 
 impl SavedKeyspace {
-    /// Verifies a whole backup, and finds the keyspace `name` in it. A snapshot of etcd has one, which may be given any name.
+    /// Verifies an entire backup and looks up the keyspace `name` in it. An etcd snapshot contains
+    /// a single keyspace, which matches any name.
     pub fn find(
         path: PathBuf,
         identity: Option<PathBuf>,
@@ -162,26 +168,30 @@ impl SavedKeyspace {
         if !names.contains(&name) {
             return Err(unfit(
                 &path,
-                format!("it has no data of the keyspace {name:?}, only of: {}", names.join(", ")),
+                format!(
+                    "the backup has no data for keyspace {name:?}; it contains: {}",
+                    names.join(", ")
+                ),
             ));
         }
         let parts = backup.parts.into_iter().filter(|it| it.keyspace == name).collect();
         Ok(Self { path, identity, parts, remarks: backup.remarks, ..saved })
     }
 
-    /// Whether its data model is etcd's.
+    /// Returns true if the keyspace uses the etcd data model.
     #[must_use]
     pub fn is_etcd(&self) -> bool {
         self.service == ServiceKind::Etcd
     }
 
-    /// Whether a keyspace of this name has its data model.
+    /// Returns true if this data can be restored into the keyspace `name`, which must have the same
+    /// data model and must not be `default`.
     #[must_use]
     pub fn fits(&self, name: &str) -> bool {
         name != DEFAULT && service_named(name) == self.service
     }
 
-    /// The numbers of the shards that the backup lacks.
+    /// Returns the numbers of the shards that are missing from the backup.
     #[must_use]
     pub fn missing(&self) -> Vec<usize> {
         (0..self.shape.shards.len())
@@ -189,14 +199,15 @@ impl SavedKeyspace {
             .collect()
     }
 
-    /// Identifies an upload. It is not 0.
+    /// Returns a nonzero ID that identifies the upload.
     #[must_use]
     pub fn source(&self, scope: &UploadScope) -> u64 {
         let only = scope.only.as_ref().map(|it| &it.numbers);
         hash64(format!("{:?} {:?} {only:?}", self.parts, scope.past).as_bytes()).max(1)
     }
 
-    /// Reads the file again, and passes on the pages until `send` returns false. Returns their fingerprint.
+    /// Rereads the file and calls `send` for each page, stopping with an error if it returns false.
+    /// Returns the fingerprint of all pages.
     pub fn upload(
         &self,
         scope: &UploadScope,
@@ -211,13 +222,13 @@ impl SavedKeyspace {
                 page.put(&mut bytes);
                 send(UploadPage { bytes: bytes.into(), items: page.items.len() })
             });
-            if is_sent { Ok(()) } else { Err(unfit(&self.path, "its upload has ended early")) }
+            if is_sent { Ok(()) } else { Err(unfit(&self.path, "the upload was interrupted")) }
         })?;
         Ok(fingerprint)
     }
 
-    /// Reads the file again to measure what [`Self::upload`] would send to shards like those of `target`.
-    /// The file's size says little: it has the history too.
+    /// Rereads the file to measure how much data [`Self::upload`] would send to each shard of
+    /// `target`. The file size is a poor estimate, because it includes history.
     pub fn survey(
         &self,
         scope: &UploadScope,
@@ -245,7 +256,7 @@ impl SavedKeyspace {
         Ok(survey)
     }
 
-    /// The part of the shard `number` that is in this scope.
+    /// Returns the part of shard `number` that is within `scope`.
     fn select(
         &self,
         scope: &UploadScope,
@@ -261,7 +272,7 @@ impl SavedKeyspace {
         Ok(upload)
     }
 
-    /// Fails unless the backup has this revision. It reads the file again.
+    /// Rereads the file, and returns an error if the backup does not contain the given revision.
     pub fn check(&self, past: PastShard) -> Result<(), BackupFault> {
         self.each_shard(|number, upload| {
             if number == past.number { self.as_of(upload, past).map(drop) } else { Ok(()) }
@@ -275,9 +286,15 @@ impl SavedKeyspace {
     ) -> Result<ShardUpload, BackupFault> {
         let why = |why| match why {
             etcd::KvError::Compacted { oldest: Revision(oldest) } => {
-                format!("its history begins at revision {oldest}\n  try: an earlier backup")
+                format!(
+                    "the backup's history starts at revision {oldest}\n  \
+                     try: use an earlier backup"
+                )
             }
-            _ => format!("it was saved before revision {revision}\n  try: a later backup"),
+            _ => format!(
+                "the backup was saved before revision {revision}\n  \
+                 try: use a later backup"
+            ),
         };
         upload.as_of(Revision(revision)).map_err(|it| unfit(&self.path, why(it)))
     }
@@ -299,12 +316,16 @@ impl SavedKeyspace {
                 (Some(number), GroupMachine::Service(state)) => {
                     each(number, ShardUpload::new(*state))
                 }
-                _ => Err(unfit(path, "it has no state of a shard")),
+                _ => Err(unfit(path, "the backup contains no state for one of the shards")),
             }
         })?;
         let is_unchanged =
             backup.parts.iter().filter(|it| it.keyspace == self.shape.name).eq(&self.parts);
-        if is_unchanged { Ok(()) } else { Err(unfit(path, "it has changed while it was read")) }
+        if is_unchanged {
+            Ok(())
+        } else {
+            Err(unfit(path, "the file changed while it was being read"))
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Writes the files from which a ZooKeeper starts, with the tree of a backup or of stopped nodes.
+//! Exports the ZooKeeper keyspace from a backup or from stopped nodes, as files that a ZooKeeper
+//! server can start from.
 
 use super::reading::{BackupFault, fault, unfit};
 use super::{backup, rescue, zookeeper_files};
@@ -15,29 +16,32 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use zookeeper::Mode;
 
-/// The default `jute.maxbuffer` of ZooKeeper.
+/// ZooKeeper's default `jute.maxbuffer`.
 const ZOOKEEPER_BUFFER_BYTES: usize = (1 << 20) - 1;
-/// A request or a response beside the path and the data of its znode, with a usual ACL.
+/// The size of a request or response excluding the znode's path and data, assuming a typical ACL.
 const FRAME_OVERHEAD_BYTES: usize = 128;
 
-/// What an export has written.
+/// The result of an export.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Exported {
-    /// The snapshot.
+    /// The path of the snapshot file.
     pub file: PathBuf,
-    /// How many znodes it has.
+    /// The number of znodes in the snapshot.
     pub znodes: u64,
-    /// Its hash, which covers the zxid.
+    /// The hash of the exported tree, including the zxid.
     pub hash: u64,
-    /// What an operator should know, as whole sentences.
+    /// Notes for the operator, as complete sentences.
     pub remarks: Vec<String>,
 }
 
-/// Exports ZooKeeper's keyspace to this `dataDir` and `dataLogDir`, and reads it back. The source is the backup or the
-/// data directory `source`, or the newest state in that directory and `others`. It is not changed.
+/// Exports the ZooKeeper keyspace to the `dataDir` and `dataLogDir` in `target`, and verifies the
+/// result by reading it back.
 ///
-/// Files behind a fence are moved aside, and any others are refused. ZooKeeper cannot
-/// start on a result that is incomplete.
+/// `source` is a backup or a data directory. If `others` lists more data directories, the most
+/// recent state among all of them is used. The sources are not modified.
+///
+/// Existing files in the target are moved aside if they are fenced, and cause an error otherwise.
+/// ZooKeeper cannot start from an incomplete export.
 pub fn export(
     source: &Path,
     others: &[PathBuf],
@@ -54,15 +58,15 @@ pub fn export(
     };
     let export = machine.and_then(|it| Export::of(&it).transpose());
     let lacks =
-        || unfit(source, format!("it has no current copy of the keyspace {ZOOKEEPER_KEYSPACE}"));
+        || unfit(source, format!("no up-to-date copy of keyspace {ZOOKEEPER_KEYSPACE} was found"));
     let export = export.ok_or_else(lacks)?.map_err(|why| unfit(source, why))?;
     remarks.extend(remarks_on(&export));
-    // Reading may have taken long.
+    // Check again, since reading the source may have taken a long time.
     refuse_used(&target)?;
     fs::create_dir_all(&target.snapshots).map_err(fault(&target.snapshots))?;
     target.fence()?;
     for kept in target.set_aside("before-export")? {
-        remarks.push(format!("ZooKeeper's earlier files are now in {}.", kept.display()));
+        remarks.push(format!("The previous ZooKeeper files were moved to {}.", kept.display()));
     }
     let file = write(&export, &target)?;
     target.remove_fence()?;
@@ -80,7 +84,11 @@ fn read_backup(
         Ok(())
     })?;
     if backup.parts.iter().any(|it| it.partial && it.keyspace == ZOOKEEPER_KEYSPACE) {
-        remarks.push("The backup is partial: writes that were acknowledged before it was saved may be missing.".into());
+        remarks.push(
+            "The backup is partial, so it may be missing writes that were acknowledged before \
+             it was saved."
+                .into(),
+        );
     }
     Ok(tree)
 }
@@ -92,7 +100,7 @@ fn read_directories(
 ) -> Result<Option<GroupMachine>, BackupFault> {
     let paths = [&[first.to_owned()], others].concat();
     if let Some(path) = paths.iter().find(|it| !has_node(it)) {
-        return Err(unfit(path, "it is no data directory of Trimaran"));
+        return Err(unfit(path, "not a Trimaran data directory"));
     }
     let survivors = rescue::look(&paths, master_keys).map_err(|why| match why {
         rescue::RescueFault::Directory(why) => BackupFault::Directory(why),
@@ -101,7 +109,8 @@ fn read_directories(
     for (path, survivor) in paths.iter().zip(&survivors) {
         if let Some(damage) = survivor.damage() {
             let why = format!(
-                "it is damaged: {damage}\n  try: the directory of another member, or a backup"
+                "the data is damaged: {damage}\n  \
+                 try: use another member's data directory, or a backup"
             );
             return Err(unfit(path, why));
         }
@@ -111,16 +120,18 @@ fn read_directories(
 
 fn remarks_on(export: &Export) -> Vec<String> {
     let mut remarks = vec![format!(
-        "The last zxid here is {:#x}. ZooKeeper's zxids are above {:#x}.",
+        "The last zxid in Trimaran is {:#x}. ZooKeeper will assign zxids above {:#x}.",
         export.source_zxid,
         export.zxid()
     )];
     remarks.push(format!(
-        "Sessions and ephemeral znodes ({}) are left out. Clients are told that their sessions have expired.",
+        "Sessions and ephemeral znodes ({}) were not exported. Clients will see their sessions \
+         expire.",
         export.ephemerals
     ));
     if export.tree.znodes().any(|(_, it)| matches!(it.mode, Mode::Ttl { .. })) {
-        let needed = "Some znodes have a TTL. ZooKeeper needs extendedTypesEnabled=true, or takes them for ephemeral ones.";
+        let needed = "Some znodes have a TTL. Set extendedTypesEnabled=true in ZooKeeper, or it will \
+             treat them as ephemeral.";
         remarks.push(needed.into());
     }
     let sizes = export
@@ -130,19 +141,22 @@ fn remarks_on(export: &Export) -> Vec<String> {
     let needed = sizes.max().unwrap_or(0) + FRAME_OVERHEAD_BYTES;
     if needed > ZOOKEEPER_BUFFER_BYTES {
         remarks.push(format!(
-            "Some znodes are large. ZooKeeper needs -Djute.maxbuffer={needed} or more."
+            "Some znodes exceed ZooKeeper's default size limit. Start it with \
+             -Djute.maxbuffer={needed} or more."
         ));
     }
     remarks
 }
 
-/// Files without a fence may be newer than the source: no node has started since ZooKeeper last could.
+/// Returns an error if the target has unfenced ZooKeeper files. Without a fence, ZooKeeper may have
+/// run more recently than Trimaran, so its files may be newer than the source.
 fn refuse_used(target: &Directories) -> Result<(), BackupFault> {
     target.refuse_running()?;
     if let Some(directory) = target.first_used()?.filter(|_| !target.is_fenced()) {
         let why = format!(
-            "it holds files of ZooKeeper or of an earlier export, which may be newer than the source; nothing was \
-             changed\n  try: to replace them, stop ZooKeeper and move the files in {} away",
+            "the directory contains files from ZooKeeper or from an earlier export, which may \
+             be newer than the source; nothing was changed\n  \
+             try: to replace them, stop ZooKeeper and move the files out of {}",
             target.names()
         );
         return Err(unfit(directory, why));
@@ -150,7 +164,8 @@ fn refuse_used(target: &Directories) -> Result<(), BackupFault> {
     Ok(())
 }
 
-/// Writes and verifies the files, and returns the snapshot. After a failure none of them is left.
+/// Writes and verifies the files, and returns the path of the snapshot. On failure, all written
+/// files are removed.
 fn write(export: &Export, target: &Directories) -> Result<PathBuf, BackupFault> {
     let zxid = export.zxid();
     let snapshot = target.snapshots.join(format!("{SNAPSHOT}{zxid:x}"));
@@ -165,17 +180,23 @@ fn write(export: &Export, target: &Directories) -> Result<PathBuf, BackupFault> 
             made.push(path.clone());
             file.write_all(&content).and_then(|()| file.sync_all()).map_err(fault(&path))?;
         }
-        // They and their parents may be new.
+        // Sync the parents too, since the directories may have just been created.
         for directory in target.each().flat_map(|it| it.ancestors().take(2)) {
             sync(directory).map_err(fault(directory))?;
         }
         let read = zookeeper_files::read_files(target, &mut |_| {})?.database;
-        let differs = || unfit(&snapshot, "what was read back differs from what was written");
+        let differs = || {
+            unfit(
+                &snapshot,
+                "verification failed: the snapshot differs from the data that was written",
+            )
+        };
         export.matches(read).then_some(()).ok_or_else(differs)
     };
     let outcome = write_all();
     for path in made.iter().filter(|_| outcome.is_err()) {
-        // The original error is what matters, and the fence stays.
+        // Ignore cleanup errors, since the original error is more useful and the fence is still in
+        // place.
         let _ = fs::remove_file(path);
     }
     outcome.map(|()| snapshot)

@@ -1,4 +1,4 @@
-//! Reads the snapshot and the transaction logs of a stopped ZooKeeper, without changing them.
+//! Reads the snapshot and transaction logs of a stopped ZooKeeper server, without modifying them.
 
 use super::reading::{Backup, BackupFault, BackupPart, Progress, Stage, fault, unfit};
 use config::ZOOKEEPER_KEYSPACE;
@@ -11,31 +11,32 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-/// How a ZooKeeper's files are read.
+/// Options for reading ZooKeeper files.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadOptions {
-    /// Whether the tree must match ZooKeeper's digest.
+    /// If true, the tree must match ZooKeeper's digest.
     pub(super) checks_digest: bool,
-    /// The `jute.maxbuffer` for which the tree is surveyed.
+    /// The `jute.maxbuffer` limit to check znode sizes against.
     pub(super) max_buffer_bytes: usize,
 }
 
-/// What has been read.
+/// The result of reading ZooKeeper files.
 pub(super) struct Files {
     pub(super) database: ZooKeeperDatabase,
-    /// The size of the files that were needed.
+    /// The total size of the files that were read, in bytes.
     bytes: u64,
-    /// What an operator should know, as whole sentences.
+    /// Notes for the operator, as complete sentences.
     remarks: Vec<String>,
 }
 
-/// Whether this is a `dataDir` or `dataLogDir` of ZooKeeper, or the `version-2` in one.
+/// Returns true if the path is a ZooKeeper `dataDir` or `dataLogDir`, or the `version-2`
+/// subdirectory of one.
 pub(super) fn is_zookeeper(path: &Path) -> bool {
     let files = Directories::found_in(path, path);
     files.has_note() || files.first_used().is_ok_and(|it| it.is_some())
 }
 
-/// The summary and the state of a ZooKeeper.
+/// Reads a ZooKeeper server's files, and returns a summary and the data tree.
 pub(super) fn read(
     source: &Directories,
     options: ReadOptions,
@@ -54,16 +55,16 @@ pub(super) fn read(
     let checked = if is_checked { ", and the tree matches its digest" } else { "" };
     let first = data.revision().0;
     remarks.push(format!(
-        "ZooKeeper's last zxid is {last:#x}{checked}. New zxids are above {first:#x}."
+        "ZooKeeper's last zxid is {last:#x}{checked}. New zxids will be above {first:#x}."
     ));
     remarks.extend((sessions + ephemerals > 0).then(|| {
         format!(
-            "Open sessions ({sessions}) and ephemeral znodes ({ephemerals}) are left out. Their clients are told that \
-             their sessions have expired."
+            "Open sessions ({sessions}) and ephemeral znodes ({ephemerals}) are not imported. \
+             Clients will see their sessions expire."
         )
     }));
-    let served =
-        "Trimaran has been started on these files before. They lack what it has written since.";
+    let served = "Trimaran has already been started from these files, so they do not include any writes \
+         made since then.";
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if source.is_fenced() || name.starts_with(BEFORE_TRIMARAN) {
         remarks.push(served.into());
@@ -82,7 +83,8 @@ pub(super) fn read(
     Ok((Backup { members, remarks, ..Backup::of_part(part) }, data))
 }
 
-/// Reads the newest intact snapshot and the later transactions, as ZooKeeper does at its start.
+/// Loads the newest intact snapshot and replays the later transactions, as ZooKeeper does at
+/// startup.
 pub(super) fn read_files(
     source: &Directories,
     progress: Progress<'_>,
@@ -99,7 +101,7 @@ pub(super) fn read_files(
     } else {
         newest_snapshot(path, &snapshots)?
     };
-    // A log is named after its first transaction.
+    // Each log is named after its first transaction.
     let older = logs.partition_point(|(first, _)| *first - 1 <= files.database.zxid);
     logs.drain(..older.saturating_sub(1));
     let size = |(_, log): &(i64, PathBuf)| log.metadata().map_or(0, |it| it.len());
@@ -110,33 +112,39 @@ pub(super) fn read_files(
         files.database.replay(&content).map_err(|why| unfit(log, why))?;
         files.bytes += content.len() as u64;
     }
-    let torn = "A log ends inside a transaction, as after a crash. That transaction was left out.";
+    let torn = "A log ends with an incomplete transaction, which is normal after a crash. That \
+         transaction was skipped.";
     files.remarks.extend(files.database.has_torn_record.then(|| torn.to_owned()));
     Ok(files)
 }
 
 fn lacks(source: &Directories, what: &str) -> BackupFault {
     let remedy = if source.is_fenced() || source.has_note() {
-        "Trimaran has run here, so this directory is no backup. For the tree as ZooKeeper left it, move the files of \
-         before-trimaran-N back into each version-2"
+        "Trimaran has replaced this ZooKeeper server, so the directory no longer holds the \
+         data. To get the tree as ZooKeeper left it, move the files in before-trimaran-N back \
+         into each version-2 directory"
     } else {
-        "if ZooKeeper has a dataLogDir, --zookeeper-config without a FILE, or a copy with the files of both directories"
+        "if ZooKeeper has a separate dataLogDir, use --zookeeper-config without a FILE \
+         argument, or copy the files from both directories into one"
     };
-    unfit(&source.snapshots, format!("it has no {what}\n  try: {remedy}"))
+    unfit(&source.snapshots, format!("no {what} found\n  try: {remedy}"))
 }
 
-/// ZooKeeper 3.4 writes its first snapshot only after many transactions. Until then its logs begin at an empty tree.
+/// Returns an empty tree for logs that have no snapshot. ZooKeeper 3.4 only writes its first
+/// snapshot after many transactions, and until then its logs start from an empty tree.
 fn empty_tree(source: &Directories, logs: &[(i64, PathBuf)]) -> Result<Files, BackupFault> {
     let first = logs.first().map_or(0, |(zxid, _)| *zxid);
     let begins_epoch = (first - 1).trailing_zeros() >= EPOCH_SHIFT;
-    // The zxids of an ensemble do not show a missing epoch. Its epoch files show that a snapshot would be here.
+    // In an ensemble, the zxids don't reveal whether an earlier epoch is missing. The epoch files
+    // confirm that this is the directory where a snapshot would be.
     let is_standalone = logs.iter().all(|(zxid, _)| zxid >> EPOCH_SHIFT == 0);
     let is_data_dir = EPOCHS.iter().all(|name| source.snapshots.join(name).exists());
     if !(begins_epoch && (is_standalone || is_data_dir)) {
         return Err(lacks(source, "snapshot"));
     }
     let remark = format!(
-        "There is no snapshot, as is usual with ZooKeeper 3.4. The tree is taken to have been empty before zxid {first:#x}."
+        "No snapshot was found, which is normal for ZooKeeper 3.4. The tree is assumed to have \
+         been empty before zxid {first:#x}."
     );
     Ok(Files { database: ZooKeeperDatabase::initial(), bytes: 0, remarks: vec![remark] })
 }
@@ -145,8 +153,9 @@ fn newest_snapshot(path: &Path, snapshots: &[(i64, PathBuf)]) -> Result<Files, B
     let mut failures = Vec::new();
     for (zxid, file) in snapshots.iter().rev() {
         if file.extension().is_some_and(|it| it == "snappy") {
-            let why = "Snappy is not supported\n  try: run ZooKeeper without snapshot.compression.method until it has \
-                       written a snapshot";
+            let why = "Snappy-compressed snapshots are not supported\n  \
+                 try: run ZooKeeper without snapshot.compression.method until it has written a \
+                 new snapshot";
             return Err(unfit(file, why));
         }
         let read = uncompressed(file).map_err(fault(file)).and_then(|content| {
@@ -155,7 +164,9 @@ fn newest_snapshot(path: &Path, snapshots: &[(i64, PathBuf)]) -> Result<Files, B
         });
         match read {
             Ok((database, bytes)) => {
-                let remark = |why| format!("An older snapshot was used in place of {why}.");
+                let remark = |why| {
+                    format!("Used an older snapshot because a newer one could not be read: {why}.")
+                };
                 return Ok(Files {
                     database,
                     bytes,
@@ -165,7 +176,7 @@ fn newest_snapshot(path: &Path, snapshots: &[(i64, PathBuf)]) -> Result<Files, B
             Err(why) => failures.push(why),
         }
     }
-    Err(failures.into_iter().next().unwrap_or_else(|| unfit(path, "it has no snapshot")))
+    Err(failures.into_iter().next().unwrap_or_else(|| unfit(path, "no snapshot found")))
 }
 
 fn uncompressed(file: &Path) -> io::Result<Vec<u8>> {

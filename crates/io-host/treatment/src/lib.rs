@@ -1,82 +1,89 @@
-//! Says what becomes of a setting of etcd, ZooKeeper or Consul: it is obeyed, ignored, warned of or refused.
+//! Classifies etcd, ZooKeeper and Consul settings by how Trimaran handles them: supported, ignored,
+//! accepted with a warning, or rejected.
 //!
-//! The table of each original gives every setting a [`Treatment`]. The reference is generated from its [`Row`]s, and a
-//! start collects [`Notices`] for the settings that it was given.
+//! Each of the three systems has a table that assigns a [`Treatment`] to every setting. The
+//! reference documentation is generated from the table's [`Row`]s. At startup, the process collects
+//! [`Notices`] for the settings that the user provided.
 
 use std::collections::BTreeMap;
 
-/// What becomes of a setting.
+/// How Trimaran handles a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Treatment {
-    /// It works as in the original, but for this remark, which may be empty.
+    /// The setting works as in the original system. The string describes any differences, and may
+    /// be empty.
     Obeyed(&'static str),
-    /// It has no effect. The text says why neither safety, availability, access nor logs depend on it.
+    /// The setting has no effect. The string explains why ignoring it does not affect safety,
+    /// availability, access control or logging.
     Ignored(&'static str),
-    /// Its owner may rely on it, but it is too common to be refused. The start and `doctor` report it.
+    /// The setting is not supported and users may depend on it, but it is too common to reject. A
+    /// warning is logged at startup and reported by `doctor`.
     Warned {
-        /// What the owner does not get.
+        /// The behavior that the user may expect but will not get.
         why: &'static str,
-        /// What to do instead.
+        /// The suggested alternative.
         remedy: &'static str,
     },
-    /// The process does not start.
+    /// The setting is not supported, and the process refuses to start.
     Refused {
-        /// What the owner would not get.
+        /// The reason why the setting is rejected.
         why: &'static str,
-        /// What to do instead.
+        /// The suggested alternative.
         remedy: &'static str,
     },
 }
 
-/// A row of a table, as the reference shows it.
+/// A row in a settings table of the reference documentation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Row {
-    /// The settings, as users write them.
+    /// The setting names, as users write them.
     pub names: Vec<String>,
-    /// When the row holds, as in "unless `false`". It is empty if the row always holds.
+    /// The condition under which the row applies, such as "unless `false`". Empty if it always
+    /// applies.
     pub condition: String,
-    /// What becomes of the settings.
+    /// How the settings are handled.
     pub treatment: Treatment,
 }
 
 impl Row {
-    /// A row that always holds.
+    /// Creates a row that always applies.
     pub fn new(names: impl IntoIterator<Item = impl ToString>, treatment: Treatment) -> Self {
         let names = names.into_iter().map(|it| it.to_string()).collect();
         Self { names, condition: String::new(), treatment }
     }
 
-    /// Restricts the row to a condition.
+    /// Makes the row apply only under the given condition.
     #[must_use]
     pub fn when(self, condition: impl Into<String>) -> Self {
         Self { condition: condition.into(), ..self }
     }
 }
 
-/// Settings that are warned of or refused for the same reason.
+/// A warning or rejection that applies to one or more settings for the same reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Objection {
-    /// The settings, as they were given.
+    /// The setting names, as the user provided them.
     pub setting: String,
-    /// What their owner does not get.
+    /// The reason for the warning or rejection.
     pub why: String,
-    /// What to do instead.
+    /// The suggested alternative.
     pub remedy: String,
 }
 
-/// The settings of one start that are not obeyed. It holds no values, because some are passwords.
+/// The unsupported settings encountered during startup. Only their names are recorded, because
+/// values may contain passwords.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Notices {
-    /// The ignored settings, by their reason.
+    /// The ignored settings, grouped by reason.
     pub ignored: BTreeMap<&'static str, Vec<String>>,
-    /// What the start and `doctor` warn of.
+    /// The warnings to log at startup and report in `doctor`.
     pub warnings: Vec<Objection>,
-    /// What prevents the start.
+    /// The rejected settings, which prevent the process from starting.
     pub refusals: Vec<Objection>,
 }
 
 impl Notices {
-    /// Notes a setting that was given.
+    /// Records a setting that the user provided.
     pub fn add(&mut self, setting: impl Into<String>, treatment: Treatment) {
         match treatment {
             Treatment::Obeyed(_) => {}
@@ -86,7 +93,8 @@ impl Notices {
         }
     }
 
-    /// Notes a warning whose text is not in a table. Settings with the same text share one warning.
+    /// Records a warning that is not defined in a table. Settings with identical messages are
+    /// merged into one warning.
     pub fn warn(&mut self, setting: impl Into<String>, why: &str, remedy: &str) {
         let setting = setting.into();
         match self.warnings.iter_mut().find(|it| it.why == why && it.remedy == remedy) {
@@ -97,13 +105,13 @@ impl Notices {
         }
     }
 
-    /// Notes a refusal whose text is not in a table.
+    /// Records a rejection that is not defined in a table.
     pub fn refuse(&mut self, setting: impl Into<String>, why: &str, remedy: &str) {
         let setting = setting.into();
         self.refusals.push(Objection { setting, why: why.into(), remedy: remedy.into() });
     }
 
-    /// Adds the notices of another source.
+    /// Merges in the notices from another configuration source.
     pub fn extend(&mut self, other: Self) {
         for (why, settings) in other.ignored {
             self.ignored.entry(why).or_default().extend(settings);
@@ -112,25 +120,27 @@ impl Notices {
         self.refusals.extend(other.refusals);
     }
 
-    /// Fails if a setting is refused. The error names all refusals, so that one edit can correct them.
+    /// Returns an error if any setting was rejected. The error lists all of them, so that the user
+    /// can fix them at once.
     pub fn check(&self) -> Result<(), String> {
         let mut lines = Vec::new();
         for Objection { setting, why, remedy } in &self.refusals {
-            lines.push(format!("{setting} is refused: {why}\n  try: {remedy}"));
+            lines.push(format!("{setting} is rejected: {why}\n  try: {remedy}"));
         }
         if lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
     }
 
-    /// Logs one line for each reason. The log must have been started.
+    /// Logs one line for each distinct reason. Logging must already be initialized.
     pub fn log(&self) {
         for (why, settings) in &self.ignored {
-            tracing::info!(name: EVENT, setting = settings.join(", "), why, "ignored a setting");
+            tracing::info!(name: EVENT, setting = settings.join(", "), why, "ignoring unsupported setting");
         }
         for Objection { setting, why, remedy } in &self.warnings {
-            tracing::warn!(name: EVENT, setting, why, remedy, "a setting needs attention");
+            tracing::warn!(name: EVENT, setting, why, remedy, "configuration warning");
         }
     }
 }
 
-/// The name of the events of [`Notices::log`]. They come in one burst, which a rate limit must let pass.
+/// The name of the log events emitted by [`Notices::log`]. They are emitted in a single burst, so
+/// they must be exempt from rate limiting.
 pub const EVENT: &str = "setting";

@@ -107,7 +107,8 @@ fn status_reports_degraded_while_a_follower_is_partitioned() {
         let endpoints = endpoints.collect::<Vec<_>>().join(",");
         wait_until("the cluster is degraded, and not unknown", || {
             let output = run(&["--endpoints", &endpoints, "status"]);
-            output.code == Some(0) && output.out.starts_with("degraded: no node can be lost")
+            output.code == Some(0)
+                && output.out.starts_with("degraded: cannot tolerate another member failure")
         });
     });
 }

@@ -112,7 +112,7 @@ fn a_member_that_waits_with_a_valid_certificate_reports_one_problem_and_its_fix_
     let doctor = wait_for_doctor(&fleet, 3, "this member has moved");
     let status = run(&["--endpoints", &fleet.client_url(3), "status"]).out;
     for report in [&doctor, &status] {
-        for wrong in ["accept", "5 s", "receives nothing", "cannot reach", "recover quorum"] {
+        for wrong in ["accept", "5 s", "is not receiving", "cannot reach", "recover quorum"] {
             assert!(!report.contains(wrong), "{wrong}: {report}");
         }
         assert!(report.contains(OLD_ADDRESS), "{report}");

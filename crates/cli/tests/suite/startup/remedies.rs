@@ -232,7 +232,7 @@ fn a_cluster_whose_majority_was_emptied_says_how_to_begin_again() {
     fleet.empty(2);
     fleet.start(1);
     fleet.start(2);
-    wait_for_doctor(&fleet, 1, "empty them all, and only then start them");
+    wait_for_doctor(&fleet, 1, "wipe all their data directories before starting");
     for server in super::ALL {
         fleet.empty(server);
     }

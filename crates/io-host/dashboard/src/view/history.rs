@@ -1,4 +1,4 @@
-//! Merges what the members remember: events, and changes of leader.
+//! Merges the event and failover histories of all members.
 
 use super::Survey;
 use crate::report::{EVENTS_MAX, FailoverRecord};
@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 const FAILOVERS_MAX: usize = 200;
 
-/// The keyspace and the number of each group's shard. The metadata has no keyspace.
+/// The keyspace name and shard number of each group, by group ID. The metadata group has no
+/// keyspace.
 type Shards<'a> = BTreeMap<u64, (Option<&'a str>, u32)>;
 
 fn shards(survey: &Survey) -> Shards<'_> {
@@ -39,7 +40,8 @@ pub(super) fn failovers(survey: &Survey) -> Value {
     let shards = shards(survey);
     let mut all = best_records(survey);
     all.retain(|it| shards.contains_key(&it.group));
-    // One dead node changes the leaders of hundreds of shards, which must not displace those of `default`.
+    // A single node failure can cause hundreds of shard failovers. Reserve space for `default` and
+    // the metadata group so that their failovers are not pushed out.
     all.sort_by_key(|it| Reverse(it.at_ms));
     let (mut kept, of_shards): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.group <= DEFAULT);
@@ -65,8 +67,11 @@ pub(super) fn failovers(survey: &Survey) -> Value {
     kept.into_iter().map(failover).collect()
 }
 
-/// One record for each change. The new leader knows best, then the follower that was first to apply its entry. The old
-/// leader's record is worthless if another node took over: it may have been paused or cut off all the time.
+/// Returns the most accurate record of each leader change.
+///
+/// The new leader's record is preferred, followed by that of the first follower to apply the new
+/// leader's entry. The old leader's record is ignored if another node took over, since it may have
+/// been paused or partitioned the whole time.
 fn best_records(survey: &Survey) -> Vec<&FailoverRecord> {
     let mut all = Vec::new();
     for (id, (_, report)) in &survey.reports {
@@ -83,7 +88,8 @@ mod tests {
     use super::*;
     use crate::report::MemberReport;
 
-    /// The outage that is shown for a change from node 1 to node 2, if these nodes report it. Each reports its id.
+    /// Returns the displayed outage for a failover from node 1 to node 2, as reported by the given
+    /// nodes. Each node reports its own ID as the outage.
     fn shown(reporters: &[u64]) -> Vec<u64> {
         let report = |id: &u64| {
             let record = FailoverRecord {

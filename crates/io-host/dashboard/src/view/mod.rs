@@ -1,5 +1,6 @@
-//! Makes the JSON view of the cluster from the reports of its members. `diagnosis` judges them, as it does for `status` and
-//! `doctor`. The fields are described in docs/reference/dashboard-api.md.
+//! Builds the JSON cluster view from member reports. The reports are evaluated by `diagnosis`,
+//! exactly as for `status` and `doctor`. The fields are documented in
+//! docs/reference/dashboard-api.md.
 
 mod history;
 mod placement;
@@ -18,42 +19,44 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What one node has collected.
+/// The data that one node has collected from all members.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    /// The id of that node.
+    /// The ID of the collecting node.
     pub me: u64,
-    /// When it asked the members, in milliseconds since 1970.
+    /// The time at which the members were queried, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// The members that it knows, in the order in which they are shown.
+    /// The known members, in display order.
     pub members: Vec<Member>,
-    /// The keyspaces that it knows, besides `default`.
+    /// The known keyspaces, excluding `default`.
     pub keyspaces: Vec<Keyspace>,
-    /// The data model of each of them, by name, such as `zookeeper`.
+    /// The data model of each keyspace, such as `zookeeper`, by keyspace name.
     pub models: BTreeMap<String, String>,
-    /// The members that are to hold no shards.
+    /// The IDs of the members that are draining or already drained.
     pub drained: Vec<u64>,
     /// Whether authentication is enabled.
     pub has_users: bool,
-    /// The reports of the members that answered, by id, each with the time of its arrival.
+    /// The report of each responding member and the time it arrived, by member ID.
     pub reports: BTreeMap<u64, (u64, MemberReport)>,
 }
 
 impl Survey {
-    /// How long the view is served before the members are asked again. It grows with the cost of asking.
+    /// Returns how long the view is cached before the members are queried again. The interval grows
+    /// with the size of the cluster, since larger clusters are more expensive to query.
     pub fn interval(&self) -> Duration {
         let replicas: usize =
             self.keyspaces.iter().flat_map(|it| &it.shards).map(|it| it.nodes.len()).sum();
         Duration::from_millis((self.members.len() * 200 + replicas * 2).max(1_000) as u64)
     }
 
-    /// The newest revision of `default` that all its replicas have; the next survey compares their hashes there.
+    /// Returns the highest revision of `default` that all of its replicas have reached. The next
+    /// survey compares their hashes at this revision.
     pub fn common_revision(&self) -> Option<i64> {
         let holders = self.members.iter().filter(|it| !it.is_standby);
         holders.filter_map(|it| Some(self.report(it.id)?.status.header.as_ref()?.revision)).min()
     }
 
-    /// The JSON text of the view.
+    /// Returns the cluster view as JSON.
     pub fn view(&self) -> String {
         let facts = self.facts();
         let health = &facts.health;
@@ -98,11 +101,12 @@ impl Survey {
             health: self.health(),
             metrics,
             hashes,
-            // Every user sees this view, and only root may list users. Without authentication, roles do not matter.
+            // Any user can see this view, but only root may list users. If authentication is
+            // disabled, roles are irrelevant.
             without_roles: (!self.has_users).then(Vec::new),
             authority: None,
             obstacles: BTreeMap::new(),
-            // Nor may every user read hosts and sessions.
+            // Likewise, not every user is allowed to read hosts and sessions.
             discovery: Discovery::default(),
         }
     }
@@ -129,13 +133,15 @@ impl Survey {
         self.reports.get(&id).map(|(_, report)| report)
     }
 
-    /// By how much a member's clock is certainly ahead of this node's; negative if it is behind.
+    /// Returns the minimum offset between a member's clock and the local clock that is consistent
+    /// with the round-trip time, in milliseconds. The offset is negative if the member's clock is
+    /// behind.
     fn ahead_ms(&self, id: u64) -> i64 {
         let Some((arrived_ms, report)) = self.reports.get(&id) else { return 0 };
         report.now_ms.wrapping_sub(report.now_ms.min(*arrived_ms).max(self.at_ms)) as i64
     }
 
-    /// A member's name, or its id if it has none or has left.
+    /// Returns the member's name, or its ID if it has no name or has been removed.
     fn name(&self, id: u64) -> String {
         member_name(&self.members, id)
     }
@@ -147,7 +153,8 @@ mod tests {
     use diagnosis::cluster_status::{DEFAULT, METADATA};
     use proto::trimaranpb::Held;
 
-    /// Just after a member was cut off, the view said "any one node can be lost" beside "n3 is unreachable".
+    /// Regression test: right after a member was partitioned, the view showed it as unreachable but
+    /// still claimed that the cluster could tolerate one failure.
     #[test]
     fn unresponsive_member_does_not_count_towards_fault_tolerance() {
         let member = |id| Member {
@@ -169,8 +176,8 @@ mod tests {
         report.keyspaces.metadata =
             Some(Held { group: METADATA, ..report.keyspaces.held[0].clone() });
         for (answering, sentence) in [
-            (3, "healthy: any one node can be lost"),
-            (2, "degraded: it is unknown whether a node can be lost"),
+            (3, "healthy: can tolerate 1 member failure"),
+            (2, "degraded: fault tolerance is unknown"),
         ] {
             let reports = (1..=answering).map(|id| (id, (0, report.clone()))).collect();
             let survey = Survey {
@@ -183,9 +190,10 @@ mod tests {
         }
     }
 
-    /// The dashboard asks the others over the peer links, so it cannot see past a partition.
+    /// The dashboard queries other members over the peer connections, so it cannot see the other
+    /// side of a partition.
     #[test]
-    fn a_member_that_is_cut_off_says_so() {
+    fn view_reports_that_the_member_is_cut_off() {
         let member = |id| Member { id, name: format!("n{id}"), ..Member::default() };
         let alone =
             |group| Held { group, voters: vec![1, 2, 3], reached: vec![1], ..Held::default() };

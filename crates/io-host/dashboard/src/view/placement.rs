@@ -1,4 +1,4 @@
-//! Lists the nodes, the keyspaces, and where their shards are.
+//! Builds the node, keyspace and shard placement sections of the cluster view.
 
 use super::Survey;
 use crate::report::MemberReport;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// There may be thousands of these.
+/// A shard in the cluster view. A view may contain thousands of these.
 #[derive(Serialize)]
 struct ShardView {
     nodes: Vec<usize>,
@@ -27,7 +27,7 @@ struct ShardView {
     writes: u64,
 }
 
-/// The position of each member in the list of nodes, by id.
+/// Returns each member's index in the node list, by member ID.
 fn positions(survey: &Survey) -> BTreeMap<u64, usize> {
     survey.members.iter().map(|member| member.id).zip(0..).collect()
 }
@@ -69,7 +69,7 @@ pub(super) fn nodes(survey: &Survey, facts: &ClusterFacts) -> Value {
     facts.health.nodes.iter().map(node).collect()
 }
 
-/// The links of a member to those with which it shares a group.
+/// Returns the status of a member's links to the members that it shares a group with.
 fn links(from: u64, report: &MemberReport, positions: &BTreeMap<u64, usize>) -> Vec<Value> {
     let mut peers: BTreeMap<(usize, u64), bool> = BTreeMap::new();
     for held in report.keyspaces.held.iter().filter(|held| held.voters.contains(&from)) {
@@ -93,7 +93,7 @@ pub(super) fn keyspaces(survey: &Survey, health: &ClusterHealth) -> Value {
     let shard = |shard: &Shard| {
         let held = cluster.and_then(|it| it.of(shard.group));
         let Load { reads, writes, .. } = cluster.map(|it| it.load(shard.group)).unwrap_or_default();
-        // A replica may still name a leader that has died.
+        // A replica may still report a leader that has since failed.
         let leader = held.filter(|it| it.reached.contains(&it.leader)).map(|it| it.leader);
         ShardView {
             nodes: placed(&shard.nodes),

@@ -1,16 +1,16 @@
-// Sends requests to the node that serves the page (docs/reference/dashboard-api.md).
+// HTTP client for the dashboard API of the node that serves this page (docs/reference/dashboard-api.md).
 
 const TOKEN = "trimaran-token";
 const TIMEOUT_MS = 10_000;
 
-/** The gRPC codes that the page tells apart. */
+/** The gRPC status codes that the dashboard distinguishes. */
 export const Code = { CANCELLED: 1, UNKNOWN: 2, DEADLINE: 4, DENIED: 7, EXHAUSTED: 8, OUT_OF_RANGE: 11, INTERNAL: 13,
   UNAVAILABLE: 14, UNAUTHENTICATED: 16 };
 
-/** Emits `unauthenticated` when the node does not know the caller. */
+/** Emits an `unauthenticated` event when a request fails because the user is not logged in. */
 export const apiEvents = new EventTarget();
 
-/** A request that has failed. Its `cause` is a name from docs/reference/errors.md, if the node has sent one. */
+/** A failed request. If the node provided one, `cause` is an error name from docs/reference/errors.md. */
 export class ApiError extends Error {
   constructor(code, message, cause) {
     super(message.replace(/^etcdserver: /, ""), { cause });
@@ -21,13 +21,15 @@ export class ApiError extends Error {
     return this.code === Code.UNAUTHENTICATED || this.cause === "no-user";
   }
 
-  /** Whether a write with this error may have taken effect. */
+  /** True if a write that failed with this error may still have taken effect. */
   get isOutcomeUnknown() {
     const codes = [Code.CANCELLED, Code.UNKNOWN, Code.DEADLINE, Code.INTERNAL, Code.UNAVAILABLE];
     return codes.includes(this.code) && this.cause !== "no-leader";
   }
 
-  /** Whether the same request may succeed later. Others are not repeated: each would be a line in the audit log. */
+  /**
+   * True if a retry may succeed. Other errors are not retried, since each attempt would add a line to the audit log.
+   */
   get isTemporary() {
     return this.isOutcomeUnknown || this.code === Code.EXHAUSTED || ["no-leader", "rights-changed"].includes(this.cause);
   }
@@ -37,7 +39,7 @@ export class ApiError extends Error {
   }
 }
 
-/** The token of this tab's login. It ends with the tab. */
+/** The login token for this tab. It is discarded when the tab is closed. */
 export const token = {
   get: () => sessionStorage.getItem(TOKEN),
   set: (value) => sessionStorage.setItem(TOKEN, value),
@@ -45,11 +47,11 @@ export const token = {
 };
 
 /**
- * Sends GET, or POST if there is a body.
+ * Sends a GET request, or a POST request if there is a body.
  *
- * @param {string} path below `api/`
+ * @param {string} path relative to `api/`
  * @param {{body?: string, headers?: object, signal?: AbortSignal}} options
- * @returns {Promise<Response>} a response with a status of success
+ * @returns {Promise<Response>} the response, if it has a success status
  * @throws {ApiError}
  */
 export async function send(path, { body, headers, signal = AbortSignal.timeout(TIMEOUT_MS) } = {}) {
@@ -69,7 +71,7 @@ export async function send(path, { body, headers, signal = AbortSignal.timeout(T
   throw error;
 }
 
-/** Like `send`, with JSON both ways. Also returns the headers and the length of the response. */
+/** Like `send`, but with a JSON request and response. Also returns the response's headers and length. */
 export async function exchange(path, body, options) {
   const response = await send(path, { ...options, body: JSON.stringify(body) });
   try {
@@ -80,17 +82,20 @@ export async function exchange(path, body, options) {
   }
 }
 
-/** Like `exchange`, and returns only the JSON. */
+/** Like `exchange`, but only returns the JSON. */
 export async function call(path, body, options) {
   return (await exchange(path, body, options)).json;
 }
 
-/** Gets the data of a view from `api/view/`. The parameters must need no escapes in a URL, as base64 does not. */
+/**
+ * Fetches a view's data from `api/view/`. The parameters are not URL-escaped, so they must already be safe (e.g.
+ * base64).
+ */
 export function viewData(path, parameters) {
   return call(`view/${path}?${Object.entries(parameters).map((pair) => pair.join("=")).join("&")}`);
 }
 
 function noAnswer(error) {
   const isLate = error.name === "TimeoutError";
-  throw new ApiError(Code.UNAVAILABLE, isLate ? "the node did not answer in time" : "the node does not answer");
+  throw new ApiError(Code.UNAVAILABLE, isLate ? "the request timed out" : "the server is not responding");
 }

@@ -1,20 +1,23 @@
-// Follows the state of the cluster, and keeps the history that nodes forget when they die.
+// Polls the cluster state, and accumulates history in the browser because nodes lose theirs when they restart.
 
 import { call } from "./api.js";
 import { Poll } from "./poll.js";
 import { session, sessionKnown } from "./session.js";
 
-/** The time that the charts show. */
+/** The time range of the charts. */
 const HISTORY_SECONDS = 180;
-/** The newest points may still lack the samples of some nodes. */
+/** The most recent points may still be missing samples from some nodes. */
 const UNSETTLED_SECONDS = 2;
 const FAILOVERS_MAX = 1000;
-/** The failovers from one node are one incident if they are at most this far apart. So are all transfers. */
+/**
+ * Failovers from the same node, or leadership transfers, are grouped into one incident if they are at most this far
+ * apart.
+ */
 const INCIDENT_GAP_MS = 3000;
 
 /**
- * The response to `GET api/cluster`, with two more fields: `points` maps seconds since 1970 to the values of `series`,
- * and `incidents` has the failovers in groups.
+ * The response to `GET api/cluster`, with two extra fields. `points` maps Unix timestamps in seconds to the values
+ * in `series`, and `incidents` contains the failovers grouped by incident.
  */
 export const cluster = new Poll(load, (value) => value.interval_ms);
 
@@ -26,18 +29,18 @@ async function load(previous) {
   return { ...next, failovers, incidents: incidents(failovers), points: mergePoints(previous?.points, next.series) };
 }
 
-/** The keyspaces of a data model that this listener serves. */
+/** Returns the keyspaces with the given data model that this listener serves. */
 export function keyspaces(model = "etcd") {
   const only = session.value.keyspace;
   return cluster.value.keyspaces.filter((it) => it.model === model && (only === null || it.name === only));
 }
 
-/** The keyspace for calls on keys: the one that the address names, or else the listener's. */
+/** Returns the keyspace for key requests. A listener that is bound to a keyspace takes precedence over the URL. */
 export function keyspaceName(parameters) {
   return session.value.keyspace ?? parameters.keyspace ?? "default";
 }
 
-/** The time by the cluster's clock, which may differ from the browser's. */
+/** Returns the current time according to the cluster's clock, which may differ from the browser's. */
 export function now() {
   return cluster.value.at_ms + cluster.age * 1000;
 }
@@ -60,7 +63,7 @@ function mergeFailovers(known, reported) {
   return [...all.values()].sort((a, b) => b.at_ms - a.at_ms).slice(0, FAILOVERS_MAX);
 }
 
-/** Groups the failovers, the newest first. `worst` is the change with the longest outage. */
+/** Groups failovers into incidents, newest first. `worst` is the failover with the longest outage. */
 function incidents(failovers) {
   const [found, open] = [[], new Map()];
   for (const change of failovers.toReversed()) {
@@ -72,7 +75,7 @@ function incidents(failovers) {
     }
     const incident = open.get(origin);
     incident.changes.push(change);
-    // The shards of one node can name different causes. A closed connection is the best evidence.
+    // Shards on the same node can report different causes. A closed connection is the most reliable one.
     if (cause === "disconnected") incident.cause = cause;
     if (change.outage_ms > incident.worst.outage_ms) incident.worst = change;
   }

@@ -1,23 +1,23 @@
-// Calls etcd's API in one keyspace, and estimates what the calls cost the node.
+// An etcd API client for a single keyspace, which also estimates the load that its requests put on the node.
 
 import { NO_END, keyRange } from "../lib/bytes.js";
 import { exchange } from "./api.js";
 import { cluster } from "./cluster.js";
 
 /**
- * A key. Revisions and lease ids have 64 bits, so they stay decimal strings.
+ * A key-value pair. Revisions and lease IDs are 64-bit integers, so they are kept as decimal strings.
  *
  * @typedef {{key: string, value: string, created: string, modified: string, version: string, lease: ?string}} Pair
  */
 
-/** The page still shows keys while the majority is lost, and says that they may be old. */
+/** Falls back to eventual reads, so that keys can still be shown (marked as stale) when there is no quorum. */
 const CONSISTENCY = "linearizable<1s,eventual";
-/** A response of this length costs about as much as one more call, and so does a range over this many shards. */
+/** The response size, and the number of shards in a range request, that cost about as much as one extra request. */
 const BYTES_PER_CALL = 16_384;
 const SHARDS_PER_CALL = 4;
 const PAIRS_PER_CALL_MAX = 20_000;
 
-/** A range as the API takes it. */
+/** Converts a range to the API's wire format. */
 export function wireRange({ start, end }) {
   if (start && end === keyRange(start).end) return { key: btoa(start) };
   return { key: btoa(start || "\0"), range_end: btoa(end === NO_END ? "\0" : end) };
@@ -29,16 +29,16 @@ export function toPair(kv) {
   return { key: atob(kv.key), value: atob(kv.value ?? ""), created, modified, version, lease };
 }
 
-/** The id of a lease as commands print it. */
+/** Formats a lease ID as the CLI does. */
 export function leaseName(id) {
   return BigInt(id).toString(16).padStart(16, "0");
 }
 
-/** The client for one piece of work. */
+/** A client that tracks the cost of a single task. */
 export class Etcd {
-  /** The estimated work of the node so far, in small calls. */
+  /** The estimated load on the node so far, measured in small requests. */
   cost = 0;
-  /** Whether some read was answered without a leader. */
+  /** True if any read was served without a leader. */
   mayBeStale = false;
 
   constructor(keyspace) {
@@ -46,7 +46,7 @@ export class Etcd {
     this.shards = cluster.value.keyspaces.find((it) => it.name === keyspace)?.shards.length ?? 1;
   }
 
-  /** Makes a call of the JSON gateway. */
+  /** Sends a request to the JSON gateway. */
   async call(method, request, headers) {
     const options = { headers: { "trimaran-keyspace": this.keyspace, ...headers } };
     const response = await exchange(`v3/${method}`, request, options);
@@ -55,12 +55,15 @@ export class Etcd {
     return response.json;
   }
 
-  /** Adds the cost of a call that goes to every shard. */
+  /** Adds the cost of a request that fans out to every shard. */
   countAllShards() {
     this.cost += (this.shards - 1) / SHARDS_PER_CALL;
   }
 
-  /** How many keys to ask for at a time. Every shard returns a whole batch, so many shards need a small one. */
+  /**
+   * Returns the number of keys to request at a time. Each shard returns a full batch, so more shards need smaller
+   * batches.
+   */
   batch(wanted) {
     return Math.min(wanted, Math.ceil(PAIRS_PER_CALL_MAX / this.shards));
   }
@@ -73,7 +76,7 @@ export class Etcd {
     return { pairs: kvs.map(toPair), count: Number(count), hasMore: Boolean(more) };
   }
 
-  /** Reads the first keys of a range, without their values. */
+  /** Reads the first `limit` keys of a range, without their values. */
   keys(range, limit, options) {
     return this.range(range, { keys_only: true, limit, ...options });
   }
@@ -84,9 +87,9 @@ export class Etcd {
   }
 
   /**
-   * Writes a key if it is still `base`, or still absent if that is null. The key keeps its lease.
+   * Writes a key if it is unchanged since `base`, or does not exist if `base` is null. The key keeps its lease.
    *
-   * @returns {Promise<{isDone: boolean, current: ?Pair}>} after a conflict, what the key is now
+   * @returns {Promise<{isDone: boolean, current: ?Pair}>} `current` is the key's latest state after a conflict
    */
   async swap(key, base, value) {
     const { succeeded, responses } = await this.call("kv/txn", {
@@ -98,7 +101,7 @@ export class Etcd {
     return { isDone: Boolean(succeeded), current: current ? toPair(current) : null };
   }
 
-  /** Deletes these keys if none of them has changed, and returns whether it did. */
+  /** Deletes the keys if none of them has changed. Returns true if they were deleted. */
   async deleteUnchanged(pairs) {
     const { succeeded } = await this.call("kv/txn", {
       compare: pairs.map((it) => isUnchanged(it.key, it.modified)),
@@ -107,7 +110,7 @@ export class Etcd {
     return Boolean(succeeded);
   }
 
-  /** A lease with its keys and its times in seconds; null if it has ended. */
+  /** Returns a lease with its keys and its TTLs in seconds, or null if it has expired or was revoked. */
   async lease(id) {
     const { TTL = 0, grantedTTL = 0, keys = [] } = await this.call("lease/timetolive", { ID: id, keys: true });
     return Number(TTL) < 0 ? null : { id, left: Number(TTL), granted: Number(grantedTTL), keys: keys.map(atob) };

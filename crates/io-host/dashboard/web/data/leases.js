@@ -1,37 +1,37 @@
-// Reads one page of leases, and the queues of the locks and elections that they take part in.
+// Reads one page of leases, along with the queues of the locks and elections that use them.
 
 import { overlap, prefixRange } from "../lib/bytes.js";
 import { Code } from "./api.js";
 import { isEverything } from "./rights.js";
 
 export const PAGE_LEASES = 20;
-/** A longer list of leases is read only when the user asks. */
+/** Lease lists longer than this are only reloaded on request. */
 const RELISTED_MAX = 1000;
-/** A search for leases by their keys reads this many keys, in at most this many ranges. */
+/** The maximum number of keys per range, and of ranges, to scan when finding leases through their keys. */
 const SEARCH = { keys: 500, ranges: 8 };
-/** The server sorts a whole queue to find its head, so a longer one is not asked for. */
+/** The longest queue to fetch in order. The server has to sort the entire queue to find its head. */
 const QUEUE_SORTED_MAX = 10_000;
 const QUEUE_SHOWN = 20;
 const VALUE_BYTES_KEPT = 256;
 
-/** Reads the leases of one keyspace. It remembers what is costly or was refused. */
+/** Reads the leases in a keyspace. Caches expensive results, and remembers which requests were denied. */
 export class LeaseReader {
   #list;
   #refused = new Set();
   #values = new Map();
 
-  /** With a prefix, or without the right to read all keys, leases are found by the keys that they have. */
+  /** If there is a prefix or the user cannot read all keys, leases are found through their attached keys. */
   constructor(readable, prefix) {
     this.isSearch = prefix !== "" || !isEverything(readable);
     this.ranges = readable.map((it) => overlap(it, prefixRange(prefix))).filter(Boolean);
   }
 
-  /** Makes the next read list the leases again. */
+  /** Clears the cached lease list, so that the next read reloads it. */
   forgetList() {
     this.#list = undefined;
   }
 
-  /** Reads the leases from position `first` on. */
+  /** Reads one page of leases, starting at index `first`. */
   async read(etcd, first) {
     if (!(this.#list?.ids.length > RELISTED_MAX)) this.#list = await this.#readList(etcd);
     const { ids, isPartial } = this.#list;
@@ -84,7 +84,7 @@ export class LeaseReader {
     return { name, holder, lease, value, waiters, waiting: queue.count - 1 };
   }
 
-  /** Returns undefined for a call that the user has no right to, and does not repeat that call. */
+  /** Returns undefined if the request is denied, and does not retry it. */
   async #unlessRefused(what, call) {
     try {
       return this.#refused.has(what) ? undefined : await call();
@@ -96,13 +96,13 @@ export class LeaseReader {
   }
 }
 
-/** The key of a place in a queue is the name of the lock, a slash, and the lease in hexadecimal. */
+/** Extracts the lock name from a queue key, which has the form `NAME/LEASE` with the lease ID in hex. */
 function lockName(key, lease) {
   const suffix = `/${BigInt(lease).toString(16)}`;
   return key.endsWith(suffix) ? key.slice(0, -suffix.length) : null;
 }
 
-/** Orders decimal strings by their value. */
+/** Compares decimal strings numerically. */
 function compareNumbers(a, b) {
   return a.length - b.length || (a < b ? -1 : Number(a > b));
 }

@@ -1,16 +1,16 @@
-// Reads one page of keys and folders, with bounded work however many keys there are.
+// Reads one page of keys and folders. The cost is bounded regardless of the number of keys.
 
 import { keyRange, prefixRange } from "../lib/bytes.js";
 
 const PAGE_ENTRIES = 50;
-/** A page ends early once it has cost this many calls: each large folder needs one. */
+/** The maximum cost of a page, in requests. Each large folder takes one request. */
 const COST_MAX = 40;
 
 /**
- * Lists `range` from its start. With `folderDepth`, keys that have a `/` from that position on are folded into
- * folders. A folder is skipped, not read: its size is the difference between the counts of two responses.
+ * Lists the first page of `range`. If `folderDepth` is set, keys with a `/` at or after that position are grouped into
+ * folders. Folders are skipped rather than read, and their size is derived from the counts in consecutive responses.
  *
- * @returns the `entries` (`{ key, pair }`, or `{ key, count }` for a folder), the `total` of keys from the start on,
+ * @returns the `entries` (`{ key, pair }`, or `{ key, count }` for a folder), the `total` number of keys in the range,
  *   the key at which the `next` page starts, and the `range` that the page covers
  */
 export async function listPage(etcd, range, folderDepth) {
@@ -30,7 +30,7 @@ export async function listPage(etcd, range, folderDepth) {
     const last = found.at(-1);
     start = hasMore ? (last.pair ? keyRange : prefixRange)(last.key).end : range.end;
   }
-  // Unless the range has ended, the last entry only marks the start of the next page.
+  // If there are more keys, the last entry only marks the start of the next page.
   const length = Math.min(PAGE_ENTRIES, start < range.end ? found.length - 1 : found.length);
   const entries = found.slice(0, length).map(({ key, pair, remaining }, index) => {
     return pair ? { key, pair } : { key, count: Math.max(1, remaining - (found[index + 1]?.remaining ?? 0)) };

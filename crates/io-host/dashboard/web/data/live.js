@@ -1,28 +1,30 @@
-// Keeps what was read from a keyspace current: by a watch while that is cheap, and otherwise by polling.
+// Keeps data from a keyspace up to date, using a watch while that is cheap and polling otherwise.
 
 import { redraw } from "../lib/dom.js";
 import { Etcd } from "./etcd.js";
 import { Poll } from "./poll.js";
 import { unwatch, watch } from "./watch.js";
 
-/** The pause after a load for each unit of its cost. A page therefore makes at most five small calls a second. */
+/** The delay after a load, per unit of cost. This limits the dashboard to five small requests per second. */
 const REST_MS_PER_CALL = 200;
-/** A load that needs a longer pause is repeated only when the user asks. */
+/** Loads that would require a longer delay than this are only repeated on request. */
 const REST_MS_MAX = 60_000;
 const POLL_MS = 3000;
-/** A watch is silent both without changes and on a dead connection, so it is checked by a load now and then. */
+/** An idle watch is indistinguishable from a dead connection, so reload at this interval even while watching. */
 const CHECK_MS = 30_000;
-/** How long to poll before a watch is tried again, by the reason of its end. */
+/** How long to poll before retrying the watch, depending on why it ended. */
 const RETRY_MS = { broken: 5000, busy: 60_000, shards: Infinity };
 const CHANGES_KEPT = 20;
 
-/** A `Poll` of a keyspace that pauses in proportion to its cost. If its value has a `range`, it watches that. */
+/**
+ * A `Poll` whose interval is proportional to its cost. If the loaded value has a `range`, that range is also watched.
+ */
 export class Live extends Poll {
-  /** @type {"polled" | "watched" | "busy" | "shards" | "broken"} The last three say why the watch has ended. */
+  /** @type {"polled" | "watched" | "busy" | "shards" | "broken"} The last three are reasons why the watch ended. */
   mode = "polled";
-  /** The newest changes that the watch has delivered, the newest first. */
+  /** The most recent changes received from the watch, newest first. */
   changes = [];
-  /** Whether the value was read without a leader. */
+  /** True if the value was read without a leader. */
   mayBeStale = false;
   #keyspace;
   #restMs = 0;
@@ -36,7 +38,7 @@ export class Live extends Poll {
     this.#keyspace = keyspace;
   }
 
-  /** The time between two loads. */
+  /** The interval between loads. */
   get pauseMs() {
     if (this.#restMs > REST_MS_MAX) return Infinity;
     if (this.#isOutdated) return this.#restMs;

@@ -1,21 +1,21 @@
-// Repeats requests without burdening the cluster.
+// Polls the server without putting undue load on the cluster.
 
 import { redraw } from "../lib/dom.js";
 import { ApiError } from "./api.js";
 
 const BACKOFF_MS = { first: 1000, max: 10_000 };
-/** Differs between pages, so that they do not all return to a node at the same moment. */
+/** Randomized per page, so that open dashboards do not all reconnect to a node at the same time. */
 const JITTER = 0.75 + Math.random() / 2;
 
 const polls = new Set();
 let isLoggedOut = false;
 
-/** Whether the page may send requests by itself: it is visible, and does not wait for a login. */
+/** Returns true if background requests are allowed, i.e. the page is visible and not waiting for a login. */
 export function isAwake() {
   return !document.hidden && !isLoggedOut;
 }
 
-/** Suspends all polls until the next login, or resumes them. */
+/** Suspends all polls while the user is logged out, and resumes them after login. */
 export function setLoggedOut(value) {
   isLoggedOut = value;
   rescheduleAll();
@@ -28,13 +28,13 @@ function rescheduleAll() {
 document.addEventListener("visibilitychange", rescheduleAll);
 
 /**
- * A value that is loaded again and again. One load runs at a time, and none while the page is not awake. A temporary
- * error is retried with growing pauses, and any other only by `refresh`.
+ * A value that is reloaded periodically. Only one load runs at a time, and none run unless `isAwake`. Temporary errors
+ * are retried with exponential backoff. Other errors are only retried by `refresh`.
  */
 export class Poll {
-  /** The last value that was loaded. It stays after an error. */
+  /** The most recently loaded value. It is kept after an error. */
   value;
-  /** @type {ApiError | undefined} The error of the last load. */
+  /** @type {ApiError | undefined} The error from the last load, if it failed. */
   error;
   #loadedAt = 0;
   #endedAt = 0;
@@ -45,7 +45,7 @@ export class Poll {
 
   /**
    * @param {(previous: any) => Promise<any>} load
-   * @param {(value: any) => number} pause the milliseconds between two loads; without it, there is only one
+   * @param {(value: any) => number} pause returns the polling interval in ms; by default, the value is loaded once
    */
   constructor(load, pause = () => Infinity) {
     this.load = load;
@@ -54,12 +54,12 @@ export class Poll {
     queueMicrotask(() => this.schedule());
   }
 
-  /** The seconds since the value was loaded. */
+  /** The age of the value, in seconds. */
   get age() {
     return (Date.now() - this.#loadedAt) / 1000;
   }
 
-  /** Loads now, or after the load that is running. */
+  /** Reloads immediately, or as soon as the current load finishes. */
   refresh() {
     this.#isDue = true;
     this.schedule();
@@ -70,12 +70,12 @@ export class Poll {
     this.schedule();
   }
 
-  /** Whether the poll is not stopped, and the page is awake. */
+  /** True if the poll has not been stopped and the page is awake. */
   get isActive() {
     return polls.has(this) && isAwake();
   }
 
-  /** Plans the next load. Call it when the result of `pause` has changed. */
+  /** Schedules the next load. Must be called whenever the result of `pause` changes. */
   schedule() {
     clearTimeout(this.#timer);
     if (this.#isLoading || !this.isActive) return;
@@ -97,7 +97,7 @@ export class Poll {
       [this.error, this.#failures, this.#loadedAt] = [undefined, 0, Date.now()];
     } catch (error) {
       if (!(error instanceof ApiError)) reportError(error);
-      // The page now waits for a login, after which this load is due again.
+      // Retry the load once the user has logged in.
       if (error.needsLogin) this.#isDue = true;
       else [this.error, this.#failures] = [error, this.#failures + 1];
     }

@@ -1,4 +1,4 @@
-// Finds the keys that the user may read, so that the page need not try and be refused.
+// Determines which keys the user can read, so that the dashboard avoids requests that would be denied.
 
 import { NO_END, keyRange, prefixRange } from "../lib/bytes.js";
 import { Etcd } from "./etcd.js";
@@ -6,7 +6,7 @@ import { session } from "./session.js";
 
 const EVERYTHING = prefixRange("");
 
-/** The ranges of a keyspace that the user's roles may read, in order and without overlaps. */
+/** Returns the ranges in a keyspace that the user's roles can read, sorted and without overlaps. */
 export async function readableRanges(keyspace) {
   const [etcd, name] = [new Etcd(keyspace), session.value.user];
   if (!session.value.has_users) return [EVERYTHING];
@@ -20,7 +20,7 @@ export async function readableRanges(keyspace) {
   return merged(ranges);
 }
 
-/** Whether these ranges have every key. */
+/** Returns true if the ranges cover all keys. */
 export function isEverything(ranges) {
   return ranges[0]?.start === "" && ranges[0].end === NO_END;
 }

@@ -1,4 +1,4 @@
-// Knows which node answers and who the user is, and logs in and out.
+// Tracks the current user and the node that is serving the page, and handles login and logout.
 
 import { redraw } from "../lib/dom.js";
 import { apiEvents, call, token } from "./api.js";
@@ -7,10 +7,10 @@ import { Poll, setLoggedOut } from "./poll.js";
 let isLoggedOut = false;
 let onKnown;
 
-/** Resolves when the page first knows that it may send requests. */
+/** Resolves once the session is established and requests can be sent. */
 export const sessionKnown = new Promise((resolve) => (onKnown = resolve));
 
-/** The response to `GET api/session`. It keeps the last user while the page waits for a new login. */
+/** The response to `GET api/session`. The previous user is kept while waiting for a new login. */
 export const session = new Poll(async (previous) => {
   const next = await call("session");
   if (next.has_users && next.user === null) {
@@ -30,17 +30,17 @@ function requireLogin() {
   redraw();
 }
 
-/** Whether the page waits for a login. */
+/** Returns true if the user needs to log in. */
 export function needsLogin() {
   return isLoggedOut;
 }
 
-/** Whether the page offers actions that change data. */
+/** Returns true if the dashboard allows modifying data. */
 export function canWrite() {
   return !session.value.is_read_only;
 }
 
-/** Logs in. The page goes on where it was, unless that was as another user. */
+/** Logs in. The page keeps its state, unless a different user was logged in before. */
 export async function logIn(name, password) {
   token.set((await call("v3/auth/authenticate", { name, password })).token);
   const [previous, next] = [session.value, await call("session")];
@@ -52,7 +52,7 @@ export async function logIn(name, password) {
   onKnown();
 }
 
-/** Forgets the token, and everything that was read with it. */
+/** Discards the token and reloads the page to clear all data that was read with it. */
 export function logOut() {
   token.clear();
   location.reload();

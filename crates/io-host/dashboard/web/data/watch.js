@@ -1,18 +1,18 @@
-// Carries all watches of the page on one stream, because a browser opens only six connections to a host.
+// Multiplexes all watches over a single stream, because browsers only open six connections per host.
 
 import { send } from "./api.js";
 import { toPair, wireRange } from "./etcd.js";
 
 /**
  * @typedef {object} Watcher
- * @property {string} keyspace the same for all watchers at a time
+ * @property {string} keyspace must be the same for all active watchers
  * @property {import("../lib/bytes.js").Range} range
- * @property {() => void} onStart the watch has begun, or begun again; earlier changes may have been missed
+ * @property {() => void} onStart called when the watch starts or restarts; earlier changes may have been missed
  * @property {(changes: {pair: object, isDeletion: boolean}[]) => void} onChanges
  * @property {(reason: "busy" | "shards" | "broken") => void} onEnd
  */
 
-/** What a watcher may receive in one window. Beyond it, polling is cheaper for the node. */
+/** The maximum traffic per watcher and time window. Above this, polling is cheaper for the node. */
 const BUDGET = { windowMs: 4000, events: 40, bytes: 256 * 1024 };
 
 const watchers = new Set();
@@ -25,12 +25,12 @@ export function watch(watcher) {
   reopenSoon();
 }
 
-/** Ends a watch without calling its `onEnd`. */
+/** Cancels a watch without calling its `onEnd`. */
 export function unwatch(watcher) {
   if (watchers.delete(watcher)) reopenSoon();
 }
 
-/** A browser cannot add to a request that it has sent, so every change of the watchers needs a new stream. */
+/** Browsers cannot append to a request after sending it, so the stream is reopened whenever the watchers change. */
 function reopenSoon() {
   stream.abort();
   clearTimeout(timer);
@@ -65,7 +65,7 @@ async function open() {
 
 function deliver(usage, { created, canceled, cancel_reason: why = "", events = [] }, length) {
   const { watcher } = usage;
-  // A cancelled watch has only a text and no cause, because its stream goes on.
+  // The stream stays open when a watch is cancelled, so there is only a message and no cause header.
   if (canceled) return end(watcher, why.includes("keys are in several shards") ? "shards" : "broken");
   if (created) return watcher.onStart();
   if (Date.now() - usage.since > BUDGET.windowMs) Object.assign(usage, { since: Date.now(), events: 0, bytes: 0 });
@@ -75,7 +75,7 @@ function deliver(usage, { created, canceled, cancel_reason: why = "", events = [
   watcher.onChanges(events.map((it) => ({ pair: toPair(it.kv), isDeletion: it.type === "DELETE" })));
 }
 
-/** The lines of a response. Throws a `RangeError` as soon as one exceeds the budget. */
+/** Yields the lines of a response. Throws a `RangeError` as soon as a line exceeds the budget. */
 async function* lines(body) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";

@@ -1,4 +1,4 @@
-// The fault lab of `trimaran dev`: a panel beside every view that breaks and repairs the cluster.
+// The fault lab of `trimaran dev`: a side panel for injecting faults into the cluster and undoing them.
 
 import { call } from "../data/api.js";
 import { cluster } from "../data/cluster.js";
@@ -10,7 +10,7 @@ import { icon } from "../parts/icons.js";
 import { badge, button, notice, pollError } from "../parts/widgets.js";
 
 const POLL_MS = 2000;
-/** A command answers when the cluster has recovered, or when it gives up waiting for that. */
+/** A command only returns once the cluster has recovered, or after it times out waiting for that. */
 const COMMAND_TIMEOUT_MS = 120_000;
 const DELAY = "200ms";
 const RUNS_KEPT = 6;
@@ -22,10 +22,10 @@ await new Promise((resolve) => {
 
 export class Lab {
   #state = new Poll(() => call("dev"), () => POLL_MS);
-  /** The commands that were run, the newest first. */
+  /** The command history, newest first. */
   #runs = [];
   #started = 0;
-  /** On a narrow screen the panel is a sheet, which begins closed. */
+  /** On narrow screens, the panel is a bottom sheet that is initially closed. */
   #isOpen = false;
 
   draw() {
@@ -37,26 +37,26 @@ export class Lab {
         button(this.#isOpen ? "Hide" : "Show", toggle, { "aria-expanded": this.#isOpen })),
       h("div.lab-body",
         this.#state.error?.isTemporary
-          ? notice("warn", "trimaran dev does not answer.", "The cluster may have been stopped.")
+          ? notice("warn", "trimaran dev is not responding.", "The cluster may have been stopped.")
           : pollError(this.#state),
         state && [
           this.#overall(state),
           h("ul.lab-nodes", state.nodes.map((it) => this.#node(it, state))),
-          !state.can_disturb && h("p.muted.small", "A cluster with --direct cannot be slowed or partitioned."),
+          !state.can_disturb && h("p.muted.small", "Network faults are not available when the cluster runs with --direct."),
         ],
         h("ol.runs", { "aria-label": "Commands", "aria-live": "polite" }, this.#runs.map(transcript)),
         this.#runs.length === 0 && h("p.muted.small", "Each button runs a command, which appears here.")));
   }
 
-  /** Names the faults that the views cannot tell from a dead node. */
+  /** Shows a reminder about injected faults that would otherwise look like a crashed node. */
   drawReminder() {
     const { nodes = [], sides } = (!this.#state.error && this.#state.value) || {};
     const paused = nodes.filter((it) => it.state === "paused").map((it) => it.name);
     const cutOff = nodes.map((it) => it.name).filter((it) => isCutOff(it, sides, nodes));
-    return paused.length + cutOff.length > 0 && notice("info", "The fault lab is at work.",
-      paused.length > 0 && `It has paused ${some(paused)}; Resume ends that. `,
-      cutOff.length > 0 && `It has cut off ${some(cutOff)}; Heal network ends that. `,
-      "To the others, such a node looks dead.");
+    return paused.length + cutOff.length > 0 && notice("info", "Injected faults are active.",
+      paused.length > 0 && `Paused: ${some(paused)}. Click Resume to undo. `,
+      cutOff.length > 0 && `Cut off: ${some(cutOff)}. Click Heal network to undo. `,
+      "The rest of the cluster sees these members as down.");
   }
 
   #overall({ nodes, sides, has_load, can_disturb }) {
@@ -111,17 +111,17 @@ export class Lab {
   }
 }
 
-/** The leader of the keyspace `default`. */
+/** Returns the name of the leader of the `default` keyspace. */
 function leaderName() {
   return cluster.value?.nodes[cluster.value.keyspaces[0]?.shards[0]?.leader]?.name;
 }
 
-/** Whether a node is on a side of the partition that has no majority. */
+/** Returns true if the node is on a minority side of the partition. */
 function isCutOff(name, sides, nodes) {
   return sides.some((side) => side.includes(name) && side.length * 2 <= nodes.length);
 }
 
-/** The words of `partition` that give a node a side of its own, and keep the other sides. */
+/** Returns the arguments to `partition` that isolate a node while preserving the existing partitions. */
 function apart(name, sides) {
   const others = sides.map((side) => side.filter((it) => it !== name)).filter((side) => side.length > 0);
   return [name, ...others.flatMap((side) => ["/", ...side])];

@@ -1,21 +1,21 @@
-// Converts keys and values, which are bytes, to and from text.
+// Converts binary keys and values to and from text.
 
 /**
- * A string with one character, from 0 to 255, for each byte. Such strings compare as the server compares keys, and
- * `atob` and `btoa` convert them.
+ * A binary string, with one character in the range 0 to 255 per byte. These strings sort in the same order as keys on
+ * the server, and work with `atob` and `btoa`.
  *
  * @typedef {string} Bytes
  */
 
-/** @typedef {{start: Bytes, end: Bytes}} Range The keys from `start` up to, and without, `end`. */
+/** @typedef {{start: Bytes, end: Bytes}} Range The keys from `start` (inclusive) to `end` (exclusive). */
 
-/** The end of a range that has all keys from its start on. It sorts after all `Bytes`. */
+/** The end of an unbounded range. It sorts after all `Bytes`. */
 export const NO_END = "\u0100";
 
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const isAscii = (text) => !/[^\0-\x7f]/.test(text);
 
-/** The bytes as an array. */
+/** Converts a binary string to a `Uint8Array`. */
 export function toArray(bytes) {
   return new Uint8Array(bytes.length).map((_, index) => bytes.charCodeAt(index));
 }
@@ -26,7 +26,7 @@ export function fromText(text) {
   return Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
 }
 
-/** Decodes UTF-8. Returns null for other bytes, and for control characters except tabs and line ends. */
+/** Decodes UTF-8. Returns null if the input is invalid or has control characters other than tabs and line breaks. */
 export function toText(bytes) {
   if (/[\0-\x08\x0b\x0c\x0e-\x1f\x7f]/.test(bytes)) return null;
   try {
@@ -36,19 +36,22 @@ export function toText(bytes) {
   }
 }
 
-/** Two hexadecimal digits for each byte. */
+/** Formats each byte as two hex digits. */
 export function toHex(bytes, separator = " ") {
   return Array.from(bytes, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join(separator);
 }
 
-/** Reads hexadecimal digits, with any white space. Returns null for other text. */
+/** Parses hex digits, ignoring whitespace. Returns null if the input is invalid. */
 export function fromHex(text) {
   const digits = text.replace(/\s/g, "");
   if (digits.length % 2 || /[^0-9a-f]/i.test(digits)) return null;
   return digits.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
 }
 
-/** One line of text that tells all keys apart: what is invisible or not UTF-8 becomes `\xNN`, and `\` becomes `\\`. */
+/**
+ * Formats a key as an unambiguous single line. Invisible characters and invalid UTF-8 become `\xNN`, and `\` becomes
+ * `\\`.
+ */
 export function escaped(bytes) {
   const inHex = (part) => `\\x${toHex(part, "\\x")}`;
   return bytes.replaceAll("\\", "\\\\").replace(/[^ -~]+/g, (run) => {
@@ -69,7 +72,7 @@ export function prefixRange(prefix) {
   return { start: prefix, end };
 }
 
-/** @returns {Range} This key alone. */
+/** @returns {Range} The range that contains only this key. */
 export function keyRange(key) {
   return { start: key, end: `${key}\0` };
 }

@@ -1,12 +1,12 @@
-// Finds the lines that differ between two texts.
+// Computes a line-based diff of two texts.
 
 /** @typedef {{kind: "same" | "removed" | "added" | "gap", text: string}} DiffLine */
 
-/** Beyond this many pairs of lines, the changed part counts as replaced as a whole. */
+/** If more pairs of lines than this would need comparing, the entire changed region is shown as replaced. */
 const PAIRS_MAX = 1_000_000;
 const CONTEXT_LINES = 3;
 
-/** @returns {DiffLine[]} The changed lines with some context. A gap stands for unchanged lines that are left out. */
+/** @returns {DiffLine[]} The changed lines with some context. A gap represents omitted unchanged lines. */
 export function diff(before, after) {
   const shorter = Math.min(before.length, after.length);
   let [head, tail] = [0, 0];
@@ -21,7 +21,9 @@ function marked(kind, texts) {
   return texts.map((text) => ({ kind, text }));
 }
 
-/** Keeps a longest common subsequence. `common[i][j]` is its length for the lines from `i` and `j` on. */
+/**
+ * Diffs using the longest common subsequence. `common[i][j]` is its length for the suffixes starting at `i` and `j`.
+ */
 function align(before, after) {
   if (before.length * after.length > PAIRS_MAX) return [...marked("removed", before), ...marked("added", after)];
   const common = Array.from({ length: before.length + 1 }, () => new Uint16Array(after.length + 1));

@@ -1,26 +1,26 @@
-// Builds the DOM from descriptions, and updates it in place.
+// A minimal virtual DOM.
 //
-// The whole page is described again after every change, and only the differences reach the DOM. Focus, selection and
-// scroll positions therefore survive a refresh. Strings become text nodes, so no value is ever parsed as HTML.
+// The whole page is re-rendered after every change, and only the differences are applied to the DOM. This preserves
+// focus, selection and scroll positions. Strings always become text nodes, so values are never parsed as HTML.
 
 /** @typedef {{selector: string, props: object, children: Content[]}} Description */
 /** @typedef {Description | string | number | false | null | undefined | Content[]} Content */
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** What each element was last drawn with: its `props`, and its child `nodes` by identity. */
+/** The `props` that each element was last rendered with, and its child `nodes` by ID. */
 const drawn = new WeakMap();
 let drawPage = () => {};
 let isScheduled = false;
 
 /**
- * Describes an element: `h("a.button", { href }, "Open")`. The props are optional. They are attributes, except:
+ * Describes an element: `h("a.button", { href }, "Open")`. The optional props become attributes, except:
  *
- * - `key` identifies the element in a list, and another key makes another element;
- * - `onclick` and the like handle events, after which the page is redrawn;
- * - `onmount` gets the element once it is in the document;
- * - `style` is an object of CSS properties, and `class` a list of further classes;
- * - `value` is the value of a control; `initial` sets it only when `initial` changes, and leaves typing alone.
+ * - `key` identifies the element in a list; changing it creates a new element;
+ * - `onclick` and similar props are event handlers, and trigger a redraw;
+ * - `onmount` is called with the element once it has been added to the document;
+ * - `style` is an object of CSS properties, and `class` is a list of additional classes;
+ * - `value` sets a form control's value; `initial` only sets it when `initial` changes, so user input is preserved.
  *
  * @returns {Description}
  */
@@ -30,14 +30,14 @@ export function h(selector, ...children) {
   return { selector, props: hasProps ? children.shift() : {}, children };
 }
 
-/** Fills `root` with what `describe` returns, now and at every `redraw`. */
+/** Renders the result of `describe` into `root`, both immediately and on every `redraw`. */
 export function mount(root, describe) {
   drawn.set(root, { props: {}, nodes: new Map() });
   drawPage = () => updateChildren(root, [describe()]);
   drawPage();
 }
 
-/** Draws the page again before the next frame. */
+/** Schedules a redraw before the next frame. */
 export function redraw() {
   if (isScheduled) return;
   isScheduled = true;
@@ -47,7 +47,10 @@ export function redraw() {
   });
 }
 
-/** Names each child by its key or position. Absent children keep their position, so they displace no sibling. */
+/**
+ * Assigns each child an ID based on its key or position. Absent children still take up a position, so their siblings'
+ * IDs are stable.
+ */
 function identify(children, path = "", found = new Map()) {
   children.forEach((child, index) => {
     if (Array.isArray(child)) identify(child, `${path}${index}.`, found);
@@ -62,7 +65,7 @@ function updateChildren(parent, children) {
   const wanted = identify(children);
   for (const [id, node] of nodes) {
     if (wanted.has(id)) continue;
-    if (node instanceof HTMLDialogElement) node.close(); // This returns the focus to where it was.
+    if (node instanceof HTMLDialogElement) node.close(); // Restores the previous focus.
     node.remove();
     nodes.delete(id);
   }

@@ -1,4 +1,4 @@
-// Formats numbers and times. What is not known becomes a dash.
+// Formats numbers and times. Unknown values are shown as a dash.
 
 const UNKNOWN = "–";
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
@@ -23,20 +23,20 @@ export function size(bytes) {
   return `${ROUGH.format(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
-/** A short time: `0.25 ms`, `1.2 s` */
+/** Formats a latency, such as `0.25 ms` or `1.2 s`. */
 export function millis(ms) {
   if (ms == null) return UNKNOWN;
   return ms < 1000 ? `${ROUGH.format(Number(ms.toFixed(2)))} ms` : `${ROUGH.format(ms / 1000)} s`;
 }
 
-/** A long time, in its largest unit that gives at least 2: `90 s`, `5 min` */
+/** Formats a duration in the largest unit that yields at least 2, such as `90 s` or `5 min`. */
 export function duration(seconds) {
   if (seconds == null) return UNKNOWN;
   const [length, unit] = [[86400, "d"], [3600, "h"], [60, "min"]].find(([it]) => seconds >= 2 * it) ?? [1, "s"];
   return `${number(Math.max(seconds, 0) / length)} ${unit}`;
 }
 
-/** The local time, with the day unless that is today. */
+/** Formats a timestamp in local time, including the date unless it is today. */
 export function clock(ms) {
   const day = DAY.format(ms);
   return day === DAY.format(Date.now()) ? CLOCK.format(ms) : `${day}, ${CLOCK.format(ms)}`;
@@ -48,12 +48,12 @@ export function some(names, shown = 3) {
   return rest > 1 ? `${names.slice(0, shown).join(", ")} and ${rest} more` : names.join(", ");
 }
 
-/** The text with a capital first letter, unless it begins with a name such as `n1`. */
+/** Capitalizes the first letter, unless the text starts with a name such as `n1`. */
 export function capital(text) {
   return text.replace(/^[a-z](?=[a-z-]*([ :,]|$))/, (letter) => letter.toUpperCase());
 }
 
-/** The text, or its start and an ellipsis. */
+/** Truncates long text and appends an ellipsis. */
 export function shortened(text, length = 300) {
   return text.length > length ? `${text.slice(0, length)}…` : text;
 }

@@ -1,18 +1,18 @@
-// Reads and writes addresses such as `#/keys?prefix=config/`. The server never sees this part of a URL.
+// Client-side routing with URL fragments such as `#/keys?prefix=config/`. Fragments are never sent to the server.
 
-/** The view and the parameters in the current address. */
+/** Returns the view path and parameters of the current URL. */
 export function route() {
   const [, path, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s);
   return { path, parameters: Object.fromEntries(new URLSearchParams(query)) };
 }
 
-/** The address of a view. Empty parameters are left out. */
+/** Returns the URL of a view. Empty parameters are omitted. */
 export function address(path, parameters = {}) {
   const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value));
   return `#/${path}${query.size ? "?" : ""}${String(query).replaceAll("%2F", "/")}`;
 }
 
-/** Goes to a view. */
+/** Navigates to a view. */
 export function go(path, parameters) {
   location.hash = address(path, parameters);
 }

@@ -1,4 +1,4 @@
-// Draws a chart of the last minutes.
+// Renders a time series chart of the last few minutes.
 
 import { h } from "../lib/dom.js";
 import { clock, duration } from "../lib/format.js";
@@ -8,25 +8,25 @@ import { clock, duration } from "../lib/format.js";
  * @property {string} title
  * @property {{field: string, label: string}[]} lines the first is solid and filled, the second dashed
  * @property {(value: ?number) => string} format
- * @property {number} floor the least value of the top of the scale
- * @property {string} [withoutValue] what to say of a second that has no value
- * @property {number} [base] the scale is round in powers of this unit, such as 1,024
- * @property {{field: string, label: string, format: Function}} [extra] a figure without a line
+ * @property {number} floor the minimum upper bound of the y-axis
+ * @property {string} [withoutValue] the caption for a second that has no value
+ * @property {number} [base] the y-axis is rounded to powers of this base, such as 1,024
+ * @property {{field: string, label: string, format: Function}} [extra] a value that is only shown in the caption
  */
 
-/** The drawing is this high and one unit wide for each second. CSS stretches it. */
+/** The height of the SVG view box, whose width is one unit per second. CSS scales it to fit. */
 const HEIGHT = 100;
-/** A young cluster has a short history. The chart shows at least this many seconds. */
+/** The minimum time range in seconds, for clusters that have only just started. */
 const WIDTH_MIN = 60;
 const ROUND = [1, 1.5, 2, 3, 5, 10, 15, 20, 30, 50, 100, 150, 200, 300, 500];
 
-/** The second under the pointer. All charts show it. */
+/** The timestamp under the mouse pointer, shared by all charts. */
 let pointed = null;
 
 /**
  * @param {Chart} spec
  * @param {Map<number, object>} points by second
- * @param {number[]} marks the seconds of failovers
+ * @param {number[]} marks the timestamps of failovers, in seconds
  */
 export function chart(spec, points, marks) {
   const end = Math.max(0, ...points.keys());
@@ -66,13 +66,13 @@ function caption({ title, lines, format, extra, withoutValue }, point) {
   return h("figcaption", h("h2", title), h("div.figures", figures));
 }
 
-/** The next round number. */
+/** Rounds up to a round number for the y-axis. */
 function roundUp(value, base = 10) {
   const unit = base ** Math.floor(Math.log(value) / Math.log(base));
   return unit * (ROUND.find((it) => it * unit >= value) ?? base);
 }
 
-/** The coordinates of the values, in runs without gaps. */
+/** Converts values to coordinates, split into contiguous runs. */
 function runs(values, top) {
   const found = [];
   values.forEach((value, x) => {

@@ -1,4 +1,4 @@
-// Writes and shows the command lines that do what the page does.
+// Builds and displays the CLI commands that are equivalent to dashboard actions.
 
 import { token } from "../data/api.js";
 import { session } from "../data/session.js";
@@ -8,13 +8,13 @@ import { shortened } from "../lib/format.js";
 import { iconButton } from "./widgets.js";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
-/** A longer command is shown in part, and copied whole. */
+/** Longer commands are truncated for display, but copied in full. */
 const SHOWN_MAX = 600;
 const COPIED_MS = 1500;
 
 let copied;
 
-/** Shows a command line, with a button that copies it. */
+/** Renders a command with a copy button. */
 export function command(line) {
   const isCopied = copied === line;
   return h("div.command",
@@ -22,9 +22,10 @@ export function command(line) {
     iconButton(isCopied ? "check" : "copy", isCopied ? "Copied" : "Copy the command", (event) => copy(line, event)));
 }
 
-/** Shows the advice of `status` or `doctor`, with its commands as code. */
+/** Renders a hint from `status` or `doctor`, formatting any commands as code. */
 export function advice(text) {
-  return h("p", "Try: ", wrapMatches(text, /(trimaran [^;,]+)/, (it) => h("code.inline", unbrokenFlags(it))));
+  const code = (it) => h("code.inline", unbrokenFlags(it.replaceAll("`", "")));
+  return h("p", "Try: ", wrapMatches(text, /(`[^`]+`|trimaran [^;,]+)/, code));
 }
 
 function unbrokenFlags(line) {
@@ -35,7 +36,7 @@ function wrapMatches(text, pattern, wrap) {
   return text.split(pattern).map((part, index) => (index % 2 ? wrap(part) : part));
 }
 
-/** A `trimaran` command for this node and user. The words are bytes. */
+/** Builds a `trimaran` command for the current node and user. `words` are binary strings. */
 export function trimaran(words, keyspace = "default") {
   const { endpoint, user, keyspace: only } = session.value;
   const address = endpoint?.replace(/^http:\/\//, "") ?? DEFAULT_ENDPOINT;
@@ -47,13 +48,13 @@ export function trimaran(words, keyspace = "default") {
   return ["trimaran", ...options.flat(), ...words].map(shellWord).join(" ");
 }
 
-/** A `get`, `del` or `watch` of keys. No argument can contain a zero byte, so such keys need a transaction. */
+/** Builds a `get`, `del` or `watch` command. Arguments cannot contain NUL bytes, so such keys use a transaction. */
 export function onKeys(keyspace, verb, keys, flags = []) {
   if (keys.some((key) => key.includes("\0"))) return transaction(keyspace, null, request(verb, keys, flags, goWord));
   return trimaran(request(verb, keys, flags), keyspace);
 }
 
-/** A `put` or `del` that takes effect only if its key was last modified at this revision. */
+/** Builds a `put` or `del` command that only takes effect if the key was last modified at the given revision. */
 export function ifUnchanged(keyspace, modified, verb, [key, ...rest], flags = []) {
   return transaction(keyspace, `mod(${goWord(key)}) = "${modified}"`, request(verb, [key, ...rest], flags, goWord));
 }
@@ -68,12 +69,12 @@ function transaction(keyspace, comparison, words) {
   return lines.flat().join("\n");
 }
 
-/** Quotes a word for `txn`, which reads Go's escapes. */
+/** Quotes an argument for `txn`, which uses Go escape sequences. */
 function goWord(bytes) {
   return `"${bytes.split("\n").map(escaped).join("\\n").replaceAll('"', '\\"')}"`;
 }
 
-/** Quotes a word for bash and zsh. */
+/** Quotes an argument for bash and zsh. */
 function shellWord(bytes) {
   if (/^[\w@%+:,./-]+$/.test(bytes)) return bytes;
   const [text, line] = [toText(bytes), escaped(bytes)];
@@ -85,7 +86,7 @@ async function copy(line, { currentTarget }) {
   try {
     await navigator.clipboard.writeText(line);
   } catch {
-    // Only HTTPS and loopback have a clipboard. Elsewhere the user copies the selection.
+    // The clipboard API requires HTTPS or loopback. Otherwise, select the text so that the user can copy it.
     return getSelection().selectAllChildren(currentTarget.previousSibling);
   }
   copied = line;

@@ -1,4 +1,4 @@
-// Draws what surrounds every view: the navigation, the state of the cluster, and the warning about stale data.
+// Renders the layout shared by all views: navigation, cluster health, and the stale data warning.
 
 import { token } from "../data/api.js";
 import { cluster, now } from "../data/cluster.js";
@@ -10,19 +10,19 @@ import { badge, button, iconButton, notice, pollError } from "./widgets.js";
 
 const THEMES = ["system", "light", "dark"];
 const THEME = "trimaran-theme";
-/** Data counts as stale once the next response is this late. The node itself waits 2 s for a silent member. */
+/** Data is considered stale once a response is this overdue. The node itself waits 2 s for unresponsive members. */
 const LATE_SECONDS = 4;
 const ANNOUNCED_MS = 60_000;
 
 const root = document.documentElement;
 root.dataset.theme = localStorage.getItem(THEME) ?? "system";
 
-/** The tone of a state of health. */
+/** Returns the display tone for a health state. */
 export function healthTone(state) {
   return { healthy: "good", degraded: "warn", unknown: "warn" }[state] ?? "bad";
 }
 
-/** The whole page around the content of the `current` view. `panel` stands beside it. */
+/** Renders the page around the content of the `current` view, with an optional side `panel`. */
 export function frame(views, current, content, panel) {
   const isOpen = !needsLogin();
   return [
@@ -54,7 +54,7 @@ function isStale() {
 function staleness() {
   if (cluster.error) return pollError(cluster);
   if (!session.value) return pollError(session);
-  return isStale() && notice("warn", "The node is slow to answer.",
+  return isStale() && notice("warn", "The server is responding slowly.",
     h("span", { "aria-live": "off" }, `This data is stale: ${duration(cluster.age)} old.`));
 }
 
@@ -86,10 +86,10 @@ function footer() {
   return cluster.value && h("footer", `Trimaran ${session.value.version} · as seen from ${cluster.value.seen_from}`);
 }
 
-/** Screen readers read this out when it appears. */
+/** Returns an announcement of the latest failover, for screen readers. */
 function announcement() {
   const incident = cluster.value?.incidents.find((it) => it.isFailure);
   if (!incident || now() - incident.at_ms > ANNOUNCED_MS) return null;
   const { from, to, outage_ms } = incident.worst;
-  return h("p", { key: incident.id }, `Failover from ${from} to ${to}. Writes were out for ${millis(outage_ms)}.`);
+  return h("p", { key: incident.id }, `Failover from ${from} to ${to}. Writes were unavailable for ${millis(outage_ms)}.`);
 }

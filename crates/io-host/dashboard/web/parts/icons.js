@@ -1,4 +1,4 @@
-// Draws the icons, as strokes on a grid of 16 by 16.
+// Icons, drawn as strokes on a 16x16 grid.
 
 import { h } from "../lib/dom.js";
 
@@ -29,7 +29,7 @@ const PATHS = {
   dark: "M13.5 9.5A5.8 5.8 0 1 1 6.5 2.5a5.2 5.2 0 0 0 7 7z",
 };
 
-/** An icon in the colour of the text. It is decoration: the text beside it must say the same. */
+/** Renders an icon in the current text colour. Icons are decorative, so adjacent text must convey the same meaning. */
 export function icon(name) {
   return h("svg.icon", { class: [`icon-${name}`], viewBox: "0 0 16 16", "aria-hidden": true },
     h("path", { d: PATHS[name] }));

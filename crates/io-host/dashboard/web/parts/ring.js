@@ -1,23 +1,23 @@
-// Draws the hash ring of a keyspace: a sector for each shard, with its leader outside and its other replicas inside.
+// Renders a keyspace's hash ring. Each shard is a sector, with its leader on the outside and its followers inside.
 
 import { h } from "../lib/dom.js";
 import { number } from "../lib/format.js";
 
 export const SLOTS = 16_384;
 
-/** Radii, in a drawing that reaches 220 from its centre. */
+/** Radii, relative to an overall radius of 220. */
 const RADIUS = { label: 208, mark: 196, outer: 188, leader: 158, inner: 108 };
 const GAP = 2.5;
-/** With more shards, there is no room for names and numbers; with still more, none for gaps. */
+/** The maximum shard counts for which labels and gaps, respectively, are drawn. */
 const NAMED_MAX = 32;
 export const SPACED_MAX = 128;
 
-/** The first and the last slot of a shard. */
+/** Returns the first and last slot of a shard. */
 export function slotsOf(index, shards) {
   return [Math.ceil((index * SLOTS) / shards), Math.ceil(((index + 1) * SLOTS) / shards) - 1];
 }
 
-/** The nodes that hold a shard or are about to, the leader first. Its place is null while there is none. */
+/** Returns a shard's current and incoming replicas. The first element is the leader, or null if there is none. */
 export function holdersOf(shard) {
   return [...new Set([shard.leader, ...shard.voters, ...shard.nodes])];
 }
@@ -30,13 +30,13 @@ export function roleOf(shard, index, nodes) {
 }
 
 /**
- * @param {{node: ?number, shard: ?number}} focus the node and the shard that stand out
- * @param {(node: number) => string} hueOf the class of a node's colour
- * @param {{onpoint: Function, onchoose: Function}} handlers get the shard under the pointer, or null
+ * @param {{node: ?number, shard: ?number}} focus the highlighted node and shard
+ * @param {(node: number) => string} hueOf returns the CSS class for a node's colour
+ * @param {{onpoint: Function, onchoose: Function}} handlers are called with the shard under the pointer, or null
  */
 export function ring({ name, shards }, nodes, focus, hueOf, { onpoint, onchoose }) {
   const cells = cellsOf(shards, nodes);
-  // One path for all cells that look alike: a thousand shards need no more elements than ten.
+  // Cells with the same style share one path, so the number of elements does not grow with the number of shards.
   const lookOf = (it) => `${it.role} ${hueOf(it.node)} ${focus.node === null || focus.node === it.node ? "" : "faded"}`;
   const shardAt = ({ currentTarget, clientX, clientY }) => {
     const { left, top, width } = currentTarget.getBoundingClientRect();
@@ -48,7 +48,7 @@ export function ring({ name, shards }, nodes, focus, hueOf, { onpoint, onchoose 
     viewBox: "-220 -220 440 440",
     role: "img",
     class: [shards.length > SPACED_MAX && "dense"],
-    "aria-label": `The ring of ${name}. The table of shards has the same data.`,
+    "aria-label": `Hash ring of ${name}. The shard table contains the same data.`,
     onpointermove: (event) => onpoint(shardAt(event)),
     onpointerleave: () => onpoint(null),
     onclick: (event) => onchoose(shardAt(event)),
@@ -72,14 +72,14 @@ function cellsOf(shards, nodes) {
   }));
 }
 
-/** The point at a fraction of a turn, clockwise from the top. */
+/** Returns the point at the given fraction of a full circle, clockwise from the top. */
 function at(turn, radius) {
   return [Math.sin(turn * 2 * Math.PI), -Math.cos(turn * 2 * Math.PI)].map((it) => (it * radius).toFixed(2));
 }
 
 function sector({ index, from, to }, count, gap = count > SPACED_MAX ? 0 : Math.min(GAP, 100 / count)) {
   const ends = (radius) => {
-    // An arc that ends where it begins is not drawn, so a whole ring needs some gap.
+    // SVG does not draw an arc whose start and end coincide, so a full ring needs a small gap.
     const inset = (count === 1 ? Math.max(gap, 0.1) : gap) / 2 / (2 * Math.PI * radius);
     return [at(index / count + inset, radius), at((index + 1) / count - inset, radius)];
   };
@@ -87,7 +87,7 @@ function sector({ index, from, to }, count, gap = count > SPACED_MAX ? 0 : Math.
   return `M${a}A${to} ${to} 0 ${isLarge} 1 ${b}L${c}A${from} ${from} 0 ${isLarge} 0 ${d}z`;
 }
 
-/** The name of a cell's node, along the ring and never upside down. It is left out if it does not fit. */
+/** Renders a cell's node name along the ring, keeping it upright. The name is omitted if it does not fit. */
 function cellName({ index, node, from, to }, count, nodes, look) {
   const [turn, radius, name] = [(index + 0.5) / count, (from + to) / 2, nodes[node]?.name ?? "none"];
   if (to - from < 11 || name.length * 6.5 + 6 > (2 * Math.PI * radius) / count) return null;
@@ -95,7 +95,7 @@ function cellName({ index, node, from, to }, count, nodes, look) {
   return h("text.name", { class: [look], transform: `translate(${at(turn, radius)}) rotate(${degrees})` }, name);
 }
 
-/** The numbers of all shards, or of eight. */
+/** Renders the shard numbers. If there are too many shards, only eight are labelled. */
 function scale(count) {
   const shown = count <= NAMED_MAX ? count : 8;
   return Array.from({ length: shown }, (_, step) => {
@@ -105,7 +105,7 @@ function scale(count) {
   });
 }
 
-/** A cross outside a shard without a leader, and an arrowhead outside one that moves. */
+/** Marks a leaderless shard with a cross, and a moving shard with an arrowhead. */
 function marker(shard, index, count) {
   if (shard.leader !== null && !shard.is_moving) return null;
   const transform = `rotate(${((index + 0.5) / count) * 360}) translate(0 ${-RADIUS.mark})`;

@@ -1,33 +1,35 @@
-// Shows a value as text, JSON or hex, and the differences between two values. Only a bounded part reaches the DOM.
+// Renders values as text, JSON or hex, and diffs between values. Large values are truncated to keep the DOM small.
 
 import { toArray, toHex, toText } from "../lib/bytes.js";
 import { diff } from "../lib/diff.js";
 import { h } from "../lib/dom.js";
 import { count, size } from "../lib/format.js";
 
-/** The characters of a value that each format shows. */
+/** The maximum number of characters to show in each format. */
 const SHOWN = { text: 65_536, json: 32_768, hex: 4096 };
 const DIFF_LINES_MAX = 300;
-/** Longer lines are compared in pieces, so that a change at their end is shown. */
+/** Long lines are split before diffing, so that changes near the end are visible. */
 const LINE_PIECES = /.{1,400}/gsu;
-/** A string may lack its end, where the value was cut. Otherwise each of its quotes would start another search. */
+/**
+ * The closing quote is optional because the value may be truncated. Otherwise the regex would rescan from every quote.
+ */
 const JSON_TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"?|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:"]+/g;
 const INDENT_MAX = 16;
 const HIGHLIGHTED_TOKENS_MAX = 4000;
 const PHONE = matchMedia("(width < 600px)");
 
-/** The formats that fit a value, with their labels. The first is the best. */
+/** Returns the formats that can represent a value, with their labels. The preferred format comes first. */
 export function formatsOf(bytes) {
   const text = toText(bytes);
   return { ...(isJson(text) && { json: "JSON" }), ...(text !== null && { text: "Text" }), hex: "Hex" };
 }
 
-/** The bytes in a line of hex. */
+/** Returns the number of bytes per line in a hex dump. */
 export function hexWidth() {
   return PHONE.matches ? 8 : 16;
 }
 
-/** Shows a value in one of its formats. */
+/** Renders a value in the given format. */
 export function valueBlock(bytes, format) {
   if (bytes === "") return h("p.value.muted", "The value is empty.");
   const whole = format === "hex" ? bytes : toText(bytes);
@@ -35,14 +37,14 @@ export function valueBlock(bytes, format) {
   const content = { hex: () => hexLines(part).join("\n"), json: () => highlighted(indented(part)), text: () => part };
   return [
     h("pre.value", { class: [format], tabindex: 0, role: "group", "aria-label": "Value" }, content[format]()),
-    part.length < whole.length && h("p.muted.small", `Only the start of ${size(bytes.length)} is shown. `,
+    part.length < whole.length && h("p.muted.small", `Only the start of this ${size(bytes.length)} value is shown. `,
       h("button.link", { type: "button", onclick: () => download(bytes) }, "Download the value")),
   ];
 }
 
-/** Shows the lines that differ between two values. */
+/** Renders a diff between two values. */
 export function diffBlock(before, after) {
-  if (before === after) return h("p.muted.small", "The value is the same.");
+  if (before === after) return h("p.muted.small", "The value is unchanged.");
   const lines = diff(...comparable(before, after));
   const hidden = lines.length - DIFF_LINES_MAX;
   const signs = { same: "  ", gap: "  ", removed: "− ", added: "+ " };
@@ -53,7 +55,7 @@ export function diffBlock(before, after) {
   ];
 }
 
-/** Both values as lines, in the best format that they share and that shows a difference. */
+/** Splits both values into lines, using the best common format in which they differ. */
 function comparable(...values) {
   let texts = values.map(toText);
   if (texts.includes(null)) return values.map(hexLines);
@@ -72,7 +74,7 @@ function isJson(text) {
   }
 }
 
-/** The tokens of JSON with white space between them. Parsing and printing it would round numbers of 64 bits. */
+/** Pretty-prints JSON by adding whitespace to its tokens. Parsing it instead would round 64-bit integers. */
 function indented(json) {
   let depth = 0;
   const newline = () => `\n${"  ".repeat(Math.min(Math.max(depth, 0), INDENT_MAX))}`;

@@ -1,7 +1,7 @@
-// Draws the small parts that all views share.
+// UI components shared by all views.
 //
-// A tone is `good`, `warn`, `bad` or `info`. Each has its own icon, so colour never carries a meaning alone. A badge
-// can also be `plain`.
+// A tone is `good`, `warn`, `bad` or `info`. Each has its own icon, so meaning is never conveyed by colour alone.
+// A badge can also be `plain`.
 
 import { h } from "../lib/dom.js";
 import { capital, duration, number } from "../lib/format.js";
@@ -12,14 +12,14 @@ export function heading(title, ...controls) {
   return h("header.heading", h("h1", title), h("div.controls", controls));
 }
 
-/** A titled section. `aside` stands beside the title. */
+/** A section with a title. `aside` is shown next to the title. */
 export function card(title, aside, ...content) {
   return h("section.card", { "aria-label": title },
     h("header.card-head", h("h2", title), h("div.controls", aside)), content);
 }
 
 /**
- * A button. Without `onclick` it submits its form. One that `isOff` keeps the focus, which a disabled one would lose.
+ * A button. It submits its form if there is no `onclick`. Unlike `disabled`, `isOff` lets the button keep focus.
  * The second click of a double click is ignored, because the first may have changed what the button does.
  */
 export function button(label, onclick, { kind, isOff = false, ...props } = {}) {
@@ -38,14 +38,14 @@ export function iconButton(name, label, onclick, props) {
   return button(icon(name), onclick, { kind: "quiet square", "aria-label": label, title: label, ...props });
 }
 
-/** A choice of one of a few options, which map values to labels. */
+/** A segmented control. `options` maps values to labels. */
 export function choice(label, options, chosen, onchoose) {
   return h("div.choice", { role: "group", "aria-label": label }, Object.entries(options).map(([value, text]) =>
     h("button", { key: value, type: "button", "aria-pressed": value === chosen, onclick: () => onchoose(value) },
       text)));
 }
 
-/** A labelled list to choose from. */
+/** A labelled dropdown. */
 export function select(label, options, value, onchoose) {
   const all = options.includes(value) ? options : [...options, value];
   return h("label.select", h("span", label),
@@ -53,7 +53,7 @@ export function select(label, options, value, onchoose) {
       all.map((it) => h("option", { key: it }, it))));
 }
 
-/** A search field. It shows `text` at first and whenever that changes. */
+/** A search field. Its contents are set to `text` initially and whenever `text` changes. */
 export function search(label, text, onsearch) {
   return h("form.search", { role: "search", onsubmit: (event) => onsearch(event.target.elements[0].value) },
     icon("search"),
@@ -61,7 +61,7 @@ export function search(label, text, onsearch) {
       initial: text }));
 }
 
-/** A short state. */
+/** A short status label. */
 export function badge(tone, text, iconName = tone) {
   return h("span.badge", { class: [tone] }, iconName !== "plain" && icon(iconName), text);
 }
@@ -72,24 +72,24 @@ export function notice(tone, title, ...content) {
     icon(tone), h("div", h("strong", title), " ", content));
 }
 
-/** What stands in place of missing content. */
+/** A placeholder for missing content. */
 export function empty(title, ...content) {
   return h("div.empty", h("strong", title), content.length > 0 && h("div", content));
 }
 
-/** A bar that is filled to a fraction. The number must stand beside it. */
+/** A progress bar. It is hidden from screen readers, so the value must also be shown as text. */
 export function meter(fraction, tone) {
   const width = `${Math.min(Math.max(fraction, 0), 1) * 100}%`;
   return h("span.meter", { class: [tone], "aria-hidden": true }, h("span", { style: { width } }));
 }
 
-/** Names with their values, from `[name, value]` pairs. */
+/** A description list of `[name, value]` pairs. */
 export function facts(pairs) {
   return h("dl.facts", pairs.map((pair) => pair && h("div", h("dt", pair[0]), h("dd", pair[1]))));
 }
 
 /**
- * A table that scrolls sideways on a narrow screen.
+ * A table that scrolls horizontally on narrow screens.
  *
  * @param {{title: string, cell: (row: any) => any, isNumber?: boolean}[]} columns
  * @param {(row: any) => object} rowProps must give each row a `key`
@@ -102,7 +102,7 @@ export function table(label, columns, rows, rowProps) {
       h("tbody", rows.map((row) => h("tr", rowProps(row), columns.map((it) => h("td", props(it), it.cell(row))))))));
 }
 
-/** The buttons for the previous and the next page. A missing handler turns its button off. */
+/** Previous and next page buttons. A button is disabled if its handler is missing. */
 export function pager(text, onprevious, onnext) {
   return h("div.pager", h("span.muted", text), Boolean(onprevious || onnext) && [
     iconButton("back", "Previous page", () => onprevious(), { isOff: !onprevious }),
@@ -110,7 +110,7 @@ export function pager(text, onprevious, onnext) {
   ]);
 }
 
-/** A pager for a list of known length. `onturn` gets the position of the first row to show. */
+/** A pager for a list of known length. `onturn` is called with the index of the first row to show. */
 export function numberedPager(first, pageLength, total, onturn) {
   const end = Math.min(first + pageLength, total);
   return (total > pageLength || first > 0) && pager(`${number(first + 1)}–${number(end)} of ${number(total)}`,
@@ -123,7 +123,7 @@ export function dialog(title, oncancel, ...content) {
     h("h2", title), content);
 }
 
-/** Says why a poll has failed, and how old its value is. */
+/** Shows a poll's error, and the age of its last value. */
 export function pollError(poll) {
   if (!poll.error) return null;
   const tone = poll.value === undefined || !poll.error.isTemporary ? "bad" : "warn";
@@ -132,10 +132,10 @@ export function pollError(poll) {
     h("button.link", { type: "button", onclick: () => poll.refresh() }, "Try again"));
 }
 
-/** Says what became of a write that has failed. */
+/** Shows a write error, and whether the write may have taken effect. */
 export function writeError(error) {
   if (!error) return null;
-  if (error.needsLogin) return notice("warn", "Nothing was changed.", "Your login had ended. Try again.");
+  if (error.needsLogin) return notice("warn", "Nothing was changed.", "Your session had expired. Try again.");
   return error.isOutcomeUnknown
     ? notice("warn", "The outcome is unknown.", `${capital(error.message)}. The change may have taken effect.`)
     : notice("bad", `${capital(error.message)}.`, "Nothing was changed.");
@@ -144,17 +144,17 @@ export function writeError(error) {
 const WHY_POLLED = {
   busy: "too many changes to follow",
   shards: "a watch cannot span shards",
-  broken: "the watch has ended",
+  broken: "the watch was interrupted",
 };
 
-/** Says how a `Live` value is kept current. */
+/** Shows how a `Live` value is being kept up to date. */
 export function liveness(live) {
   if (live.error) return live.value !== undefined && badge("warn", "Stale");
   if (live.value === undefined) return null;
   if (live.mayBeStale) return badge("warn", "May be stale: read without a leader");
-  if (live.pauseMs === Infinity) return h("span.muted.small", `Read ${duration(live.age)} ago; too costly to repeat`);
+  if (live.pauseMs === Infinity) return h("span.muted.small", `Loaded ${duration(live.age)} ago; auto-refresh is off`);
   if (live.mode === "watched") return h("span.live", "Live");
-  if (live.mode === "polled" && live.value.range) return null; // Its watch is about to begin.
+  if (live.mode === "polled" && live.value.range) return null; // The watch is about to start.
   const why = WHY_POLLED[live.mode];
-  return h("span.muted.small", `Read every ${duration(Math.round(live.pauseMs / 1000))}`, why && `: ${why}`);
+  return h("span.muted.small", `Refreshed every ${duration(Math.round(live.pauseMs / 1000))}`, why && `: ${why}`);
 }

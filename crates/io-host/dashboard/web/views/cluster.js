@@ -1,4 +1,4 @@
-// The cluster: the ring of a keyspace, the nodes by zone, and the same as tables.
+// The cluster view. Shows a keyspace's hash ring and the members by zone, followed by member and shard tables.
 
 import { cluster } from "../data/cluster.js";
 import { h } from "../lib/dom.js";
@@ -9,16 +9,19 @@ import { icon } from "../parts/icons.js";
 import { SLOTS, SPACED_MAX, holdersOf, ring, roleOf, slotsOf } from "../parts/ring.js";
 import { badge, card, choice, empty, heading, meter, numberedPager, select, table } from "../parts/widgets.js";
 
-/** More colours cannot be told apart. With more nodes the zones get them, and with more zones nothing does. */
+/**
+ * The number of distinguishable colours. Larger clusters are coloured by zone, or not at all if there are too many
+ * zones.
+ */
 const HUES = 6;
 const PAGE_SHARDS = 16;
 const LINKS_LISTED_MAX = 4;
-/** More nodes are shown as small tiles. */
+/** Clusters with more nodes than this use compact tiles. */
 const NODES_DETAILED_MAX = 9;
 
 export default class Cluster {
   #keyspace;
-  /** The chosen node, by id, because indexes change with the membership. */
+  /** The ID of the selected node. Indexes are not used because they change with the membership. */
   #nodeId = null;
   #shard = null;
   #pointed = null;
@@ -35,7 +38,7 @@ export default class Cluster {
     const keyspace = keyspaces.find((it) => it.name === this.#keyspace) ?? keyspaces[0];
     const [index, shard] = [nodes.findIndex((it) => it.id === this.#nodeId), this.#pointed ?? this.#shard];
     const focus = { node: index < 0 ? null : index, shard: keyspace?.shards[shard] ? shard : null };
-    // The colours of very thin sectors would blur into one.
+    // Very thin sectors are not coloured, since the colours would blur together.
     const hueOf = keyspace?.shards.length > SPACED_MAX ? () => "hue-0" : hues(nodes);
     const handlers = { onpoint: (it) => (this.#pointed = it), onchoose: (it) => this.#choose(it) };
     return [
@@ -48,12 +51,12 @@ export default class Cluster {
             h("div.ring-centre", centre(keyspace, focus.shard, nodes))),
           legend()),
         this.#zones(nodes, keyspace, hueOf)),
-      card("Nodes", null, nodesTable(nodes, this.#nodeId), command(trimaran(["status"]))),
+      card("Members", null, nodesTable(nodes, this.#nodeId), command(trimaran(["status"]))),
       keyspace && this.#shards(keyspace, nodes, focus, hueOf),
     ];
   }
 
-  /** Chooses a shard, and turns the table to it. */
+  /** Selects a shard, and switches the table to the page that contains it. */
   #choose(shard) {
     this.#shard = shard === this.#shard ? null : shard;
     if (this.#shard === null || this.#nodeId !== null) return;
@@ -65,10 +68,10 @@ export default class Cluster {
     zones.sort(([a], [b]) => a.localeCompare(b));
     return h("div.zones", { class: [nodes.length > NODES_DETAILED_MAX && "compact"] },
       zones.map(([zone, members]) => h("div.zone", { key: zone },
-        h("h2", zone ? `Zone ${zone}` : zones.length > 1 ? "No zone" : "Nodes"),
+        h("h2", zone ? `Zone ${zone}` : zones.length > 1 ? "No zone" : "Members"),
         h("div.tiles", members.map((index) => this.#tile(nodes[index], index, keyspace, hueOf(index)))))),
-      cluster.value.keyspaces.length > 1 ? h("p.muted.small", "Choose a node to see its shards.") : [
-        h("p.muted.small", "The keyspace default is one shard. Another keyspace can divide the ring:"),
+      cluster.value.keyspaces.length > 1 ? h("p.muted.small", "Select a member to see its shards.") : [
+        h("p.muted.small", "The default keyspace has a single shard. To create a sharded keyspace, run:"),
         command(trimaran(["keyspace", "create", "orders", "--shards", "12"])),
       ]);
   }
@@ -98,13 +101,13 @@ export default class Cluster {
     return card(`Shards of ${name}${focus.node === null ? "" : ` on ${nodes[focus.node].name}`}`,
       [numberedPager(first, PAGE_SHARDS, rows.length, (it) => (this.#first = it)),
         shards.length > 1 && choice("Shards", filters, this.#filter, (it) => ([this.#filter, this.#first] = [it, 0]))],
-      rows.length === 0 ? empty("No such shard")
+      rows.length === 0 ? empty("No matching shards")
         : table("Shards", columns, rows.slice(first, first + PAGE_SHARDS), rowProps),
       command(trimaran(name === "default" ? ["status"] : ["shard", "list", name])));
   }
 }
 
-/** Returns the class of each node's colour. */
+/** Returns a function that maps a node index to its colour class. */
 function hues(nodes) {
   const groups = nodes.map((it) => (nodes.length <= HUES ? it.name : it.zone ?? ""));
   const distinct = [...new Set(groups)].sort();
@@ -136,8 +139,8 @@ function legend() {
 }
 
 function nodesTable(nodes, chosenId) {
-  return table("Nodes", [
-    { title: "Node", cell: (it) => [h("b", it.name), note(it.address)] },
+  return table("Members", [
+    { title: "Member", cell: (it) => [h("b", it.name), note(it.address)] },
     { title: "State", cell: (it) => [nodeState(it), note(it.zone && `zone ${it.zone}`)] },
     { title: "Leads", isNumber: true, cell: (it) => [number(it.leads), note(it.shards && `of ${number(it.shards)}`)] },
     { title: "Lag", isNumber: true, cell: (it) => number(it.behind) },
@@ -146,11 +149,11 @@ function nodesTable(nodes, chosenId) {
     { title: "Memory", isNumber: true,
       cell: (it) => [size(it.memory_bytes), note(it.is_up && `${size(it.data_bytes)} data`)] },
     { title: "Disk", cell: (it) => [disk(it), it.is_up && it.encryption !== "plain" && note(it.encryption)] },
-    { title: "Up for", isNumber: true, cell: (it) => [duration(it.uptime_s), note(it.version)] },
+    { title: "Uptime", isNumber: true, cell: (it) => [duration(it.uptime_s), note(it.version)] },
   ], nodes, (it) => ({ key: it.id, class: [it.id === chosenId && "chosen"] }));
 }
 
-/** The second line of a cell. */
+/** Renders the secondary line of a table cell. */
 function note(text) {
   return Boolean(text) && h("div.muted.small", text);
 }

@@ -1,4 +1,4 @@
-// The changes of leader, each with its cause and the time for which writes were out.
+// The failovers view. Lists leader changes with their causes and how long writes were unavailable.
 
 import { cluster, now } from "../data/cluster.js";
 import { h } from "../lib/dom.js";
@@ -9,18 +9,18 @@ import { badge, card, choice, empty, facts, heading, table } from "../parts/widg
 
 const CAUSES = {
   disconnected: { tone: "bad", label: "Disconnected",
-    text: "The connections to the old leader closed: its process ended." },
-  silent: { tone: "warn", label: "Silent",
-    text: "Nothing was heard of the old leader: its machine or its network failed, or it was paused or overloaded." },
+    text: "The old leader's connections closed because its process exited." },
+  silent: { tone: "warn", label: "Unresponsive",
+    text: "The old leader stopped sending heartbeats. Its machine or network failed, or it was paused or overloaded." },
   "stepped-down": { tone: "warn", label: "Stepped down",
-    text: "The old leader was still there, but no longer led: it had lost its quorum, or was restarted." },
+    text: "The old leader was reachable, but stepped down because it lost its quorum or was restarted." },
   transfer: { tone: "plain", label: "Transfer",
-    text: "The old leader handed over: for move-leader, a clean stop, balance, or a slow disk." },
+    text: "Leadership was transferred because of move-leader, a graceful shutdown, rebalancing, or a slow disk." },
 };
 
 const FILTERS = { all: "All changes", failures: "Failures" };
 
-/** Each phase ends at its field, which counts from the start of the outage. */
+/** The phases of a failover. `field` holds the time from the start of the outage to the end of the phase. */
 const PHASES = [
   { name: "detection", title: "Detection", field: "detected_ms" },
   { name: "election", title: "Election", field: "elected_ms" },
@@ -29,7 +29,7 @@ const PHASES = [
 
 export default class Failovers {
   #filter = "all";
-  /** The ids of the incidents whose shards are shown. */
+  /** The IDs of the incidents that are expanded. */
   #open = new Set();
 
   draw() {
@@ -40,13 +40,13 @@ export default class Failovers {
       heading("Failovers", choice("Show", FILTERS, this.#filter, (it) => (this.#filter = it))),
       horizon(cluster.value.nodes),
       figures(failures, cluster.value.incidents),
-      card("Changes of leader",
+      card("Leader changes",
         h("ul.legend", PHASES.map((it) => h("li", h("i.phase", { class: [it.name] }), it.title))),
         shown.length === 0
-          ? empty("No failovers on record", "When a leader fails, its cause and the outage of writes appear here.")
+          ? empty("No failovers on record", "When a leader fails, the cause and the length of the outage appear here.")
           : h("ol.incidents", shown.map((it) => this.#incident(it, longest))),
         command(trimaran(["events", "--code", "leader"]))),
-      h("p.muted.small", "The nodes measure these times. Clients wait longer: they must also find the new leader."),
+      h("p.muted.small", "These times are measured by the members. Clients also need time to find the new leader."),
     ];
   }
 
@@ -77,7 +77,7 @@ function groupName({ keyspace, shard }) {
   return keyspace === "default" ? keyspace : `${keyspace}, shard ${shard}`;
 }
 
-/** What has changed its leader. The cluster's metadata has a leader too, and is not a shard. */
+/** Describes the groups affected by an incident. The metadata group has a leader too, but is not counted as a shard. */
 function extent(changes) {
   const shards = new Set(changes.filter((it) => it.keyspace !== null).map(groupName));
   const names = shards.size > 1 ? [count(shards.size, "shard")] : [...shards];
@@ -89,16 +89,16 @@ function phaseMs(change, index) {
   return start === null || end === null ? null : Math.max(0, end - start);
 }
 
-/** Says how far back the list goes. */
+/** Explains how far back the failover history goes. */
 function horizon(nodes) {
   const uptime = Math.max(0, ...nodes.map((it) => it.uptime_s));
-  return h("p.muted.lead", `The longest-running node started ${duration(uptime)} ago. `,
-    "A node forgets its records when it stops, so earlier changes can be missing.");
+  return h("p.muted.lead", `The longest-running member started ${duration(uptime)} ago. `,
+    "Members lose their history when they restart, so earlier leader changes may be missing.");
 }
 
 function figures(failures, all) {
   const outages = failures.map((it) => it.worst.outage_ms).filter((it) => it !== null).sort((a, b) => a - b);
-  return h("section.card.summary", { "aria-label": "Figures" }, facts([
+  return h("section.card.summary", { "aria-label": "Statistics" }, facts([
     ["Failures", number(failures.length)],
     ["Median outage", millis(median(outages))],
     ["Longest outage", millis(outages.at(-1))],
@@ -120,7 +120,7 @@ function phaseBar(change, longest) {
 }
 
 function changesTable(changes) {
-  return table("Shards of this failover", [
+  return table("Shards affected by this failover", [
     { title: "Shard", cell: groupName },
     { title: "From", cell: (it) => it.from },
     { title: "To", cell: (it) => it.to },

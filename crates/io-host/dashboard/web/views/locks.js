@@ -1,4 +1,4 @@
-// Locks and elections with their queues, and leases with their keys.
+// The locks view. Shows locks and elections with their queues, and leases with their keys.
 
 import { cluster, keyspaceName, keyspaces } from "../data/cluster.js";
 import { Etcd, leaseName } from "../data/etcd.js";
@@ -64,7 +64,7 @@ export default class Locks {
       heading("Locks and leases",
         search("Search by key prefix", escaped(this.#prefix), (prefix) => go("locks", { keyspace, prefix })),
         select("Keyspace", keyspaces().map((it) => it.name), keyspace, (it) => go("locks", { keyspace: it }))),
-      ["no quorum", "no leader", "unknown"].includes(state) && notice("warn", `${capital(state)}.`, "Only a leader knows leases."),
+      ["no quorum", "no leader", "unknown"].includes(state) && notice("warn", `${capital(state)}.`, "Leases cannot be read without a leader."),
       pollError(this.#live),
       page ? [limits(page), this.#locks(page), this.#leases(page)] : !this.#live.error && empty("Loading…"),
       this.#revocation?.draw(),
@@ -74,7 +74,7 @@ export default class Locks {
   #locks({ locks }) {
     return card("Locks and elections", [liveness(this.#live), iconButton("refresh", "Refresh", () => this.#refresh())],
       locks.length > 0 ? h("ul.locks", locks.map((it) => this.#lock(it))) : [
-        empty("No locks found", "This command holds one for a minute:"),
+        empty("No locks found", "To hold a lock for one minute, run:"),
         command(trimaran(["lock", "backup", "--", "sleep", "60"], this.#keyspace)),
       ]);
   }
@@ -94,7 +94,7 @@ export default class Locks {
         place(holder, badge("good", "Holder")),
         waiters.map((it, index) => place(it, badge("plain", `Waiter ${index + 1}`))),
         waiting > waiters.length && h("li.muted", `and ${number(waiting - waiters.length)} more`),
-      ) : h("p.muted", "The queue is too long to sort here."),
+      ) : h("p.muted", "The queue is too long to display."),
       command(onKeys(this.#keyspace, "get", [`${name}/`], ["--prefix", "--keys-only", "--sort-by", "CREATE"])));
   }
 
@@ -117,7 +117,7 @@ export default class Locks {
   }
 
   #keysOf({ keys, isRefused }) {
-    if (keys.length === 0) return h("span.muted", isRefused ? "It has keys that you may not read" : "None");
+    if (keys.length === 0) return h("span.muted", isRefused ? "Has keys that you cannot read" : "None");
     return h("div.links", keys.slice(0, KEYS_IN_ROW).map((it) => this.#keyLink(it, it)),
       keys.length > KEYS_IN_ROW && h("span.muted", `and ${number(keys.length - KEYS_IN_ROW)} more`));
   }
@@ -135,15 +135,15 @@ function timeLeft(lease) {
     meter(lease.left / lease.granted), duration(lease.left), h("small.muted", `of ${duration(lease.granted)}`));
 }
 
-/** Says what the page leaves out. */
+/** Explains which leases and locks are not shown. */
 function limits({ total, isPartial, isListOld }) {
-  if (isPartial) return notice("info", "Only the first keys were searched.", "A longer prefix finds other leases.");
+  if (isPartial) return notice("info", "Not all keys were searched.", "Use a longer prefix to find other leases.");
   return total > PAGE_LEASES && notice("info", `There are ${count(total, "lease")}.`,
-    "Only the locks of this page of leases are shown. Search by a lock's name to find it.",
-    isListOld && " So long a list is read again only by Refresh.");
+    "Only locks that use the leases on this page are shown. To find another lock, search for its name.",
+    isListOld && " Click Refresh to reload the list.");
 }
 
-/** The dialog that shows the keys of a lease and then revokes it. */
+/** The confirmation dialog for revoking a lease, which lists the attached keys. */
 class Revocation {
   #error;
   #isBusy = false;
@@ -160,9 +160,9 @@ class Revocation {
     const keys = this.lease.value?.keys;
     return dialog(`Revoke lease ${leaseName(this.id)}?`, this.close,
       pollError(this.lease),
-      this.lease.value === null && h("p", "The lease has ended."),
+      this.lease.value === null && h("p", "The lease no longer exists."),
       keys && [
-        h("p", `This deletes its ${count(keys.length, "key")}, and any that is attached meanwhile.`),
+        h("p", `This deletes its ${count(keys.length, "key")}, plus any keys attached in the meantime.`),
         keys.length > 0 && h("ul.doomed", { tabindex: 0, "aria-label": "Keys to delete" },
           keys.slice(0, KEYS_IN_DIALOG).map((it) => h("li", escaped(it))),
           keys.length > KEYS_IN_DIALOG && h("li.muted", `and ${number(keys.length - KEYS_IN_DIALOG)} more`)),

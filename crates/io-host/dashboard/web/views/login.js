@@ -1,4 +1,4 @@
-// The login, which stands in place of every view while the node does not know the user.
+// The login form, which replaces the current view while the user is not authenticated.
 
 import { logIn, session } from "../data/session.js";
 import { h } from "../lib/dom.js";
@@ -16,8 +16,8 @@ export class Login {
       h("img", { src: "logo.svg", alt: "", width: 44, height: 44 }),
       h("h1", "Log in to Trimaran"),
       previous
-        ? notice("info", "Your login has ended.", "Log in again to go on. Unsaved edits are kept.")
-        : h("p.muted", "This cluster has users. Your roles decide which keys you see."),
+        ? notice("info", "Your session has expired.", "Log in again to continue. Unsaved edits are kept.")
+        : h("p.muted", "This cluster requires authentication. Your roles determine which keys you can see."),
       h("label.field", "User", h("input", { name: "user", autocomplete: "username", autocapitalize: "off",
         required: true, initial: previous ?? "", onmount: previous ? null : focus })),
       h("label.field", "Password", h("input", { name: "password", type: "password", autocomplete: "current-password",

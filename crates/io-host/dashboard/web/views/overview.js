@@ -1,4 +1,4 @@
-// The overview: the health of the cluster, its load, its problems and its recent events.
+// The overview. Shows the cluster's health, load, doctor findings and recent events.
 
 import { cluster } from "../data/cluster.js";
 import { h } from "../lib/dom.js";
@@ -17,7 +17,7 @@ const CHARTS = [
   { title: "Errors", lines: [{ field: "errors", label: "per second" }], format: number, floor: 10 },
   { title: "Disk syncs", lines: [{ field: "syncs", label: "per second" }], format: number, floor: 10,
     extra: { field: "sync_p99_ms", label: "p99", format: millis } },
-  { title: "Size", lines: [{ field: "bytes", label: "on the fullest node" }], format: size, floor: 1024, base: 1024 },
+  { title: "Size", lines: [{ field: "bytes", label: "on the fullest member" }], format: size, floor: 1024, base: 1024 },
 ];
 
 const SEVERITY_TONES = { critical: "bad", warning: "warn", notice: "info" };
@@ -54,7 +54,7 @@ export default class Overview {
   }
 }
 
-/** Makes one event of the same text from several `nodes`. */
+/** Merges identical events from different nodes into one event with a set of `nodes`. */
 function merged(events) {
   const found = [];
   for (const { at_ms, node, text } of events) {
@@ -79,13 +79,13 @@ function summary({ health, seen_from, nodes, keyspaces, incidents }) {
       h("div",
         h("h1", capital(health.sentence)),
         health.problems.length > 0 && h("ul.problems", health.problems.map((it) => h("li", it))),
-        health.state === "healthy" && silent.length > 0 && h("p", `But ${some(silent)} did not answer ${seen_from}.`),
+        health.state === "healthy" && silent.length > 0 && h("p", `${seen_from} got no response from ${some(silent)}.`),
         health.hint && advice(health.hint),
         health.access.map((it) => h("p.muted", capital(it))),
         health.open.map((it) => h("p.muted", `Exposed: ${it}`))),
       command(trimaran(["status"]))),
     facts([
-      ["Nodes that answer", h("a", { href: "#/cluster" }, outOf(nodes.length - silent.length, nodes.length))],
+      ["Members up", h("a", { href: "#/cluster" }, outOf(nodes.length - silent.length, nodes.length))],
       ["Shards with a leader", h("a", { href: "#/cluster" }, outOf(led, shards))],
       ["Keys", h("a", { href: "#/keys" }, number(keys))],
       ["Last failover", h("a", { href: "#/failovers" },

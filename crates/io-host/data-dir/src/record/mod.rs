@@ -1,7 +1,8 @@
-//! Reads and writes the record of a start, and sets the data of a removed member aside.
+//! Reads and writes the startup record, and quarantines the data of a removed member.
 //!
-//! One rename moves the folder `member`. So after any crash the server has either its member or a former one, and never takes
-//! itself for a founder. Only the last former member is kept.
+//! The `member` directory is moved with a single rename. After a crash, the server therefore finds
+//! either its current member or a former one, and never mistakes itself for an initial member of a
+//! new cluster. Only the most recent former member is kept.
 
 mod file;
 mod v1;
@@ -14,10 +15,11 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-/// Reads a data directory, or the `former` member that was set aside there.
+/// Loads the identity and startup record from a data directory, or from the quarantined `former`
+/// member if given.
 ///
 /// # Errors
-/// It has a node whose identity cannot be read.
+/// Returns an error if the directory contains a node whose identity cannot be read.
 pub fn load(data_dir: &Path, former: Option<&Path>) -> Result<FoundDirectory, DirectoryError> {
     let files = former.map_or_else(|| files_in(data_dir), |it| it.join("snap/db"));
     let origin = match fs::read(files.join(IDENTITY_FILE)) {
@@ -34,7 +36,7 @@ pub fn load(data_dir: &Path, former: Option<&Path>) -> Result<FoundDirectory, Di
     Ok(FoundDirectory { origin, record, is_former: former.is_some() })
 }
 
-/// Replaces the record atomically and durably.
+/// Atomically and durably replaces the startup record.
 pub fn store(data_dir: &Path, record: &StartRecord) -> io::Result<()> {
     let files = files_in(data_dir);
     if record.incarnation.is_none() {
@@ -46,7 +48,8 @@ pub fn store(data_dir: &Path, record: &StartRecord) -> io::Result<()> {
     file::replace(&files, RECORD, &record.encode())
 }
 
-/// Moves the member of a stopped node to `directory`. The files of its agent stay.
+/// Quarantines a stopped node's `member` directory by moving it to `directory`. The agent's files
+/// are left in place.
 pub fn set_aside(data_dir: &Path, directory: &Path) -> io::Result<()> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;

@@ -1,4 +1,5 @@
-//! Keeps the marker files that release 0.1 reads in agreement with the record, which it ignores.
+//! Keeps the marker files used by release 0.1 in sync with the startup record, which that release
+//! ignores.
 
 use super::file::replace;
 use base::Incarnation;
@@ -7,7 +8,8 @@ use startup::{StartRecord, StartState};
 use std::path::Path;
 use std::{fs, io};
 
-/// Applies what release 0.1, or an operator, has done to the markers since the record was written.
+/// Updates the record with any changes that release 0.1 or an operator has made to the marker files
+/// since the record was written.
 pub(super) fn read_markers(
     files: &Path,
     disk: Incarnation,
@@ -27,7 +29,9 @@ pub(super) fn read_markers(
     Some(record)
 }
 
-/// [`BOOTSTRAPPED_FILE`] is empty while a founder watches for an earlier cluster, and then has the address of a caller.
+/// Writes the marker files for a state. [`BOOTSTRAPPED_FILE`] is empty while an initial member is
+/// checking for a pre-existing cluster. If a node from such a cluster connects, the file holds that
+/// node's address.
 pub(super) fn write_markers(files: &Path, state: &StartState) -> io::Result<()> {
     let marker = files.join(BOOTSTRAPPED_FILE);
     match state {

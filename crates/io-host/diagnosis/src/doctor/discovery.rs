@@ -1,16 +1,17 @@
-//! Checks the hosts of Consul's catalog, and looks for what would outlive its host.
+//! Checks the Consul catalog for failed hosts, and for nodes and sessions that would not be cleaned
+//! up if their host failed.
 
 use super::facts::{Agents, ClusterFacts, Listing};
 use super::finding::{Found, Severity};
 
-/// A finding names so many, with so many characters each.
+/// The maximum number of names listed in a finding, and the maximum length of each name.
 const NAMES_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 80;
 
-/// The words of a finding about a [`Listing`].
+/// The message template for a finding about a [`Listing`].
 struct Wording {
     severity: Severity,
-    /// The problem in the singular, and in the plural.
+    /// The singular and plural forms of the problem.
     one: &'static str,
     several: &'static str,
     impact: &'static str,
@@ -21,64 +22,76 @@ const FAILED: Wording = Wording {
     severity: Severity::Warning,
     one: "host has failed",
     several: "hosts have failed",
-    impact: "the servers do not hear the agent of such a host: its services are critical, its sessions end, and after three days it is deleted",
-    remedy: "start its agent, and check that it reaches the client port of a server; if the host is gone for good: consul force-leave NAME",
+    impact: "when an agent stops sending heartbeats, its services become critical and its sessions \
+         are invalidated; the host is deleted after three days",
+    remedy: "start the agent and check that it can reach a server's client port; if the host is \
+         permanently gone, run: consul force-leave NAME",
 };
 
 const AGENTLESS: Wording = Wording {
     severity: Severity::Notice,
     one: "node passes serfHealth without an agent",
     several: "nodes pass serfHealth without an agent",
-    impact: "the services and sessions of such a node stay healthy when its host has died",
-    remedy: "start `trimaran agent --name NAME` on its host; if that is gone, remove the node with PUT /v1/catalog/deregister",
+    impact: "without an agent, a node's services and sessions stay healthy even after its host fails",
+    remedy: "start `trimaran agent --name NAME` on the host; if the host is gone, remove the node \
+         with PUT /v1/catalog/deregister",
 };
 
 const SESSIONS: Wording = Wording {
     severity: Severity::Notice,
     one: "session has neither a TTL nor serfHealth",
     several: "sessions have neither a TTL nor serfHealth",
-    impact: "such a session keeps its locks when its host has died",
-    remedy: "make its client set a TTL; if that is gone: curl -X PUT $CONSUL_HTTP_ADDR/v1/session/destroy/ID",
+    impact: "these sessions keep their locks even after their host fails",
+    remedy: "set a TTL in the client that creates the session; if the client is gone, run: curl -X \
+         PUT $CONSUL_HTTP_ADDR/v1/session/destroy/ID",
 };
 
 const TOKENLESS: Wording = Wording {
     severity: Severity::Notice,
     one: "agent has no token",
     several: "agents have no token",
-    impact: "the default policy deny would refuse the heartbeats of such an agent: its services would leave DNS, and its sessions would end",
-    remedy: "before you set deny: consul acl token create -node-identity NAME:DATACENTER, and put that into acl.tokens.agent on its host",
+    impact: "if the default policy is changed to deny, heartbeats without a token will be rejected, \
+         which removes the agent's services from DNS and invalidates its sessions",
+    remedy: "before switching to deny, run `consul acl token create -node-identity NAME:DATACENTER` \
+         and set acl.tokens.agent on the host to the new token",
 };
 
-/// Agents that the servers do not hear.
+/// Reports agents that have stopped sending heartbeats.
 pub(super) fn agents(cluster: &ClusterFacts) -> Found {
     let Agents { alive, spared, failed } = &cluster.discovery.agents;
     let failed = found(cluster, failed, &FAILED);
     if *spared == 0 {
         return failed;
     }
-    let unheard = Severity::Warning.finding(format!(
-            "the servers hear less than half of the agents: {alive} heard, {spared} not heard but spared"
+    let unheard = Severity::Warning.finding(
+        format!(
+            "fewer than half of the agents are sending heartbeats ({alive} responsive, {spared} \
+             unresponsive but not yet marked as failed)"
         ),
-        "a dead host stays in DNS and keeps its locks; after ten minutes, all hosts that are not heard fail",
-        "check the network between the hosts and the client ports of the servers, and the agents' tokens and certificates",
+        "failed hosts stay in DNS and keep their locks; after ten minutes, all unresponsive \
+         hosts are marked as failed",
+        "check that the hosts can reach the servers' client ports, and that the agents' tokens \
+         and certificates are valid",
     );
     Some([unheard].into_iter().chain(failed.into_iter().flatten()).collect())
 }
 
-/// Nodes whose `serfHealth` nothing keeps current, such as those copied from another catalog.
+/// Reports nodes whose `serfHealth` check is not maintained by an agent, such as nodes imported
+/// from another catalog.
 pub(super) fn agentless(cluster: &ClusterFacts) -> Found {
     found(cluster, &cluster.discovery.agentless, &AGENTLESS)
 }
 
-/// Sessions that the death of their host does not end.
+/// Reports sessions that would survive the failure of their host.
 pub(super) fn sessions(cluster: &ClusterFacts) -> Found {
     found(cluster, &cluster.discovery.sessions, &SESSIONS)
 }
 
-/// Agents that depend on the default policy `allow`.
+/// Reports agents that only work because the default ACL policy is `allow`.
 pub(super) fn tokenless(cluster: &ClusterFacts) -> Found {
     let status = cluster.health.cluster_status.as_ref()?;
-    // Before the bootstrap, only a server that is set to `allow` names agents.
+    // Before ACLs are bootstrapped, only servers configured with `allow` report agents without a
+    // token.
     if cluster.discovery.tokenless.names.is_empty()
         && !status.with_acls().any(|(_, shard)| shard.anonymous_writes)
     {
@@ -100,7 +113,8 @@ fn found(cluster: &ClusterFacts, listing: &Listing, wording: &Wording) -> Found 
     Some(vec![wording.severity.finding(problem, wording.impact, wording.remedy)])
 }
 
-/// Other hosts choose the names, and must not control the terminal.
+/// Formats a list of names. The names come from other hosts, so escape them to prevent terminal
+/// control sequences.
 fn listed(names: &[String]) -> String {
     let printable =
         |name: &String| name.chars().take(NAME_CHARS_MAX).flat_map(char::escape_debug).collect();

@@ -1,4 +1,4 @@
-//! Holds the input of the cluster checks.
+//! The input to the cluster checks.
 
 use super::metrics::MemberMetrics;
 use crate::address::{address_of, is_loopback, joining};
@@ -7,67 +7,70 @@ use crate::health::{ClusterHealth, NodeHealth};
 use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
 
-/// What each member reported. A member that is missing from a map did not respond.
+/// The data collected from all members. Members that did not respond are absent from the maps.
 pub struct ClusterFacts {
-    /// What `status` reports.
+    /// The cluster health, as shown by `status`.
     pub health: ClusterHealth,
-    /// The metrics, by member id.
+    /// Each member's metrics, by member ID.
     pub metrics: BTreeMap<u64, MemberMetrics>,
-    /// The hashes of `default` up to one revision, by member id.
+    /// Each member's hash of the `default` keyspace at a common revision, by member ID.
     pub hashes: BTreeMap<u64, HashKvResponse>,
-    /// Users without a role, if the caller may list them.
+    /// The users that have no role, or `None` if the caller is not allowed to list users.
     pub without_roles: Option<Vec<String>>,
     /// Days until the client's trusted CA expires, if one is configured.
     pub authority: Option<i64>,
-    /// Why members that do not respond cannot be dialled from here, where the cause is known.
+    /// The reason why an unresponsive member cannot be reached from this machine, if known, by
+    /// member ID.
     pub obstacles: BTreeMap<u64, Obstacle>,
-    /// What Consul's API shows of hosts and sessions.
+    /// Host and session information from the Consul API.
     pub discovery: Discovery,
 }
 
-/// The hosts and sessions that need attention. The default says that they were not read.
+/// The Consul hosts and sessions that need attention. The default value means that the catalog was
+/// not read.
 #[derive(Default)]
 pub struct Discovery {
-    /// What the servers hear of the agents.
+    /// The heartbeat status of the agents.
     pub agents: Agents,
-    /// The nodes that pass `serfHealth` without an agent.
+    /// The nodes that have a passing `serfHealth` check but no agent.
     pub agentless: Listing,
     /// The sessions that neither have a TTL nor depend on `serfHealth`.
     pub sessions: Listing,
-    /// The agents whose heartbeats have no token, while the default policy is `allow`.
+    /// The agents that send heartbeats without a token while the default policy is `allow`.
     pub tokenless: Listing,
 }
 
-/// What the servers hear of the agents.
+/// The heartbeat status of the agents, as seen by the servers.
 #[derive(Default)]
 pub struct Agents {
-    /// How many they hear.
+    /// The number of agents that are sending heartbeats.
     pub alive: usize,
-    /// How many are not heard, and count as alive because they are the majority.
+    /// The number of unresponsive agents that are still treated as alive because most agents are
+    /// unresponsive.
     pub spared: usize,
-    /// The hosts whose agents are silent or have failed.
+    /// The hosts whose agents are unresponsive or have failed.
     pub failed: Listing,
 }
 
-/// What a search has found.
+/// A possibly incomplete list of names.
 #[derive(Default)]
 pub struct Listing {
-    /// Text that clients have chosen.
+    /// The names. They are chosen by clients and must be escaped before display.
     pub names: Vec<String>,
-    /// Whether everything could be read.
+    /// True if the whole list could be read.
     pub is_complete: bool,
 }
 
-/// What prevents a connection to a member that may well be running.
+/// The reason why a connection to a member failed, even though the member may be running.
 pub enum Obstacle {
-    /// Its name has no address.
+    /// The member's host name does not resolve.
     Dns(String),
-    /// The TLS handshake fails.
+    /// The TLS handshake failed.
     Tls(String),
 }
 
 impl ClusterFacts {
-    /// The responding members and their status.
+    /// Returns the members that responded, each with its status.
     pub(super) fn responding(&self) -> impl Iterator<Item = (&NodeHealth, &StatusResponse)> {
         self.health.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
     }
@@ -80,8 +83,8 @@ impl ClusterFacts {
         self.health.nodes.iter().filter(|node| !node.member.is_learner && !node.member.is_standby)
     }
 
-    /// Whether the voters of the metadata group and of `default` keep their quorums without these members, provided that
-    /// all others work.
+    /// Returns true if the metadata group and `default` would keep their quorums after losing the
+    /// given members, assuming that all other members are healthy.
     pub(super) fn voters_survive(&self, is_lost: impl Fn(u64) -> bool) -> bool {
         let listed: Vec<u64> = self.voters().map(|node| node.member.id).collect();
         let unreported = ClusterStatus::default();
@@ -90,46 +93,50 @@ impl ClusterFacts {
         survives(METADATA) && survives(DEFAULT)
     }
 
-    /// The members that returned metrics.
+    /// Returns the members that reported metrics.
     pub(super) fn with_metrics(&self) -> impl Iterator<Item = (&NodeHealth, &MemberMetrics)> {
         let nodes = self.health.nodes.iter();
         nodes.filter_map(|node| Some((node, self.metrics.get(&node.member.id)?)))
     }
 
-    /// The display name of a member.
+    /// Returns the display name of a member.
     pub(super) fn name(&self, id: u64) -> String {
         let node = self.health.nodes.iter().find(|node| node.member.id == id);
         node.map_or_else(|| format!("{id:x}"), NodeHealth::name)
     }
 
-    /// A member to call, as `--join` takes it.
+    /// Returns the address of a responding member, in the format accepted by `--join`.
     pub(super) fn endpoint(&self) -> String {
         let url = self.responding().find_map(|(node, _)| node.member.client_urls.first());
         let url = url.map_or("HOST:2379", String::as_str);
         url.trim_start_matches("http://").to_owned()
     }
 
-    /// The command that adds a node.
+    /// Returns instructions for adding a member.
     pub(super) fn join(&self) -> String {
         let command = joining(&self.endpoint());
         if self.is_for_development() {
             return command;
         }
         if self.health.has_users == Some(true) || self.health.exposure().is_closed() != Some(true) {
-            return format!("on another machine: {command}");
+            return format!("on another machine, run: {command}");
         }
-        // A closed cluster lets no node add itself, and its client ports may be on loopback.
-        "on a member's machine: trimaran member add NAME --peer-urls URL; then, on the new one, with the settings of the others: trimaran server …".into()
+        // In a closed cluster, new nodes cannot add themselves, and the client ports may be bound
+        // to loopback.
+        "run `trimaran member add NAME --peer-urls URL` on an existing member's machine, then \
+         start `trimaran server` on the new machine with the same settings as the other members"
+            .into()
     }
 
-    /// The newest revision of `default` on any member.
+    /// Returns the highest revision of `default` reported by any member.
     pub(super) fn revision(&self) -> i64 {
         let revisions =
             self.responding().filter_map(|(_, status)| Some(status.header.as_ref()?.revision));
         revisions.max().unwrap_or_default()
     }
 
-    /// Whether all peer URLs are loopback addresses, so the members share a machine on purpose.
+    /// Returns true if all peer URLs are loopback addresses, which means that the members
+    /// intentionally share a machine.
     pub(super) fn is_for_development(&self) -> bool {
         let local =
             |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
@@ -137,7 +144,7 @@ impl ClusterFacts {
     }
 }
 
-/// The host of a member's first peer URL.
+/// Returns the host of the member's first peer URL.
 pub(super) fn host(node: &NodeHealth) -> Option<&str> {
     let address = address_of(node.member.peer_urls.first()?);
     Some(address.rsplit_once(':').map_or(address, |(host, _)| host))
@@ -151,7 +158,7 @@ pub(super) mod tests {
     use proto::etcdserverpb::{Member, ResponseHeader};
     use proto::trimaranpb::{Held, Keyspace, Shard};
 
-    /// `count` healthy members on separate machines; the first leads.
+    /// Returns `count` healthy members on separate machines. The first member is the leader.
     pub(in crate::doctor) fn nodes(count: u64) -> Vec<NodeHealth> {
         let node = |id: u64| NodeHealth {
             member: Member {
@@ -176,7 +183,8 @@ pub(super) mod tests {
         (1..=count).map(node).collect()
     }
 
-    /// The keyspace `orders`: the leader and the replicas of each shard.
+    /// Returns a status with a single keyspace, `orders`. Each shard is given as (leader,
+    /// replicas).
     pub(in crate::doctor) fn cluster_status(
         nodes: &[NodeHealth],
         shards: &[(u64, &[u64])],
@@ -207,7 +215,7 @@ pub(super) mod tests {
         cluster_status
     }
 
-    /// These members, and one shard that the first three hold.
+    /// Returns the facts for a cluster of these members, with one shard on the first three.
     pub(in crate::doctor) fn cluster(nodes: Vec<NodeHealth>) -> ClusterFacts {
         let ids = |is: fn(&NodeHealth) -> bool| {
             Vec::from_iter(nodes.iter().filter(|it| is(it)).map(|it| it.member.id))
@@ -216,7 +224,7 @@ pub(super) mod tests {
             ids(|it| !it.member.is_learner && !it.member.is_standby && !it.member.name.is_empty());
         let mut cluster_status = cluster_status(&nodes, &[(1, &[1, 2, 3])]);
         let responding = ids(|it| it.status.is_some());
-        // The remaining reports describe a cluster that serves.
+        // Fill in the remaining reports as if the cluster were available.
         if responding.len() + 1 >= nodes.len() && !nodes.iter().all(NodeHealth::has_no_leader) {
             cluster_status = cluster_status.with_remaining_reports(&voters, &responding);
         }

@@ -1,36 +1,36 @@
-//! Defines findings, their urgency and the report that collects them.
+//! Findings, their severities, and the report that `doctor` prints.
 
 use crate::health::exposure::ClusterExposure;
 
-/// The urgency of a finding, most urgent first.
+/// The severity of a finding, ordered from most to least severe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
-    /// The problem already affects the cluster.
+    /// The problem is already affecting the cluster.
     Critical,
-    /// The problem will get worse without any further fault.
+    /// The problem will get worse over time, even if nothing else fails.
     Warning,
-    /// The problem causes damage only after another fault or mistake.
+    /// The problem is harmless until another failure or mistake occurs.
     Notice,
 }
 
-/// One problem that needs attention.
+/// A problem detected by a check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
-    /// Its urgency.
+    /// The severity of the problem.
     pub severity: Severity,
-    /// The observation.
+    /// A description of the problem.
     pub problem: String,
-    /// Its consequence.
+    /// The impact on the cluster.
     pub impact: String,
-    /// What to do about it; a command where there is one.
+    /// The suggested fix, as a command where possible.
     pub remedy: String,
 }
 
-/// The findings of a check; `None` if it lacks the data.
+/// The findings of a check, or `None` if there was not enough data to run it.
 pub(super) type Found = Option<Vec<Finding>>;
 
 impl Severity {
-    /// A finding of this urgency.
+    /// Creates a finding with this severity.
     pub(super) fn finding(
         self,
         problem: impl Into<String>,
@@ -45,7 +45,7 @@ impl Severity {
         }
     }
 
-    /// Its name in output for people and for scripts.
+    /// Returns the name used in text and JSON output.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Critical => "critical",
@@ -55,21 +55,21 @@ impl Severity {
     }
 }
 
-/// A check function and its name for scripts.
+/// A check's machine-readable name and its implementation.
 pub(super) type Check<F> = (&'static str, fn(&F) -> Found);
 
-/// The result of all checks.
+/// The combined result of all checks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DoctorReport {
-    /// How many checks there are.
+    /// The total number of checks.
     pub checks: usize,
-    /// The findings, the worst first, each with the name of its check.
+    /// The findings, most severe first, each with the name of the check that produced it.
     pub findings: Vec<(&'static str, Finding)>,
-    /// The checks that lacked data.
+    /// The names of the checks that could not run because data was missing.
     pub unknown: Vec<&'static str>,
-    /// A remark for the summary line.
+    /// An optional note to append to the summary line.
     pub remark: Option<String>,
-    /// The listeners, in a report on a cluster.
+    /// The members' listeners and what they expose. Only set in cluster reports.
     pub exposure: Option<ClusterExposure>,
 }
 
@@ -88,7 +88,7 @@ impl DoctorReport {
         Self { checks: checks.len(), findings, unknown, remark, exposure: None }
     }
 
-    /// How many checks found something.
+    /// Returns the number of checks that produced at least one finding.
     pub fn failed(&self) -> usize {
         let mut names: Vec<_> = self.findings.iter().map(|(name, _)| name).collect();
         names.sort();
@@ -96,7 +96,7 @@ impl DoctorReport {
         names.len()
     }
 
-    /// One line about all checks.
+    /// Returns a one-line summary of the report.
     pub fn summary(&self) -> String {
         let Self { checks, unknown, remark, .. } = self;
         let mut parts = vec![match self.failed() {
@@ -112,7 +112,7 @@ impl DoctorReport {
         parts.join("; ")
     }
 
-    /// Whether a finding is critical.
+    /// Returns true if any finding is critical.
     pub fn has_urgent_finding(&self) -> bool {
         self.findings.iter().any(|(_, finding)| finding.severity == Severity::Critical)
     }

@@ -1,61 +1,64 @@
-//! Parses the values that the checks need from a member's `/metrics` page.
+//! Extracts the values used by the checks from a member's `/metrics` page.
 
-/// Every value is optional, because a member may run an older version or etcd.
+/// The metrics of a single member. Every value is optional, because the member may be running an
+/// older version, or etcd.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct MemberMetrics {
-    /// The version of Trimaran.
+    /// The Trimaran version.
     pub version: Option<String>,
-    /// The offset of its clock.
+    /// The member's clock offset.
     pub clock: Option<Clock>,
-    /// For how many seconds it has been running.
+    /// The member's uptime, in seconds.
     pub age: Option<f64>,
-    /// The histogram of log sync latency: (upper bound in seconds, cumulative count).
+    /// The log sync latency histogram, as (upper bound in seconds, cumulative count) pairs.
     pub syncs: Vec<(f64, f64)>,
-    /// Bytes that a compaction would free.
+    /// The number of bytes that a compaction would free.
     pub history: Option<f64>,
-    /// History retention in seconds; 0 if automatic compaction is off.
+    /// The history retention period in seconds, or 0 if automatic compaction is disabled.
     pub history_kept: Option<f64>,
-    /// The number of open files and sockets, and its limit.
+    /// The number of open file descriptors, and the limit.
     pub files: Option<(f64, f64)>,
-    /// The memory of its machine, or the limit of its control group.
+    /// The machine's total memory or the cgroup memory limit, in bytes.
     pub memory_limit: Option<f64>,
-    /// The memory that it uses.
+    /// The resident memory size, in bytes.
     pub memory: Option<f64>,
-    /// The free and the total bytes of its disk.
+    /// The free and total disk space, in bytes.
     pub disk: Option<(f64, f64)>,
-    /// The free bytes that its disk should have by the rule of the sizing guide.
+    /// The free disk space recommended by the sizing guide, in bytes.
     pub disk_needed: Option<f64>,
-    /// How many damaged checkpoints it has found at or since its start.
+    /// The number of damaged checkpoints detected during or since startup.
     pub damaged_checkpoints: Option<f64>,
-    /// Bytes of its data that are large values, and so take no memory.
+    /// The total size of large values in bytes. These are stored on disk rather than in memory.
     pub on_disk: Option<f64>,
-    /// How many awaited values it cannot read.
+    /// The number of requested large values that cannot be read.
     pub unreadable_values: Option<f64>,
-    /// How many of its chunks of values have no whole copy.
+    /// The number of value chunks that have no intact copy.
     pub damaged_chunks: Option<f64>,
-    /// Seconds since the last complete backup, if it has heard of one since its start.
+    /// Seconds since the last complete backup, or `None` if the member has not seen a backup since
+    /// it started.
     pub backup_age: Option<f64>,
-    /// The days until its client or peer certificate expires, whichever is first.
+    /// Days until the client or peer certificate expires, whichever comes first.
     pub certificate: Option<i64>,
-    /// The days until the first CA that it trusts expires.
+    /// Days until the first of the member's trusted CAs expires.
     pub authority: Option<i64>,
-    /// The TLS files that it cannot reload: the port, and which file.
+    /// The TLS files that failed to reload, as (port, file kind) pairs.
     pub unloaded: Vec<(String, String)>,
-    /// The peers that it cannot dial because of DNS.
+    /// The IDs of the peers whose host names do not resolve.
     pub unresolved: Vec<u64>,
 }
 
-/// The offset of a member's clock from the local one, in seconds.
+/// The offset between a member's clock and the local clock, in seconds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Clock {
-    /// Positive if the member's clock is ahead.
+    /// The offset, which is positive if the member's clock is ahead.
     pub ahead: f64,
-    /// The uncertainty: half the round-trip time.
+    /// The measurement uncertainty, which is half the round-trip time.
     pub unsure: f64,
 }
 
 impl MemberMetrics {
-    /// Parses a page that was requested and received at these times, in seconds since 1970.
+    /// Parses a metrics page. `asked` and `answered` are the request and response times, in seconds
+    /// since the Unix epoch.
     pub fn read(page: &str, asked: f64, answered: f64) -> Self {
         let number = |name: &str| value(page, name)?.parse::<f64>().ok();
         let now = number("trimaran_clock_seconds");
@@ -95,24 +98,26 @@ impl MemberMetrics {
     }
 }
 
-/// The value of a metric without labels.
+/// Returns the value of an unlabeled metric.
 fn value<'a>(page: &'a str, name: &str) -> Option<&'a str> {
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
 }
 
-/// The labels of the series that start with `begins` and have the value 1, without the outer quotes.
+/// Returns the labels of each series that starts with `begins` and has the value 1. The outer
+/// quotes are stripped.
 fn raised<'a>(page: &'a str, begins: &'a str) -> impl Iterator<Item = &'a str> {
     page.lines()
         .filter_map(move |line| line.strip_prefix(begins)?.strip_prefix('"')?.strip_suffix("\"} 1"))
 }
 
-/// The quoted text after `begins`.
+/// Returns the quoted string that follows `begins`.
 fn quoted(page: &str, begins: &str) -> Option<String> {
     let rest = page.lines().find_map(|line| line.strip_prefix(begins)?.strip_prefix('"'))?;
     rest.split_once('"').map(|(text, _)| text.to_owned())
 }
 
-/// Whole days until the first time among the series that start with `begins`, by the member's clock.
+/// Returns the number of whole days until the earliest timestamp among the series that start with
+/// `begins`, according to the member's clock.
 fn days_left(page: &str, begins: &str) -> Option<i64> {
     let now = value(page, "trimaran_clock_seconds")?.parse::<f64>().ok()?;
     let ends = |line: &str| {
@@ -165,7 +170,7 @@ trimaran_disk_bytes 9
         assert_eq!((read.history, read.history_kept), (Some(12.0), Some(3600.0)));
         assert_eq!(read.files, Some((48.0, 20000.0)));
         assert_eq!(read.disk, Some((5.0, 9.0)));
-        assert_eq!(read.certificate, Some(3), "that of the peers expires first");
+        assert_eq!(read.certificate, Some(3), "the peer certificate expires first");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Derives the findings of `trimaran doctor` from collected facts. May use the rest of this crate.
+//! Implements the checks of `trimaran doctor`, which turn collected facts into findings. May use
+//! the rest of this crate.
 
 pub mod checks;
 mod discovery;

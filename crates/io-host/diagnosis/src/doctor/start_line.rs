@@ -1,38 +1,47 @@
-//! Judges start lines: the dry run of one, and the warnings of those with which the members run.
+//! Checks server configurations: the result of a dry run of a command line, and the configuration
+//! warnings of running members.
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Check, DoctorReport, Found, Severity};
 use std::collections::BTreeMap;
 use treatment::Notices;
 
-/// What a dry run has found. Each error may end in a remedy, after `try:` or a semicolon. `None`: it could not be tried.
+/// The result of a dry run of a server command line.
+///
+/// An error may end with a suggested fix, introduced by `try:` or a semicolon. A field is `None` if
+/// that part could not be tested.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct StartLineFacts {
-    /// What the start would print before it exits, or nothing. Each line that is not indented begins an error.
+    /// The errors that the server would print before exiting, or empty if it would start. Each
+    /// unindented line starts a new error.
     pub failure: String,
-    /// The addresses and the directory that another process uses now.
+    /// The addresses and data directory that are currently in use by another process.
     pub occupied: Vec<String>,
-    /// The settings that are not obeyed.
+    /// The settings that would be ignored, produce a warning, or be rejected.
     pub notices: Option<Notices>,
-    /// Why nodes with the peer certificate would refuse each other.
+    /// The reasons why members using the peer certificate would reject each other.
     pub peers: Option<Vec<String>>,
-    /// Why the node and the client of `--cacert` and `--cert` would refuse each other.
+    /// The reasons why a TLS handshake would fail between the server and a client using `--cacert`
+    /// and `--cert`.
     pub clients: Option<Vec<String>>,
 }
 
 const CHECKS: &[Check<StartLineFacts>] = &[
     ("start", start),
     ("settings", settings),
-    ("peer-tls", |it| findings(it.peers.as_deref(), "the nodes refuse each other", SEE_TLS)),
+    ("peer-tls", |it| {
+        findings(it.peers.as_deref(), "members will reject each other's connections", SEE_TLS)
+    }),
     ("client-tls", |it| findings(it.clients.as_deref(), "this client cannot connect", SEE_TLS)),
 ];
 
-/// Runs the checks of a start line.
+/// Runs the checks for a server command line.
 pub fn report(facts: &StartLineFacts) -> DoctorReport {
     let mut remarks = Vec::new();
     if facts.clients.is_none() && facts.peers.is_some() {
         remarks.push(
-            "to check a client, put its --cacert, --cert and --key before the `--`".to_owned(),
+            "to check client TLS as well, pass --cacert, --cert and --key before the `--`"
+                .to_owned(),
         );
     }
     if let Some(notices) = facts.notices.as_ref().filter(|it| !it.ignored.is_empty()) {
@@ -50,11 +59,15 @@ fn start(facts: &StartLineFacts) -> Found {
             _ => errors.push(line.into()),
         }
     }
-    let mut found = findings(Some(&errors), "the start fails", "correct the setting or its file")?;
+    let mut found = findings(
+        Some(&errors),
+        "the server will fail to start",
+        "fix the setting, or the file it refers to",
+    )?;
     for place in &facts.occupied {
         found.push(Severity::Warning.finding(
             format!("{place} is in use"),
-            "the start fails while that lasts",
+            "the server cannot start until it is released",
             "stop the other process first",
         ));
     }
@@ -66,7 +79,8 @@ fn settings(facts: &StartLineFacts) -> Found {
     Some(warnings.map(|it| Severity::Warning.finding(&it.setting, &it.why, &it.remedy)).collect())
 }
 
-/// The warnings of the members' starts. Members with the same one share a finding.
+/// Reports the configuration warnings that members logged at startup. Identical warnings from
+/// several members are merged into one finding.
 pub(super) fn of_members(cluster: &ClusterFacts) -> Found {
     let mut members: BTreeMap<[&String; 3], Vec<String>> = BTreeMap::new();
     for (id, report) in &cluster.health.cluster_status.as_ref()?.exposures {
@@ -86,7 +100,7 @@ pub(super) fn of_members(cluster: &ClusterFacts) -> Found {
     Some(found)
 }
 
-const SEE_TLS: &str = "issue the certificate anew; see docs/guides/tls.md";
+const SEE_TLS: &str = "reissue the certificate; see docs/guides/tls.md";
 
 fn findings(errors: Option<&[String]>, impact: &str, usual_remedy: &str) -> Found {
     let finding = |error: &String| {

@@ -1,19 +1,20 @@
-//! Tells apart the clusters that respond at a list of addresses.
+//! Detects when a list of endpoints leads to more than one cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the node at one address says of its cluster.
+/// The cluster identity reported by the node at one endpoint.
 pub struct Responder {
-    /// The address.
+    /// The endpoint's address.
     pub address: String,
-    /// etcd's id of the cluster, which follows from the flags of its founders.
+    /// The etcd cluster ID, which is derived from the flags of the initial members.
     pub cluster_id: u64,
-    /// The random identity, if the node knows one.
+    /// The cluster's randomly generated identity, if the node knows it.
     pub identity: Option<String>,
 }
 
-/// The addresses of each cluster, by its id and, where that is ambiguous, its identity. A node without an identity may
-/// only lag, so it never counts as a further cluster with the same id.
+/// Groups addresses by cluster ID, and also by identity if several clusters share an ID. A node
+/// with no identity may simply be lagging, so it is never counted as a separate cluster with the
+/// same ID.
 pub(super) fn addresses_by_cluster(responders: &[Responder]) -> BTreeMap<String, Vec<String>> {
     let mut clusters: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for Responder { address, cluster_id, identity } in responders {

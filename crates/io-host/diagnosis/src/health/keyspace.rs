@@ -1,4 +1,4 @@
-//! Derives the health of a keyspace from the replicas and leaders of its shards.
+//! Computes the health of a keyspace from the replica and leader status of its shards.
 
 use super::node::{NodeHealth, leader};
 use super::tolerance::Tolerance;
@@ -9,67 +9,69 @@ use placement::tolerance::Group;
 use proto::trimaranpb::{Held, Keyspace, Shard};
 use std::collections::BTreeSet;
 
-/// The overall health, ordered from best to worst.
+/// The overall health of a cluster or keyspace, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum HealthState {
-    /// No problem is known.
+    /// There are no known problems.
     Healthy,
-    /// All shards are writable, but there is a problem, such as a delay of locks.
+    /// All shards are writable, but there is some other problem, such as an active lock delay.
     Degraded,
     /// It is unknown whether all shards are writable.
     Unknown,
-    /// Some shard refuses writes that need space, or all writes while it is copied.
+    /// At least one shard is rejecting writes that need more space, or has paused all writes while
+    /// it is being copied.
     ReadOnly,
-    /// Some shard has no leader: writes wait for one.
+    /// At least one shard has no leader, so its writes block until one is elected.
     NoLeader,
-    /// Some shard has no responding majority and is not writable.
+    /// At least one shard is not writable because a majority of its voters is unavailable.
     NoQuorum,
-    /// The addresses lead to more than one cluster, which may each take writes.
+    /// The endpoints belong to more than one cluster, each of which may be accepting writes.
     Split,
 }
 
-/// The health of a keyspace, as counts of shards.
+/// The health of a keyspace. Most fields count the shards in a particular state.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct KeyspaceHealth {
-    /// The name of the keyspace.
+    /// The keyspace name.
     pub name: String,
-    /// Its consensus protocol.
+    /// The keyspace's consensus protocol.
     pub protocol: String,
-    /// All its shards.
+    /// The total number of shards.
     pub shards: usize,
-    /// Shards with a reachable leader.
+    /// The number of shards with a reachable leader.
     pub led: usize,
-    /// Shards that are moving to other members.
+    /// The number of shards that are being moved to other members.
     pub moving: usize,
-    /// Shards with fewer replicas than they should have.
+    /// The number of shards with fewer replicas than configured.
     pub under_replicated: usize,
-    /// Shards without a majority that can write.
+    /// The number of shards that have no write quorum.
     pub lost: usize,
-    /// The subset of `lost` in which a majority responds but too many disks are stalled.
+    /// The number of `lost` shards where a majority is reachable, but too many disks are stalled.
     pub stalled: usize,
-    /// Shards whose quorum is unknown.
+    /// The number of shards whose quorum status is unknown.
     pub unknown: usize,
-    /// Shards with a reachable replica that lags.
+    /// The number of shards with a reachable but lagging replica.
     pub behind: usize,
-    /// Shards with a reachable replica whose disk is full.
+    /// The number of shards with a reachable replica whose disk is full.
     pub full: usize,
-    /// Shards that tolerate fewer losses than their size allows, because replicas do not reach each other.
+    /// The number of shards whose fault tolerance is reduced because some replicas cannot reach
+    /// each other.
     pub divided: usize,
-    /// Shards that refuse writes that need space.
+    /// The number of shards that reject writes that need more space.
     pub read_only: usize,
-    /// Shards that take no writes, because the keyspace is copied.
+    /// The number of shards that have paused writes while the keyspace is being copied.
     pub paused: usize,
-    /// For how many more milliseconds some shard grants no locks.
+    /// The longest remaining lock delay of any shard, in milliseconds.
     pub lock_delay_ms: u64,
-    /// How many arbitrary nodes are known to be able to fail with all shards still writable.
+    /// The number of arbitrary node failures that every shard is known to tolerate.
     pub spare: usize,
-    /// The upper bound of `spare`, which assumes that every unreported voter and link works.
+    /// An upper bound for `spare`, assuming that all unreported voters and links are healthy.
     pub spare_at_best: usize,
-    /// The data size, as reported by the shard leaders.
+    /// The data size in bytes, as reported by the shard leaders.
     pub bytes: u64,
-    /// The names of the voters that its shards without a leader or a quorum wait for.
+    /// The names of the voters that are missing from shards with no leader or no quorum.
     pub awaited: BTreeSet<String>,
-    /// What is known to work in each shard.
+    /// The voters and links that are known to be healthy in each shard.
     pub(super) groups: Vec<Group>,
 }
 
@@ -78,7 +80,7 @@ pub struct KeyspaceHealth {
 enum QuorumState {
     /// Enough voters are reachable and can vote.
     Present,
-    /// That depends on voters about which nothing is known.
+    /// The quorum depends on voters whose state is unknown.
     Unknown,
     /// Enough voters are reachable, but too many of their disks are stalled.
     Stalled,
@@ -86,43 +88,45 @@ enum QuorumState {
     Lost,
 }
 
-/// What is known of the replicas of a shard.
+/// The known state of a shard's replicas.
 struct Replicas {
     /// The planned number of replicas.
     wanted: usize,
-    /// How many voters are not known to be missing.
+    /// The number of voters that are not known to be missing.
     present: usize,
     quorum: QuorumState,
     tolerance: Tolerance,
-    /// Whether a reachable voter lags, and needs time before it can replace another.
+    /// True if a reachable voter is lagging, and must catch up before it can stand in for another.
     behind: bool,
-    /// Whether the disk of a reachable voter is full.
+    /// True if a reachable voter has a full disk.
     full: bool,
-    /// The names of the voters in the reported configuration that are not reached or cannot vote.
+    /// The names of the voters in the reported configuration that are unreachable or cannot vote.
     missing: Vec<String>,
     led: bool,
     read_only: bool,
 }
 
-/// The voters of a shard, sorted by what is known about them. Those that are missing are in no list.
+/// The voters of a shard, classified by state. Voters that are known to be missing are not listed.
 #[derive(Default)]
 struct Voters {
-    /// They are reachable, and count towards a quorum.
+    /// Voters that are reachable and count towards a quorum.
     there: Vec<u64>,
-    /// They are reachable, but their disks are stalled.
+    /// Voters that are reachable but have stalled disks.
     stalled: Vec<u64>,
-    /// It is unknown whether they are reachable.
+    /// Voters whose reachability is unknown.
     unknown: Vec<u64>,
-    /// They have not reported, and may be running. They can also be in another list.
+    /// Voters that did not report but may be running. These can also appear in one of the other
+    /// lists.
     hidden: Vec<u64>,
 }
 
 impl Voters {
-    /// `held` is the newest report of the group.
+    /// Returns the quorum state of the group. `held` is the group's most recent report.
     fn quorum(&self, group: &Group, held: Option<&Held>, is_led: bool) -> QuorumState {
         let suffice = |lists: &[&Vec<u64>]| {
             let counts = |node: NodeId| lists.iter().any(|it| it.contains(&node.0));
-            // A leader may already use a newer configuration than the one that its successor would need.
+            // Trust a leader that reports a quorum. It may already be using a newer configuration
+            // than its successor would need.
             let is_confirmed = held.is_some_and(|it| {
                 let mut reached = it.voters.iter().filter(|id| it.reached.contains(id));
                 it.reaches_quorum && reached.all(|id| counts(NodeId(*id)))
@@ -145,9 +149,11 @@ impl Voters {
 }
 
 impl Replicas {
-    /// `planned` are the members that should hold the group. During a move the actual voters differ and count
-    /// instead: the leader reports them, and which of them it reaches. `intended` is the number of voters that the
-    /// group will have, if the caller knows it.
+    /// Evaluates the replicas of a group.
+    ///
+    /// `planned` lists the members that the group is assigned to. During a move the actual voters
+    /// differ from these, so the leader's report of the voters and their reachability takes
+    /// precedence. `intended` is the group's target number of voters, if the caller knows it.
     fn of(
         group: u64,
         planned: &[u64],
@@ -175,7 +181,8 @@ impl Replicas {
             _ => held.map_or(0, |held| held.leader),
         };
         let led = leader != 0 && (held.is_none() || is_there(leader));
-        // The leader may reach voters that one of its followers does not.
+        // A follower's report is not conclusive, since the leader may reach voters that the
+        // follower cannot.
         let is_from_follower = led && status.is_some_and(|it| !it.holds(leader, group));
         let cut_off = status.filter(|it| it.is_cut_off());
         let mut voters = Voters::default();
@@ -219,10 +226,11 @@ impl Replicas {
     }
 }
 
-/// A group may still need a voter that has been removed.
+/// Returns the display name of a voter. A group may still depend on a voter that has been removed
+/// from the member list.
 fn voter_name(id: u64, nodes: &[NodeHealth]) -> String {
     if id == u64::MAX {
-        // A replica that does not know its assignment lists its own node under this placeholder.
+        // A replica that does not know its assignment uses this placeholder ID for its own node.
         return "a replica under repair".to_owned();
     }
     let node = nodes.iter().find(|node| node.member.id == id);
@@ -257,16 +265,16 @@ impl KeyspaceHealth {
         }
     }
 
-    /// Adds the voters that it waits for, if any, to the text of a problem.
+    /// Appends the missing voters, if any, to a problem description.
     pub(crate) fn with_awaited(&self, problem: String) -> String {
         if self.awaited.is_empty() {
             return problem;
         }
         let names: Vec<&str> = self.awaited.iter().map(String::as_str).collect();
-        format!("{problem}; it waits for {}", names.join(", "))
+        format!("{problem}; waiting for {}", names.join(", "))
     }
 
-    /// The number of shards with a quorum but no leader.
+    /// Returns the number of shards that have a quorum but no leader.
     pub const fn leaderless(&self) -> usize {
         (self.shards - self.led).saturating_sub(self.lost + self.unknown)
     }
@@ -284,17 +292,20 @@ impl KeyspaceHealth {
             of(self.lost - self.stalled, "no quorum is reachable").map(|it| self.with_awaited(it)),
             of(self.stalled, "too many disks are stalled or unreadable to complete a write"),
             of(self.leaderless(), "no leader").map(|it| self.with_awaited(it)),
-            of(self.read_only, "writes that need space are refused"),
-            of(self.paused, "writes are paused for a copy into new shards"),
+            of(self.read_only, "writes that need more space are rejected"),
+            of(self.paused, "writes are paused while data is copied to new shards"),
             (self.lock_delay_ms > 0).then(|| lock_delay(&self.name, self.lock_delay_ms)),
             of(self.unknown, "it is unknown whether a quorum is reachable"),
             of(
                 self.under_replicated.saturating_sub(self.lost - self.stalled),
                 "a replica is missing",
             ),
-            of(self.behind, "a replica lacks recent writes"),
-            of(self.full, "a replica has no disk space"),
-            of(self.divided, "some replicas cannot reach each other, so fewer nodes can be lost"),
+            of(self.behind, "a replica is lagging"),
+            of(self.full, "a replica is out of disk space"),
+            of(
+                self.divided,
+                "fault tolerance is reduced because some replicas cannot reach each other",
+            ),
         ]
         .into_iter()
         .flatten()
@@ -311,7 +322,7 @@ impl KeyspaceHealth {
     }
 }
 
-/// The health of `default`, which every voter holds.
+/// Returns the health of the `default` keyspace, which is replicated on every voter.
 pub(super) fn default(
     nodes: &[NodeHealth],
     protocol: &str,
@@ -325,24 +336,24 @@ pub(super) fn default(
     health
 }
 
-/// The health of the metadata group.
+/// Returns the health of the metadata group.
 pub(super) fn metadata(
     nodes: &[NodeHealth],
     cluster_status: Option<&ClusterStatus>,
 ) -> KeyspaceHealth {
-    let mut health = KeyspaceHealth::new("the metadata", "");
+    let mut health = KeyspaceHealth::new("the metadata group", "");
     let replicas = Replicas::of(METADATA, &listed_voters(nodes), None, cluster_status, nodes);
-    // `default` has the same voters, and reports those that are missing.
+    // Don't report missing replicas here. `default` has the same voters and already reports them.
     health.add(Replicas { wanted: 0, ..replicas });
     health
 }
 
-/// The members that the member list shows as voters.
+/// Returns the IDs of the voters in the member list.
 pub(super) fn listed_voters(nodes: &[NodeHealth]) -> Vec<u64> {
     nodes.iter().filter(|node| node.votes()).map(|node| node.member.id).collect()
 }
 
-/// The health of a keyspace other than `default`.
+/// Returns the health of a keyspace other than `default`.
 pub(super) fn sharded(
     keyspace: &Keyspace,
     cluster_status: &ClusterStatus,
@@ -350,7 +361,8 @@ pub(super) fn sharded(
 ) -> KeyspaceHealth {
     let mut health = KeyspaceHealth::new(&keyspace.name, &keyspace.protocol);
     for Shard { group, nodes: planned, moving, .. } in &keyspace.shards {
-        // Members of release 0.2 do not report the intended size, and a smaller one is requested before it is planned.
+        // Release 0.2 does not report the intended group size. Also, a request to reduce the
+        // replica count is visible before the planner acts on it.
         let requested = Some(keyspace.replicas as usize).filter(|it| *it > 0);
         let intended = requested.unwrap_or(usize::MAX).min(planned.len());
         health.add(Replicas::of(*group, planned, Some(intended), Some(cluster_status), nodes));
@@ -362,7 +374,10 @@ pub(super) fn sharded(
     health
 }
 
-/// Says that a keyspace grants no locks for so many more milliseconds.
+/// Returns the message for a keyspace whose lock delay has `ms` milliseconds remaining.
 pub fn lock_delay(name: &str, ms: u64) -> String {
-    format!("{name}: no lock is granted for up to {} more, after a restore or recovery", span(ms))
+    format!(
+        "{name}: locks cannot be acquired for up to {} because of a recent restore or recovery",
+        span(ms)
+    )
 }

@@ -1,5 +1,5 @@
-//! Derives a cluster's health and remaining fault tolerance from the status of its members. Uses `address`,
-//! `cluster_status`, `size` and `upgrade`.
+//! Computes a cluster's health and remaining fault tolerance from the status of its members. Uses
+//! `address`, `cluster_status`, `size` and `upgrade`.
 
 mod clusters;
 pub mod exposure;
@@ -22,53 +22,55 @@ pub use proto::cause::condition::StatusError;
 use proto::trimaranpb::Held;
 use std::collections::BTreeMap;
 
-/// What to do if the members of two clusters are mixed up.
-pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
- (after recover quorum: the old one), and remove their addresses from all clients";
+/// The suggested fix when members of two different clusters are mixed together.
+pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the cluster you want to discard \
+     (after `recover quorum`, this is the old cluster), and remove their addresses from all \
+     clients";
 
-/// What to do if the member list comes from a member that has stopped serving.
-pub const INCOMPLETE_REMEDY: &str = "repeat the command with --endpoints of another member";
+/// The suggested fix when the member list came from a member that has stopped serving.
+pub const INCOMPLETE_REMEDY: &str = "run the command again with --endpoints set to another member";
 
 /// The health of a cluster.
 pub struct ClusterHealth {
     /// The overall state.
     pub state: HealthState,
-    /// How many arbitrary nodes can fail with the metadata and all shards still writable.
+    /// The number of arbitrary node failures that the metadata group and all shards can tolerate.
     pub spare: usize,
-    /// The upper bound of `spare`, which assumes that every unreported voter and link works.
+    /// An upper bound for `spare`, assuming that all unreported voters and links are healthy.
     pub spare_at_best: usize,
-    /// The problems, the worst first.
+    /// Descriptions of all problems, most severe first.
     pub problems: Vec<String>,
-    /// The suggested remedy.
+    /// The suggested next step for the operator.
     pub hint: Option<String>,
     /// Whether authentication is enabled, if known.
     pub has_users: Option<bool>,
-    /// How far an upgrade is, if known.
+    /// The upgrade progress, if known.
     pub upgrade: Option<Upgrade>,
-    /// The addresses that answer for each cluster, if there is more than one.
+    /// The responding addresses of each cluster. Empty unless more than one cluster responded.
     pub clusters: BTreeMap<String, Vec<String>>,
     /// The name of the member that provided the member list, if it has stopped serving.
     pub stale_source: Option<String>,
-    /// Every member.
+    /// The health of each member.
     pub nodes: Vec<NodeHealth>,
-    /// Every keyspace, `default` first.
+    /// The health of each keyspace, starting with `default`.
     pub keyspaces: Vec<KeyspaceHealth>,
-    /// The metadata group, if it has no leader.
+    /// The health of the metadata group. Only set if it has no leader.
     pub leaderless_metadata: Option<KeyspaceHealth>,
-    /// The status of the shards; `None` if no member could report it.
+    /// The shard status, or `None` if no member could report it.
     pub cluster_status: Option<ClusterStatus>,
-    /// Set if the members that respond are cut off from the rest of the cluster.
+    /// Set if the responding members are cut off from the rest of the cluster.
     pub cut_off: Option<CutOff>,
-    /// What is known to work in the metadata group and in each shard.
+    /// The voters and links that are known to be healthy in the metadata group and in each shard.
     pub groups: Vec<Group>,
 }
 
-/// The members that respond reach no leader, and the others could have a quorum without them.
+/// A possible network partition: the responding members cannot reach a leader, and the other
+/// members could form a quorum without them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CutOff {
-    /// The names of the members that respond.
+    /// The names of the members that responded.
     pub responding: Vec<String>,
-    /// The names of the voters that do not.
+    /// The names of the voters that did not respond.
     pub others: Vec<String>,
 }
 
@@ -92,29 +94,34 @@ impl CutOff {
             .then_some(Self { responding, others })
     }
 
-    /// Names the members that are cut off, as in `n1 is cut off`.
+    /// Returns a phrase that names the isolated members, such as `n1 is cut off`.
     pub fn subject(&self) -> String {
         let verb = if self.responding.len() == 1 { "is" } else { "are" };
         format!("{} {verb} cut off", self.responding.join(", "))
     }
 
-    /// States both explanations, because the reports fit either.
+    /// Describes the problem. The other members may be either down or partitioned away, so the
+    /// message mentions both.
     pub fn problem(&self) -> String {
         let others = self.others.join(", ");
-        format!("{} from {others}, which may be down or may be serving clients", self.subject())
+        format!(
+            "{} from {others}, which may either be down or still serving clients",
+            self.subject()
+        )
     }
 
-    /// How to find out which of them is true.
+    /// Returns instructions for finding out whether the other members are down or partitioned away.
     pub fn remedy(&self) -> String {
         format!(
-            "run trimaran status on the machines of {}; start those that are stopped, and check the network to the others",
+            "run `trimaran status` on the machines of {}; start any members that are stopped, \
+             and check the network to those that are running",
             self.others.join(", ")
         )
     }
 }
 
 impl ClusterHealth {
-    /// `protocol` is the consensus protocol of `default`.
+    /// Computes the cluster health. `protocol` is the consensus protocol of the `default` keyspace.
     pub fn new(
         nodes: Vec<NodeHealth>,
         protocol: &str,
@@ -138,11 +145,14 @@ impl ClusterHealth {
         if is_leaderless {
             problems.extend(metadata.problems());
         } else if metadata.full > 0 && keyspaces.iter().all(|it| it.full == 0) {
-            // Other faults of its voters show in `default`, or in the lines about the members.
-            problems.push(format!("{}: a replica has no disk space", metadata.name));
+            // Other problems with the metadata voters are already reported for `default` or for the
+            // individual members.
+            problems.push(format!("{}: a replica is out of disk space", metadata.name));
         }
         let metadata = is_leaderless.then_some(metadata);
-        problems.extend(lost_zones(&nodes).map(|zone| format!("no member in zone {zone} answers")));
+        problems.extend(
+            lost_zones(&nodes).map(|zone| format!("all members in zone {zone} are unreachable")),
+        );
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
         problems.extend(left_behind(&nodes, cluster_status.as_ref()));
         problems.extend(errors(&nodes));
@@ -150,9 +160,12 @@ impl ClusterHealth {
         if cluster_status.is_none() {
             problems.push("the status of the other keyspaces is unknown".into());
         } else if is_stale && metadata.is_none() {
-            problems.push("no member can confirm that its list of keyspaces is current".into());
+            problems.push(
+                "the keyspace list may be out of date, because no member can confirm it".into(),
+            );
         }
-        // Scripts wait for a healthy cluster before the first bootstrap.
+        // Only report ACLs that were lost. Scripts wait for a healthy cluster before bootstrapping
+        // ACLs for the first time.
         let locked =
             cluster_status.as_ref().and_then(AwaitedBootstrap::find).filter(|it| it.are_acls_lost);
         problems.extend(locked.as_ref().map(|it| it.problem().into()));
@@ -190,7 +203,8 @@ impl ClusterHealth {
         }
     }
 
-    /// Adds the addresses at which each cluster responds. More than one outweighs every other problem.
+    /// Records which cluster responded at each address. If there is more than one cluster, that
+    /// takes precedence over all other problems.
     pub fn with_clusters(mut self, responders: &[Responder]) -> Self {
         let clusters = clusters::addresses_by_cluster(responders);
         if clusters.len() > 1 {
@@ -202,8 +216,8 @@ impl ClusterHealth {
         self
     }
 
-    /// Records which member provided the member list. One that has stopped serving learns of no membership changes,
-    /// so the cluster may have members that were not queried.
+    /// Records which member provided the member list. A member that has stopped serving no longer
+    /// sees membership changes, so its list may be incomplete.
     pub fn with_member_list_from(mut self, id: u64) -> Self {
         let source = self.nodes.iter().find(|node| node.member.id == id && node.has_diverged());
         self.stale_source = source.map(NodeHealth::name);
@@ -214,7 +228,7 @@ impl ClusterHealth {
         self
     }
 
-    /// Why the member list may be incomplete, if it may.
+    /// Returns a warning if the member list may be incomplete.
     pub fn incomplete_view(&self) -> Option<String> {
         let name = self.stale_source.as_ref()?;
         Some(format!(
@@ -222,21 +236,24 @@ impl ClusterHealth {
         ))
     }
 
-    /// Names the clusters and their addresses, if there is more than one.
+    /// Describes the clusters and their addresses, if more than one cluster responded.
     pub fn split(&self) -> Option<String> {
         let each = self.clusters.iter().map(|(id, at)| format!("{id} at {}", at.join(", ")));
         let count = self.clusters.len();
         let each = each.collect::<Vec<_>>().join("; ");
-        (count > 1).then(|| format!("{count} clusters respond: {each}"))
+        (count > 1).then(|| format!("the endpoints belong to {count} different clusters: {each}"))
     }
 
-    /// Whether the cluster is open or closed, and what its listeners give to callers without credentials.
+    /// Returns whether the cluster is open or closed, and what unauthenticated clients can do on
+    /// each listener.
     pub fn exposure(&self) -> ClusterExposure {
         ClusterExposure::new(&self.nodes, self.cluster_status.as_ref(), self.has_users)
     }
 
-    /// The names of the members that are not known to vote wherever they should, and the ids of removed ones that still
-    /// vote. At cluster version 1 the list of members is ahead of the groups.
+    /// Returns the names of members that are not yet known to be voters in every group where they
+    /// should be, followed by the IDs of removed members that are still voters.
+    ///
+    /// At cluster version 1, the member list is updated before the groups are reconfigured.
     pub fn awaiting_vote(&self) -> Vec<String> {
         let Some(status) = &self.cluster_status else { return Vec::new() };
         let groups = || [METADATA, DEFAULT].into_iter().filter_map(|group| status.of(group));
@@ -254,24 +271,27 @@ impl ClusterHealth {
         names.chain(removed.iter().map(|id| format!("{id:x}"))).collect()
     }
 
-    /// Whether [`Self::spare`] could be higher, because some voter has not reported its replica.
+    /// Returns true if [`Self::spare`] may be an underestimate, because some voter has not reported
+    /// its replica.
     pub const fn may_have_more_spare(&self) -> bool {
         self.spare_at_best > self.spare
     }
 
-    /// Whether the metadata and all shards are known to stay writable if these members fail together.
+    /// Returns true if the metadata group and all shards are known to stay writable when the given
+    /// members fail at the same time.
     pub fn survives(&self, is_lost: impl Fn(u64) -> bool) -> bool {
         self.groups.iter().all(|group| group.survives(|node| is_lost(node.0)))
     }
 
-    /// The leader of `default`, if it answers or other members hear it.
+    /// Returns the leader of `default`, provided that it responded or that other members are
+    /// receiving its heartbeats.
     pub fn leader(&self) -> Option<u64> {
         leader(&self.nodes)
     }
 }
 
-/// The first remedy to try. It never risks data: unsafe recovery is only for an operator who knows that the loss is
-/// permanent.
+/// Returns the first fix that the operator should try. The hint never risks data loss, since only
+/// the operator can know whether a failure is permanent and justifies an unsafe recovery.
 fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<String> {
     let silent =
         |node: &&NodeHealth| node.status.is_none() && !node.has_no_usable_url() && !node.may_run();
@@ -282,15 +302,19 @@ fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<Str
     Some(match (state, silent.as_slice()) {
         (HealthState::Healthy, _) => {
             let node = nodes.iter().find(|it| it.member.is_offline)?;
-            format!("trimaran member activate {}, when its maintenance is done", node.argument())
+            format!(
+                "when maintenance is complete, run: trimaran member activate {}",
+                node.argument()
+            )
         }
         (HealthState::Unknown | HealthState::Degraded, []) if access_hint.is_some() => {
             return access_hint;
         }
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
-        // During a change of its voters, a group needs more of them than a majority of the listed ones.
+        // During a membership change, a group may need more voters than a simple majority of the
+        // member list.
         (HealthState::NoLeader | HealthState::Unknown, [_, ..]) => {
-            format!("start {}, then: trimaran status --wait", names.join(", "))
+            format!("start {}, then run: trimaran status --wait", names.join(", "))
         }
         (HealthState::NoLeader | HealthState::Unknown, []) if !has_damaged_log => {
             "trimaran status --wait".into()
@@ -298,16 +322,16 @@ fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<Str
         (HealthState::Degraded, [one, ..])
             if one.member.is_offline || drained.contains(&one.member.id) =>
         {
-            format!("start {}, then: trimaran member activate {}", one.name(), one.argument())
+            format!("start {}, then run: trimaran member activate {}", one.name(), one.argument())
         }
         (HealthState::Degraded, [one, ..]) if one.member.is_dead && one.member.is_standby => {
             format!(
-                "start {}, or let the cluster replace what is down: trimaran events",
+                "start {}, or wait for automatic replacement (see `trimaran events`)",
                 names.join(", ")
             )
         }
         (HealthState::Degraded, [one, ..]) => format!(
-            "start {}; if it is permanently lost: trimaran member remove {:x}",
+            "start {}; if it is permanently lost, run: trimaran member remove {:x}",
             one.name(),
             one.member.id
         ),
@@ -315,12 +339,13 @@ fn hint(state: HealthState, nodes: &[NodeHealth], drained: &[u64]) -> Option<Str
     })
 }
 
-/// The members that respond, but have lost the leader or do not keep up with it.
+/// Describes the members that responded but have lost contact with the leader or are lagging behind
+/// it.
 fn left_behind(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> Vec<String> {
     let leader = leader(nodes).and_then(|id| nodes.iter().find(|it| it.member.id == id));
     let mut problems = Vec::new();
     for node in nodes {
-        // These say themselves why they do not follow.
+        // Skip members that are down, or that already report why they are not following the leader.
         if node.status.is_none() || node.has_diverged() || node.awaited_move().is_some() {
             continue;
         }
@@ -338,7 +363,7 @@ fn left_behind(nodes: &[NodeHealth], cluster_status: Option<&ClusterStatus>) -> 
     problems
 }
 
-/// The zones in which every member is silent.
+/// Returns the zones in which all members are unresponsive.
 fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
     let mut answers: BTreeMap<&str, bool> = BTreeMap::new();
     for node in nodes.iter().filter(|node| !node.member.zone.is_empty()) {
@@ -347,12 +372,12 @@ fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
     answers.into_iter().filter(|(_, answers)| !answers).map(|(zone, _)| zone)
 }
 
-/// The errors that members report, grouped by text: `n1, n2: …`.
+/// Returns the errors reported by members. Identical errors are merged, as in `n1, n2: …`.
 fn errors(nodes: &[NodeHealth]) -> Vec<String> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
         for error in node.error_texts() {
-            // The remedy for a move becomes the hint.
+            // Strip the suggested fix from an address change error, since it is shown as the hint.
             let read = StatusError::read(error);
             let is_move = read.condition == MemberCondition::AwaitsMove;
             let mut named = if is_move { read.problem } else { error }.to_owned();
@@ -376,7 +401,7 @@ mod tests {
     use proto::etcdserverpb::StatusResponse;
     use proto::trimaranpb::{Keyspace, KeyspacesResponse, Quorums, Shard};
 
-    /// `count` members, of which the first `up` respond; n1 leads.
+    /// Returns `count` members, of which the first `up` are responding. n1 is the leader.
     fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
         let node = |id: u64| NodeHealth {
             member: Member {
@@ -399,7 +424,7 @@ mod tests {
             let held = Held { group: DEFAULT, leader: 1, voters: voters.into(), ..Held::default() };
             status.add(vec![held], Some(1));
             for id in 1..=3 {
-                assert!(!status.has_its_votes(id), "it has not reported");
+                assert!(!status.has_its_votes(id), "the member has not reported yet");
                 let joining = joining.contains(&id);
                 status.add_report(id, KeyspacesResponse { joining, ..Default::default() });
             }
@@ -410,7 +435,7 @@ mod tests {
         assert!(awaiting(&[], &[1, 2, 3]).is_empty());
     }
 
-    /// A keyspace with one shard that is assigned to `holders`.
+    /// Returns a status with a single shard assigned to `holders`, and no replica reports.
     fn planned(holders: &[u64]) -> ClusterStatus {
         let shard = Shard { group: 2, nodes: holders.to_vec(), ..Shard::default() };
         let keyspace =
@@ -418,7 +443,7 @@ mod tests {
         ClusterStatus::new(vec![keyspace], Vec::new(), Vec::new())
     }
 
-    /// The same, with all replicas reported; the first holder leads.
+    /// Like `planned`, but all replicas have reported. The first holder is the leader.
     fn cluster_status(holders: &[u64]) -> ClusterStatus {
         let mut cluster_status = planned(holders);
         for id in holders {
@@ -428,14 +453,14 @@ mod tests {
         cluster_status
     }
 
-    /// A leader's report of the voters of a group, and of those that it reaches.
+    /// Returns a leader's report with the given voters and reachable voters.
     fn led(group: u64, voters: &[u64], reached: &[u64]) -> Held {
         let voters = voters.to_vec();
         let reached = reached.to_vec();
         Held { group, leader: reached[0], voters, reached, ..Held::default() }
     }
 
-    /// The verdict if the members that respond agree with these reports.
+    /// Computes the health, assuming that all responding members agree with the given reports.
     fn judged(
         nodes: Vec<NodeHealth>,
         cluster_status: Option<ClusterStatus>,
@@ -449,7 +474,8 @@ mod tests {
         (health.state, health.spare, health.problems)
     }
 
-    /// Five members, of which only n1 answers, with these replicas. n4 and n5 hold `orders`.
+    /// Computes the health of a five-member cluster in which only n1 responds, with the given
+    /// replicas. `orders` is on n4 and n5.
     fn seen_by_n1(metadata: Held, default: Held) -> ClusterHealth {
         let mut status = planned(&[4, 5]);
         let report = KeyspacesResponse {
@@ -472,10 +498,10 @@ mod tests {
         };
         assert_eq!(with(&[1, 2, 3]).state, HealthState::NoQuorum);
         assert_eq!(with(&[1, 2, 3, 4, 5]).state, HealthState::Unknown);
-        // Only the leader of the metadata expects heartbeats from n4 and n5.
+        // Only the metadata leader expects heartbeats from n4 and n5.
         let health = with(&[2, 1, 3]);
         assert_eq!(health.state, HealthState::Unknown);
-        let unknown = "n4 cannot be queried, and it is unknown whether it runs";
+        let unknown = "n4 cannot be queried, so its state is unknown";
         assert!(health.problems.contains(&unknown.into()), "{:?}", health.problems);
     }
 
@@ -496,7 +522,8 @@ mod tests {
     fn a_group_without_a_leader_names_a_removed_voter() {
         let metadata = Held { leader: 0, ..led(METADATA, &[1, 0xb], &[1]) };
         let problems = seen_by_n1(metadata, led(DEFAULT, &[1], &[1])).problems;
-        let waits = "the metadata: no quorum is reachable; it waits for b (not in the member list)";
+        let waits =
+            "the metadata group: no quorum is reachable; waiting for b (not in the member list)";
         assert!(problems.contains(&waits.into()), "{problems:?}");
     }
 
@@ -507,11 +534,12 @@ mod tests {
             let judged = judged(nodes(count, count), Some(cluster_status(&all)));
             assert_eq!(judged, (HealthState::Healthy, spare, Vec::new()), "{count}");
         }
-        // Each shard counts, not only `default`.
+        // Every shard affects the result, not just `default`.
         assert_eq!(judged(nodes(5, 5), Some(cluster_status(&[1, 2, 3]))).1, 1);
     }
 
-    /// A report of a group that changes from the `outgoing` to the `incoming` voters, which all run.
+    /// Returns the report of a group in a joint configuration, with all `outgoing` and `incoming`
+    /// voters running.
     fn changing(group: u64, outgoing: &[u64], incoming: &[u64]) -> Held {
         let mut voters = [outgoing, incoming].concat();
         voters.sort_unstable();
@@ -529,7 +557,8 @@ mod tests {
         Held { joint, ..led(group, &voters, &voters) }
     }
 
-    /// While a shard grew from two voters to three, "any one node can be lost" was said, and that loss stopped it.
+    /// Regression test: a shard that was growing from two voters to three was reported to tolerate
+    /// one failure, but that failure made it unavailable.
     #[test]
     fn a_change_of_voters_tolerates_only_what_the_old_and_the_new_ones_do() {
         let spare = |outgoing: &[u64], incoming: &[u64]| {
@@ -544,7 +573,8 @@ mod tests {
         assert_eq!(spare(&[1, 2, 3, 4], &[1, 2, 3, 4, 5]), 1);
     }
 
-    /// The third member voted in all keyspaces, but not yet in the metadata, which the loss of the first one stopped.
+    /// Regression test: the third member was a voter in every keyspace but not yet in the metadata
+    /// group, so losing the first member made the metadata unavailable.
     #[test]
     fn the_metadata_counts_towards_fault_tolerance() {
         let all = [1, 2, 3];
@@ -557,21 +587,25 @@ mod tests {
             }
             ClusterHealth::new(nodes(3, 3), "raft", Some(status))
         };
-        assert_eq!(with(led(METADATA, &all, &all)).sentence(), "healthy: any one node can be lost");
-        // The metadata was skipped whenever `default` had the same voters.
+        assert_eq!(
+            with(led(METADATA, &all, &all)).sentence(),
+            "healthy: can tolerate 1 member failure"
+        );
+        // The metadata group used to be skipped if it had the same voters as `default`.
         let behind = with(Held { behind: vec![3], ..led(METADATA, &all, &all) });
-        assert_eq!(behind.sentence(), "degraded: no node can be lost");
+        assert_eq!(behind.sentence(), "degraded: cannot tolerate another member failure");
         let full = with(Held { full: vec![3], ..led(METADATA, &all, &all) });
-        assert_eq!(full.sentence(), "degraded: no node can be lost");
-        assert_eq!(full.problems, ["the metadata: a replica has no disk space"]);
+        assert_eq!(full.sentence(), "degraded: cannot tolerate another member failure");
+        assert_eq!(full.problems, ["the metadata group: a replica is out of disk space"]);
         for metadata in [led(METADATA, &[1, 2], &all), changing(METADATA, &[1, 2], &all)] {
             let health = with(metadata);
-            assert_eq!(health.sentence(), "healthy: no node can be lost");
+            assert_eq!(health.sentence(), "healthy: cannot tolerate a member failure");
             assert_eq!(health.awaiting_vote(), ["n3"]);
         }
     }
 
-    /// The leader heard both others, which refused each other's certificates: "any one node can be lost".
+    /// Regression test: the cluster was reported to tolerate one failure because the leader could
+    /// reach both followers, even though they rejected each other's certificates.
     #[test]
     fn broken_link_between_followers_reduces_fault_tolerance() {
         let held = |reached: &[u64]| Held { leader: 2, ..led(2, &[1, 2, 3], reached) };
@@ -596,11 +630,12 @@ mod tests {
         let (state, _, problems) = judged(nodes(3, 1), None);
         assert_eq!(state, HealthState::NoQuorum);
         assert_eq!(problems[0], "default: no quorum is reachable");
-        // The shard is lost, though most members are there.
+        // The shard has no quorum, even though most members are up.
         assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, HealthState::NoQuorum);
     }
 
-    /// At one end of the cut link, "any one node can be lost" was said. Stopping the leader then ended all writes.
+    /// Regression test: at one end of a broken link, `status` reported that the cluster could
+    /// tolerate one failure. Stopping the leader then blocked all writes.
     #[test]
     fn a_cut_link_counts_although_its_other_end_cannot_be_queried() {
         let mut status = planned(&[1, 2, 3]);
@@ -612,7 +647,8 @@ mod tests {
         assert_eq!((orders.spare, orders.divided), (0, 1));
     }
 
-    /// The leader said "any one node can be lost" while the link between its followers was cut.
+    /// Regression test: the leader reported that the cluster could tolerate one failure while the
+    /// link between its followers was broken.
     #[test]
     fn a_link_counts_only_if_one_of_its_ends_has_reported_it() {
         let mut status = planned(&[1, 2, 3]);
@@ -621,10 +657,11 @@ mod tests {
         }
         assert!(status.broken_links().is_empty());
         let health = ClusterHealth::new(nodes(3, 1), "raft", Some(status));
-        assert_eq!(health.sentence(), "degraded: it is unknown whether a node can be lost");
+        assert_eq!(health.sentence(), "degraded: fault tolerance is unknown");
     }
 
-    /// Three members, which all respond. `edit` changes the report of each, and `orders` wants so many replicas.
+    /// Computes the health of three responding members. `edit` modifies each member's report, and
+    /// `replicas` is the configured replica count of `orders`.
     fn reported(replicas: u32, edit: impl Fn(u64, &mut KeyspacesResponse)) -> ClusterHealth {
         let all = [1, 2, 3];
         let mut status = planned(&all);
@@ -639,18 +676,19 @@ mod tests {
         ClusterHealth::new(nodes(3, 3), "raft", Some(status))
     }
 
-    /// The link between n2 and n3 counted as working, although neither had reported it.
+    /// Regression test: the link between n2 and n3 was assumed to work, even though neither member
+    /// had reported it.
     #[test]
     fn a_member_that_responds_but_has_not_reported_a_shard_does_not_count() {
         assert_eq!(reported(3, |_, _| ()).spare, 1);
         let health = reported(3, |id, report| report.held.retain(|it| id == 1 || it.group != 2));
-        assert_eq!(health.sentence(), "healthy: it is unknown whether a node can be lost");
+        assert_eq!(health.sentence(), "healthy: fault tolerance is unknown");
     }
 
     #[test]
     fn a_requested_shrink_lowers_the_fault_tolerance_before_it_begins() {
         assert_eq!(reported(2, |_, _| ()).spare, 0);
-        // Only one member has applied the removal of a voter so far.
+        // So far, only one member has applied the voter's removal.
         let removal = |id, report: &mut KeyspacesResponse| {
             report.held[0].intended_voters = if id == 2 { 2 } else { 3 };
         };
@@ -661,13 +699,14 @@ mod tests {
     #[test]
     fn the_fault_tolerance_is_unknown_with_members_of_release_0_1() {
         let health = reported(3, |_, report| report.metadata = None);
-        assert_eq!(health.sentence(), "healthy: it is unknown whether a node can be lost");
+        assert_eq!(health.sentence(), "healthy: fault tolerance is unknown");
     }
 
-    /// It said "no quorum: some or all keys cannot be written" while the others served.
+    /// Regression test: an isolated member reported "no quorum" while the other members were still
+    /// serving.
     #[test]
     fn a_member_that_is_cut_off_does_not_declare_the_cluster_down() {
-        // A leader takes a moment to step down.
+        // A leader does not step down immediately.
         for leader in [0, 1] {
             let held = |group| Held { leader, ..led(group, &[1, 2, 3, 4, 5], &[1]) };
             let health = seen_by_n1(held(METADATA), held(DEFAULT));
@@ -680,10 +719,10 @@ mod tests {
         }
         let held = |group| Held { leader: 0, ..led(group, &[1, 2], &[1]) };
         let of_two = seen_by_n1(held(METADATA), held(DEFAULT));
-        assert_eq!(of_two.state, HealthState::NoQuorum, "n2 cannot serve alone");
+        assert_eq!(of_two.state, HealthState::NoQuorum, "n2 has no quorum on its own");
     }
 
-    /// Two of three logs were damaged, and the advice was to wait.
+    /// Regression test: with two of three logs damaged, the hint was to wait.
     #[test]
     fn waiting_is_not_advised_if_the_damaged_members_have_no_leader() {
         let mut nodes = nodes(3, 3);
@@ -693,7 +732,8 @@ mod tests {
         assert!(hint(HealthState::NoLeader, &nodes, &[]).unwrap().contains("trimaran doctor"));
     }
 
-    /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
+    /// Regression test: one of five members could only reach the leader, yet the cluster was
+    /// reported to tolerate two failures.
     #[test]
     fn fault_tolerance_considers_every_combination_of_node_failures() {
         let all = [1, 2, 3, 4, 5];
@@ -709,11 +749,12 @@ mod tests {
             (state, spare)
         };
         assert_eq!(with(&[(2, 5), (3, 5), (4, 5)]), (HealthState::Degraded, 1));
-        // Of any three, one reaches the two others.
+        // In any set of three members, one can reach the other two.
         assert_eq!(with(&[(2, 3), (4, 5)]), (HealthState::Healthy, 2));
     }
 
-    /// Two nodes that joined were to hold a shard of which they had nothing yet: "no quorum".
+    /// Regression test: "no quorum" was reported when a shard was assigned to two new members that
+    /// did not have its data yet.
     #[test]
     fn a_moving_shard_is_judged_by_its_current_voters() {
         let mut cluster_status = planned(&[1, 4, 5]);
@@ -722,7 +763,7 @@ mod tests {
             judged(nodes(5, 5), Some(cluster_status)),
             (HealthState::Healthy, 1, Vec::new())
         );
-        // A member that was added but has not started does not vote yet.
+        // A member that was added but has not started is not a voter yet.
         let mut joining = nodes(5, 3);
         joining[3..].iter_mut().for_each(|node| node.member.name.clear());
         joining[3..].iter_mut().for_each(|node| node.member.client_urls.clear());
@@ -730,7 +771,7 @@ mod tests {
         assert_eq!((state, spare, problems.len()), (HealthState::Degraded, 1, 2), "{problems:?}");
     }
 
-    /// Members that had not yet published their client URLs counted as lost.
+    /// Regression test: members that had not yet published their client URLs were treated as down.
     #[test]
     fn a_member_without_a_url_is_unknown_until_others_report_it() {
         let mut young = nodes(3, 1);
@@ -756,7 +797,8 @@ mod tests {
         assert_eq!(problems, ["orders: a replica is missing"]);
     }
 
-    /// Two of three disks had hung, no write succeeded, and "any one node can be lost" was said.
+    /// Regression test: two of three disks were stalled and all writes blocked, yet the cluster was
+    /// reported to tolerate one failure.
     #[test]
     fn node_with_a_stalled_disk_does_not_count_towards_fault_tolerance() {
         let with = |stalled: &[u64]| {
@@ -766,14 +808,14 @@ mod tests {
             cluster_status.add(vec![held(DEFAULT), held(2)], Some(1));
             let mut nodes = nodes(3, 3);
             for id in stalled {
-                let status = nodes[*id as usize - 1].status.as_mut().expect("it answers");
+                let status = nodes[*id as usize - 1].status.as_mut().expect("the member responded");
                 status.errors = vec!["the disk has not answered for 12 s".into()];
             }
             judged(nodes, Some(cluster_status))
         };
         let status = "the disk has not answered for 12 s";
         assert_eq!(with(&[3]), (HealthState::Degraded, 0, vec![format!("n3: {status}")]));
-        // The others do without the disk of a leader.
+        // The other members can make progress without the leader's disk.
         assert_eq!(with(&[1]), (HealthState::Degraded, 0, vec![format!("n1: {status}")]));
         let (state, _, problems) = with(&[2, 3]);
         let stalled = ["default", "orders"].map(|name| {
@@ -783,7 +825,8 @@ mod tests {
         assert_eq!(problems[2..], [format!("n2, n3: {status}")]);
     }
 
-    /// A member that the leader heard, but that heard nothing itself, counted as a spare while nobody wrote.
+    /// Regression test: a member that could send to the leader but not receive from it counted
+    /// towards fault tolerance while the cluster was idle.
     #[test]
     fn node_without_a_leader_does_not_count_towards_fault_tolerance() {
         let mut nodes = nodes(3, 3);
@@ -791,7 +834,8 @@ mod tests {
         assert_eq!(judged(nodes, Some(cluster_status(&[1, 2, 3]))).1, 0);
     }
 
-    /// One member had 42 writes of 100 kB to get over a link of 50 kB/s, and counted as a spare.
+    /// Regression test: a member with a backlog of 42 writes of 100 kB on a 50 kB/s link counted
+    /// towards fault tolerance.
     #[test]
     fn lagging_node_does_not_count_towards_fault_tolerance() {
         let mut cluster_status = cluster_status(&[1, 2, 3]);
@@ -799,13 +843,11 @@ mod tests {
         cluster_status.add(vec![held], Some(1));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
-        assert_eq!(
-            problems,
-            ["orders: a replica lacks recent writes", "n3 is more than 5 s behind"]
-        );
+        assert_eq!(problems, ["orders: a replica is lagging", "n3 is more than 5 s behind"]);
     }
 
-    /// "any one node can be lost" was said while one disk was full, and the loss of another node stopped writes.
+    /// Regression test: the cluster was reported to tolerate one failure while one disk was full,
+    /// but losing another node blocked writes.
     #[test]
     fn node_with_a_full_disk_does_not_count_towards_fault_tolerance() {
         let mut cluster_status = cluster_status(&[1, 2, 3]);
@@ -813,7 +855,10 @@ mod tests {
         cluster_status.add(vec![held], Some(1));
         let (state, spare, problems) = judged(nodes(3, 3), Some(cluster_status));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
-        assert_eq!(problems, ["orders: a replica has no disk space", "n3 is more than 5 s behind"]);
+        assert_eq!(
+            problems,
+            ["orders: a replica is out of disk space", "n3 is more than 5 s behind"]
+        );
     }
 
     #[test]
@@ -822,7 +867,7 @@ mod tests {
         nodes[0].status = None;
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1, 2, 3])));
         assert_eq!(state, HealthState::NoLeader);
-        assert_eq!(problems[0], "default: no leader; it waits for n1");
+        assert_eq!(problems[0], "default: no leader; waiting for n1");
         assert!(problems.contains(&"orders: no leader".into()), "{problems:?}");
     }
 
@@ -832,7 +877,7 @@ mod tests {
         let full = Held { read_only: true, ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![full], Some(1));
         let (state, _, problems) = judged(nodes(3, 3), Some(cluster_status));
-        let expected = vec!["orders: writes that need space are refused".to_owned()];
+        let expected = vec!["orders: writes that need more space are rejected".to_owned()];
         assert_eq!((state, problems), (HealthState::ReadOnly, expected));
     }
 
@@ -844,13 +889,13 @@ mod tests {
             status.add(vec![change(led(group, &[1, 2, 3], &[1, 2, 3]))], Some(1));
             judged(nodes(3, 3), Some(status))
         };
-        let paused = "orders: writes are paused for a copy into new shards";
+        let paused = "orders: writes are paused while data is copied to new shards";
         assert_eq!(
             with(|it| Held { paused: true, ..it }),
             (HealthState::ReadOnly, 1, vec![paused.into()])
         );
-        let delayed =
-            "orders: no lock is granted for up to 1m30s more, after a restore or recovery";
+        let delayed = "orders: locks cannot be acquired for up to 1m30s because of a recent restore or \
+             recovery";
         assert_eq!(
             with(|it| Held { lock_delay_ms: 89_001, ..it }),
             (HealthState::Degraded, 1, vec![delayed.into()])
@@ -878,14 +923,15 @@ mod tests {
         assert_eq!(ClusterHealth::new(nodes(3, 1), "raft", None).hint, Some("start n2, n3".into()));
     }
 
-    /// The group was stuck in a joint configuration, and the only advice was to wait.
+    /// Regression test: a group was stuck in a joint configuration, and the only hint was to wait.
     #[test]
-    fn hint_names_the_silent_member_of_a_group_without_a_leader() {
+    fn hint_names_the_unresponsive_member_of_a_leaderless_group() {
         let hint = hint(HealthState::NoLeader, &nodes(3, 2), &[]);
-        assert_eq!(hint, Some("start n3, then: trimaran status --wait".into()));
+        assert_eq!(hint, Some("start n3, then run: trimaran status --wait".into()));
     }
 
-    /// Three members that all said `localhost` were taken for healthy with two of them dead.
+    /// Regression test: three members that all advertised `localhost` were reported as healthy,
+    /// even though two of them were down.
     #[test]
     fn health_is_unknown_if_client_urls_lead_to_another_member() {
         let mut nodes = nodes(3, 1);
@@ -894,8 +940,8 @@ mod tests {
         }
         let health = ClusterHealth::new(nodes, "raft", None);
         assert_eq!(health.state, HealthState::Unknown);
-        let status =
-            "n3 cannot be queried: from here, http://localhost:2379 leads to another member";
+        let status = "n3 cannot be queried: from this machine, http://localhost:2379 points to another \
+             member";
         assert!(health.problems.contains(&status.into()), "{:?}", health.problems);
         let hint = health.hint.unwrap_or_default();
         assert!(hint.starts_with("start n2 with --advertise-client-urls"), "{hint}");
@@ -905,7 +951,7 @@ mod tests {
     fn an_error_of_several_members_is_listed_once() {
         let mut nodes = nodes(3, 3);
         for node in &mut nodes[..2] {
-            let status = node.status.as_mut().expect("it answers");
+            let status = node.status.as_mut().expect("the member responded");
             status.errors = vec!["memberID:3 alarm:NOSPACE".into()];
         }
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1])));

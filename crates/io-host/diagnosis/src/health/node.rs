@@ -1,25 +1,26 @@
-//! Describes the health of one member: whether it responds, and which leader it follows.
+//! The health of a single member, including whether it is responding and which leader it follows.
 
 use crate::address::is_loopback;
 use crate::cluster_status::Liveness;
 use proto::cause::condition::{MemberCondition, StatusError};
 use proto::etcdserverpb::{Member, StatusResponse};
 
-/// A member and the status that it reported.
+/// A member and its reported status.
 #[derive(Clone)]
 pub struct NodeHealth {
-    /// Its entry in the member list.
+    /// The member's entry in the member list.
     pub member: Member,
-    /// `None` if it is unreachable.
+    /// The member's status, or `None` if it is unreachable.
     pub status: Option<StatusResponse>,
-    /// If it is unreachable: one of its URLs at which another member responded.
+    /// A client URL of this member at which a different member responded. Only set if this member
+    /// is unreachable.
     pub misrouted_url: Option<String>,
-    /// What the other members know of it.
+    /// The member's liveness, as observed by the other members.
     pub liveness: Liveness,
 }
 
 impl NodeHealth {
-    /// The display name.
+    /// Returns the member's display name.
     pub fn name(&self) -> String {
         match self.member.name.as_str() {
             "" => format!("the member at {}", self.member.peer_urls.join(",")),
@@ -27,7 +28,8 @@ impl NodeHealth {
         }
     }
 
-    /// How a suggested command names it: by its id if a shell would interpret its name.
+    /// Returns the argument that identifies this member in a suggested command. This is the name,
+    /// or the ID if the name would need shell quoting.
     pub fn argument(&self) -> String {
         let Member { name, id, .. } = &self.member;
         let is_plain = name.starts_with(char::is_alphanumeric)
@@ -35,7 +37,7 @@ impl NodeHealth {
         if is_plain { name.clone() } else { format!("{id:x}") }
     }
 
-    /// Why it reported no status, if it did not.
+    /// Returns the reason why the member has no status, or `None` if it responded.
     pub fn silence(&self) -> Option<&'static str> {
         match &self.status {
             Some(_) => None,
@@ -44,36 +46,37 @@ impl NodeHealth {
                 Some("cannot be queried")
             }
             None if self.member.is_offline => Some("is down for maintenance"),
-            None if self.member.is_dead => Some("is down, and is being replaced"),
+            None if self.member.is_dead => Some("is down and is being replaced"),
             None if self.misrouted_url.is_some() => Some("cannot be queried"),
             None if self.has_no_usable_url() => Some("has no known client URL"),
             None => Some("is down"),
         }
     }
 
-    /// That reason as a sentence, with the member's name.
+    /// Like [`Self::silence`], but returns a full sentence that includes the member's name.
     pub fn trouble(&self) -> Option<String> {
         let silent = format!("{} {}", self.name(), self.silence()?);
         Some(match &self.misrouted_url {
-            Some(url) => format!("{silent}: from here, {url} leads to another member"),
+            Some(url) => format!("{silent}: from this machine, {url} points to another member"),
             None if !self.may_run() => silent,
             None if self.liveness == Liveness::Heard => {
-                format!("{silent}, but other members hear it")
+                format!("{silent}, but other members can reach it")
             }
-            None => format!("{silent}, and it is unknown whether it runs"),
+            None => format!("{silent}, so its state is unknown"),
         })
     }
 
-    /// Whether it has started, does not answer the caller, and is not known to be silent for the other members too.
+    /// Returns true if the member did not respond but may still be running, i.e. it has started at
+    /// least once and the other members are not known to have lost contact with it.
     pub fn may_run(&self) -> bool {
         self.status.is_none() && self.liveness != Liveness::Silent && !self.member.name.is_empty()
     }
 
-    /// The remedy if the fault may be on the way from the caller to this member.
+    /// Returns a suggested fix if the problem may be the connection from the caller to this member.
     pub fn access_hint(&self) -> Option<String> {
         let name = self.name();
         if self.misrouted_url.is_some() {
-            let remedy = "with --advertise-client-urls that are valid on every machine";
+            let remedy = "with --advertise-client-urls that are reachable from every machine";
             return Some(format!("start {name} {remedy}"));
         }
         if self.may_run()
@@ -81,20 +84,25 @@ impl NodeHealth {
             && self.member.peer_urls.iter().any(|it| !is_loopback(it))
         {
             return Some(format!(
-                "ask /readyz on the machine of {name}: it advertises a loopback URL, which other machines cannot reach"
+                "query /readyz on the machine of {name}, because it advertises a loopback URL \
+                 that other machines cannot reach"
             ));
         }
-        let remedy = "or add an address that leads there to --endpoints";
-        self.may_run().then(|| format!("check the network from here to {name}, {remedy}"))
+        let remedy = "or add a reachable address for it to --endpoints";
+        self.may_run().then(|| format!("check the network from this machine to {name}, {remedy}"))
     }
 
-    /// Whether it has stopped serving because a majority contradicts its committed writes.
+    /// Returns true if the member has stopped serving because its committed writes conflict with
+    /// those of a majority.
     pub fn has_diverged(&self) -> bool {
         self.reports(MemberCondition::Diverged)
     }
 
-    /// The errors that its status lists. A member that waits at a new address says why, and the symptoms are left out: it
-    /// has no leader, and in release 0.2 it checks its new certificate against its old address.
+    /// Returns the error messages in the member's status.
+    ///
+    /// If the member is waiting at a new address, errors that are only symptoms of this are
+    /// omitted: it has no leader, and in release 0.2 it validates its new certificate against its
+    /// old address.
     pub(super) fn error_texts(&self) -> impl Iterator<Item = &str> {
         let all = self.status.iter().flat_map(|status| &status.errors).map(String::as_str);
         let is_move = |text: &str| StatusError::read(text).condition == MemberCondition::AwaitsMove;
@@ -108,45 +116,48 @@ impl NodeHealth {
         })
     }
 
-    /// The same errors, parsed.
+    /// Returns the member's errors in parsed form.
     pub(crate) fn errors(&self) -> impl Iterator<Item = StatusError<'_>> {
         self.error_texts().map(StatusError::read)
     }
 
-    /// Whether its status lists this condition.
+    /// Returns true if the member's status includes the given condition.
     pub(crate) fn reports(&self, condition: MemberCondition<'_>) -> bool {
         self.errors().any(|error| error.condition == condition)
     }
 
-    /// Its error, if it has no leader because its cluster has yet to admit it. It then lists only the members of its own file.
+    /// Returns the member's error if it has no leader because the cluster has not admitted it yet.
+    /// In this state, it only lists the members in its own configuration file.
     pub fn awaited_admission(&self) -> Option<StatusError<'_>> {
         self.errors()
             .find(|it| it.condition == MemberCondition::AwaitsAdmission && self.has_no_leader())
     }
 
-    /// Its error, if it runs at a new address at which its peers have not admitted it. It has no links meanwhile, which
-    /// explains all its other symptoms.
+    /// Returns the member's error if it is running at a new address that its peers have not
+    /// accepted yet. Until they do, it has no peer connections, which explains any other symptoms.
     pub(crate) fn awaited_move(&self) -> Option<StatusError<'_>> {
         self.errors().find(|it| it.condition == MemberCondition::AwaitsMove)
     }
 
-    /// Whether it responds and knows no leader.
+    /// Returns true if the member responded and has no leader.
     pub fn has_no_leader(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.leader == 0)
     }
 
-    /// Whether it reports that it has no vote, because its data directory is new.
+    /// Returns true if the member reports that it cannot vote because its data directory is new.
     pub fn has_no_vote(&self) -> bool {
         self.reports(MemberCondition::NoVote)
     }
 
-    /// Whether it has no client URL yet, or its URL leads to another member. It may still be healthy.
+    /// Returns true if the member has no client URL yet, or if its URL points to another member.
+    /// The member may still be healthy.
     pub(super) fn has_no_usable_url(&self) -> bool {
         self.status.is_none()
             && (self.member.client_urls.is_empty() || self.misrouted_url.is_some())
     }
 
-    /// Whether it votes in `default`. An added member gets its vote after it has started.
+    /// Returns true if the member is a voter in `default`. A newly added member only becomes a
+    /// voter after it has started.
     pub(super) fn votes(&self) -> bool {
         let learns =
             self.status.as_ref().map_or(self.member.is_learner, |status| status.is_learner);
@@ -154,14 +165,15 @@ impl NodeHealth {
     }
 }
 
-/// The leader of the highest reported term, if that member responds or others hear it.
+/// Returns the leader of the highest reported term, provided that it responded or that other
+/// members are receiving its heartbeats.
 pub(super) fn leader(nodes: &[NodeHealth]) -> Option<u64> {
     let newest = newest_with_leader(nodes.iter().filter_map(|node| node.status.as_ref()))?;
     let node = nodes.iter().find(|node| node.member.id == newest.leader)?;
     (node.status.is_some() || node.liveness == Liveness::Heard).then_some(newest.leader)
 }
 
-/// The status with the highest term among those that name a leader.
+/// Returns the status with the highest term among those that have a leader.
 pub fn newest_with_leader<'a>(
     all: impl Iterator<Item = &'a StatusResponse>,
 ) -> Option<&'a StatusResponse> {
@@ -172,7 +184,7 @@ pub fn newest_with_leader<'a>(
 mod tests {
     use super::*;
 
-    /// It blamed release 0.1 for a member that was only starting.
+    /// Regression test: the hint blamed release 0.1 when a member was still starting up.
     #[test]
     fn the_hint_for_a_loopback_url_does_not_guess_a_release() {
         let member = Member {

@@ -1,37 +1,41 @@
-//! Describes a replication group to [`placement::tolerance`], from the reports of its replicas.
+//! Converts the reports of a group's replicas into the input of [`placement::tolerance`].
 
 use crate::cluster_status::{ClusterStatus, voter_sets};
 use base::{NodeId, mutant};
 use placement::tolerance::Group;
 use proto::trimaranpb::Held;
 
-/// What the reports prove about a group, and what they leave possible.
+/// The pessimistic and optimistic views of a group's state.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Tolerance {
-    /// Counts only the voters and links that are reported to work. Every permission to stop a node comes from this.
+    /// Includes only the voters and links that are reported to be healthy. Any claim that a node
+    /// can safely be stopped must be based on this view.
     pub(super) known: Group,
-    /// Counts everything that is not reported to be faulty. It only tells "none" from "unknown" in messages.
+    /// Includes everything that is not reported to be faulty. This is only used in messages, to
+    /// distinguish zero fault tolerance from unknown fault tolerance.
     pub(super) at_best: Group,
 }
 
 impl Tolerance {
-    /// `at_best` has the group's configuration, and the voters that are reachable and may vote.
+    /// Builds both views. On entry, `at_best` holds the group's configuration and the voters that
+    /// are reachable and able to vote.
     pub(super) fn new(group: u64, mut at_best: Group, status: Option<&ClusterStatus>) -> Self {
         let Some((status, newest)) = status.and_then(|it| Some((it, it.of(group)?))) else {
             return Self { known: Group::default(), at_best };
         };
-        // A cluster of release 0.2 may have flexible quorums, for which majorities would give the wrong answer.
+        // A cluster created with release 0.2 may use flexible quorums, in which case counting
+        // majorities would give the wrong result.
         if newest.quorums.is_some() {
             return Self { known: Group::default(), at_best };
         }
-        // A voter learns of its own faults before its leader does.
+        // Also check each voter's own report, since it detects its faults before the leader does.
         at_best.available.retain(|voter| {
             let own = status.replica(voter.0, group);
             let is_impaired = is_impaired(newest, voter.0)
                 || own.is_some_and(|it| it.leader == 0 || is_impaired(it, voter.0));
             mutant!(ImpairedVoterCounts, !is_impaired, true)
         });
-        // Any of these voters may be the next leader, and would start from the configuration that it knows.
+        // Any of these voters could become the next leader, and it would use its own configuration.
         let replicas = at_best.available.iter().filter_map(|it| status.replica(it.0, group));
         for held in replicas.chain([newest]) {
             for set in voter_sets(held) {
@@ -49,8 +53,8 @@ impl Tolerance {
                 }
             }
         }
-        // Each voter reports its own links, so a link between two that have reported is known. Only the leader knows
-        // which voters lag.
+        // Each voter reports its own links, so a link is known if both ends have reported. The
+        // leader's report is also required, because only the leader knows which voters are lagging.
         let has_reported = |voter: &NodeId| status.has_full_report(voter.0, group);
         let mut known = at_best.clone();
         known.available.retain(|voter| {
@@ -60,14 +64,14 @@ impl Tolerance {
         Self { known, at_best }
     }
 
-    /// Whether broken links between replicas lower the tolerance.
+    /// Returns true if broken links between replicas reduce the group's fault tolerance.
     pub(super) fn is_divided(&self) -> bool {
         let connected = || Group { missing_links: [].into(), ..self.at_best.clone() };
         !self.at_best.missing_links.is_empty() && self.at_best.spare() < connected().spare()
     }
 }
 
-/// Whether a report says that this voter cannot acknowledge a write now.
+/// Returns true if the report shows that the voter cannot currently acknowledge writes.
 fn is_impaired(report: &Held, voter: u64) -> bool {
     [&report.behind, &report.full, &report.stalled].iter().any(|it| it.contains(&voter))
 }

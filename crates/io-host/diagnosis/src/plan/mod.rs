@@ -1,4 +1,5 @@
-//! Predicts what a change of the placement would do, before a command asks for it. Uses `cluster_status` and `layout`.
+//! Predicts the effect of a placement change before a command requests it. Uses `cluster_status`
+//! and `layout`.
 
 pub mod rebalance;
 pub mod recovery;

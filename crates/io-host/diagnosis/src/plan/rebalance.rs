@@ -1,4 +1,4 @@
-//! Predicts the moves that the cluster's own planner would make, for `shard plan` and `shard move`.
+//! Predicts the moves that the cluster's planner would make. Used by `shard plan` and `shard move`.
 
 use crate::cluster_status::ClusterStatus;
 use placement::place::{Node, NodeId, Placed, domains};
@@ -11,7 +11,7 @@ use std::fmt::Write;
 /// A shard and its display name.
 type Named<'a> = (String, &'a Shard);
 
-/// The members that may hold shards, as the planner sees them.
+/// Returns the members that can store shards, in the planner's representation.
 fn nodes(cluster_status: &ClusterStatus, drained: &[u64]) -> Vec<Node> {
     let node = |(member, domain): (&Member, u32)| Node {
         id: NodeId(member.id),
@@ -23,7 +23,7 @@ fn nodes(cluster_status: &ClusterStatus, drained: &[u64]) -> Vec<Node> {
     able().zip(domains(able().map(|it| it.zone.as_str()))).map(node).collect()
 }
 
-/// The shards that are planned together.
+/// Groups shards by replica count. The planner handles each such set separately.
 fn by_replicas(cluster_status: &ClusterStatus) -> BTreeMap<usize, Vec<Named<'_>>> {
     let mut by_replicas: BTreeMap<usize, Vec<Named>> = BTreeMap::new();
     for keyspace in &cluster_status.keyspaces {
@@ -35,7 +35,8 @@ fn by_replicas(cluster_status: &ClusterStatus) -> BTreeMap<usize, Vec<Named<'_>>
     by_replicas
 }
 
-/// Whether the planner would move the shard of `group` again if it were on the members `to`.
+/// Returns true if the planner would move the shard `group` again after it was moved to the members
+/// `to`.
 pub fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64]) -> bool {
     let nodes = nodes(cluster_status, &cluster_status.drained);
     let shards = by_replicas(cluster_status).remove(&to.len()).unwrap_or_default();
@@ -48,7 +49,7 @@ pub fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64]) -> boo
         false => placed(shard),
     };
     let after: Vec<Placed> = shards.iter().map(after).collect();
-    // The cluster itself refuses members that cannot hold a shard, and gives the reason.
+    // Ignore moves to ineligible members. The cluster rejects those with a more specific error.
     let is_able = |id: &NodeId| nodes.iter().any(|node| node.id == *id && node.stays);
     let is_valid =
         wanted.iter().filter(|id| is_able(id)).collect::<BTreeSet<_>>().len() == to.len();
@@ -57,7 +58,8 @@ pub fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64]) -> boo
     is_valid && planned.is_some_and(|it| !wanted.iter().all(|id| it.replicas.contains(id)))
 }
 
-/// Describes the moves that the planner would make if the `drained` members held no shards.
+/// Describes the moves that the planner would make if the `drained` members had to give up all
+/// their shards.
 pub fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<String, String> {
     let nodes = nodes(cluster_status, drained);
     let is_up =
@@ -77,7 +79,7 @@ pub fn describe_plan(cluster_status: &ClusterStatus, drained: &[u64]) -> Result<
             if old != new {
                 let can_move =
                     cluster_status.configuration(shard.group, &shard.nodes).has_quorum(is_up);
-                let remark = if can_move { "" } else { " (once it has a majority again)" };
+                let remark = if can_move { "" } else { " (after it regains a quorum)" };
                 let _ = writeln!(text, "{name}: {old} -> {new}{remark}");
             }
         }
@@ -126,15 +128,15 @@ mod tests {
         let without = describe_plan(&even, &[4]).ok().unwrap_or_default();
         assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
         assert!(without.ends_with("transfers: 0\n") && without.contains("copy: 2"), "{without}");
-        assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
+        assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node cannot hold two replicas");
     }
 
     #[test]
-    fn a_plan_says_that_a_shard_without_a_majority_cannot_move() {
+    fn a_plan_notes_that_a_shard_without_a_quorum_cannot_move() {
         let mut status = cluster_status(&[&[1, 2]]);
         status.members[1].is_dead = true;
         let plan = describe_plan(&status, &[]).ok().unwrap_or_default();
-        assert!(plan.contains("once it has a majority again"), "{plan}");
+        assert!(plan.contains("after it regains a quorum"), "{plan}");
     }
 
     #[test]

@@ -1,21 +1,24 @@
-//! Decides for `recover shards` whether shards are certainly lost, and where their data comes from.
+//! Determines for `recover shards` whether shards are definitely lost, and which copy to recover
+//! each one from.
 
 use crate::cluster_status::{ClusterStatus, recency};
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::{Keyspace, LogEnd, LostShard, Shard};
 use std::collections::BTreeSet;
 
-/// What a backup has of one shard.
+/// A backup's copy of a single shard.
 #[derive(Clone, Copy, Debug)]
 pub struct SavedCopy {
-    /// The end of its log, if the backup is of this very group. A position says nothing about another group.
+    /// The position of the last log entry. Only set if the backup was taken from the same group,
+    /// since log positions are not comparable across groups.
     pub log_end: Option<LogEnd>,
-    /// Whether the backup has all keys of the keyspace.
+    /// True if the backup contains all keys in the keyspace.
     pub is_complete: bool,
 }
 
-/// The number of a shard that has a leader although most of its holders are missing. A leader needs some time to notice
-/// that, and until then its shard would be taken for a sound one.
+/// Returns the number of a shard that still has a leader even though most of its replicas are
+/// missing. The leader takes a while to notice, and until then the shard would be mistaken for a
+/// healthy one.
 pub fn unsettled_shard(status: &ClusterStatus, keyspace: &Keyspace) -> Option<usize> {
     keyspace
         .shards
@@ -23,13 +26,14 @@ pub fn unsettled_shard(status: &ClusterStatus, keyspace: &Keyspace) -> Option<us
         .position(|it| status.is_led(it.group) && status.lost_holders(it).is_some())
 }
 
-/// Whether a recovery would give up this member without having heard from it.
+/// Returns true if a recovery would abandon this member without having received a report from it.
 pub fn is_unheard_holder(status: &ClusterStatus, keyspace: &Keyspace, member: &Member) -> bool {
     let mut lost = keyspace.shards.iter().filter_map(|it| status.lost_holders(it));
     !status.has_reported(member.id) && lost.any(|holders| holders.contains(&member.id))
 }
 
-/// Chooses the newest surviving replica of a lost shard, or the backup if that is known to be newer.
+/// Chooses the source for recovering a lost shard: the most recent surviving replica, or the backup
+/// if it is known to be more recent.
 pub fn choose_source(status: &ClusterStatus, shard: &Shard, saved: SavedCopy) -> LostShard {
     let survivor = status.best_survivor(shard.group);
     let uploaded = match survivor {
@@ -39,8 +43,9 @@ pub fn choose_source(status: &ClusterStatus, shard: &Shard, saved: SavedCopy) ->
     LostShard { group: shard.group, survivor: survivor.map_or(0, |(id, _)| id), uploaded }
 }
 
-/// The members that are running with a damaged log, and await a repair in each of the `lost` shards that they hold. They
-/// cannot help to revive those shards, so a recovery does not need to remove them.
+/// Returns the running members that have a damaged log and are awaiting repair in every `lost`
+/// shard they store. They cannot help restore a quorum in those shards, so a recovery does not need
+/// to remove them.
 pub fn members_under_repair(status: &ClusterStatus, lost: &[LostShard]) -> BTreeSet<u64> {
     let awaits_repair = |member: u64, group: u64| {
         let replica = status.survivors(group).find(|(id, _)| *id == member);
@@ -54,7 +59,8 @@ pub fn members_under_repair(status: &ClusterStatus, lost: &[LostShard]) -> BTree
     members
 }
 
-/// A member whose log of a lost shard is newer than that of [`ClusterStatus::best_survivor`], but cannot be used.
+/// Returns a member whose log for a lost shard is more recent than that of
+/// [`ClusterStatus::best_survivor`], but cannot be used.
 pub fn newer_unusable_survivor(status: &ClusterStatus, group: u64) -> Option<u64> {
     let chosen = status.best_survivor(group)?.1.log_end.map(recency);
     let newest = status.survivors(group).max_by_key(|(_, held)| held.log_end.map(recency));
@@ -68,7 +74,7 @@ mod tests {
 
     const GROUP: u64 = 2;
 
-    /// Member 1 is intact and behind. Member 2 has a newer, quarantined log.
+    /// Member 1 has an intact but older log. Member 2 has a newer log that is quarantined.
     fn status(awaits_repair: bool) -> ClusterStatus {
         let held = |index| Held {
             group: GROUP,

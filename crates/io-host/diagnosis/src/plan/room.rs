@@ -1,7 +1,8 @@
-//! Predicts whether the shards that must move have room on other members.
+//! Predicts whether other members have enough capacity for the shards that need to move.
 //!
-//! A member refuses a copy that does not fit, and the planner then tries another one. If none has the room, a drain would wait for
-//! ever. Only a caller that has asked all members knows every shard's size, and can say so beforehand.
+//! A member rejects a replica that does not fit, and the planner then tries another member. If no
+//! member has enough capacity, a drain would wait forever. Detecting this in advance requires the
+//! size of every shard, which only a caller that has queried all members knows.
 
 use crate::cluster_status::ClusterStatus;
 use placement::risk::NodeId;
@@ -9,8 +10,11 @@ use placement::sizing::{CopySize, Shortfall};
 use proto::trimaranpb::{self as wire, Shard};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is certainly missing if the `leaving` members give up their shards: one shard fits nowhere, or the shards that can only go
-/// to some members exceed the room of those together. A member that reports no figures is not checked.
+/// Returns the capacity shortfall, if any, that would prevent draining the `leaving` members.
+///
+/// There is a shortfall if a shard does not fit on any member, or if the shards that can only move
+/// to a certain set of members exceed that set's combined capacity. Members that do not report
+/// their capacity are assumed to have enough.
 pub fn shortfall_of_drain(status: &ClusterStatus, leaving: &[u64]) -> Option<Shortfall> {
     let stays = |id: &u64| !leaving.contains(id) && !status.drained.contains(id);
     let able = status.members.iter().filter(|it| !it.is_learner && !it.is_dead && stays(&it.id));
@@ -34,7 +38,8 @@ pub fn shortfall_of_drain(status: &ClusterStatus, leaving: &[u64]) -> Option<Sho
         for (_, size) in by_targets.iter().filter(|(others, _)| others.is_subset(targets)) {
             needed += *size;
         }
-        // The figures name one member, which would have to take what the others cannot.
+        // A shortfall refers to a single member, so attribute to the first member whatever the
+        // others cannot take.
         let Some(&first) = targets.first() else { continue };
         for spare in targets.iter().skip(1).map(|id| spare_of(status, *id)) {
             needed.disk = needed.disk.saturating_sub(spare.disk);
@@ -45,7 +50,7 @@ pub fn shortfall_of_drain(status: &ClusterStatus, leaving: &[u64]) -> Option<Sho
     shortfalls.into_iter().max_by_key(|it| it.needed - it.spare)
 }
 
-/// What is missing if a shard moves to these members.
+/// Returns the capacity shortfall, if any, that would prevent moving a shard to the given members.
 pub fn shortfall_of_move(status: &ClusterStatus, shard: &Shard, to: &[u64]) -> Option<Shortfall> {
     let mut arriving = to.iter().filter(|id| !shard.nodes.contains(id) && !shard.moving);
     arriving.find_map(|id| size_of(status, shard).shortfall(NodeId(*id), spare_of(status, *id)))
@@ -69,7 +74,8 @@ mod tests {
     use super::*;
     use proto::etcdserverpb::Member;
 
-    /// What is missing to drain the member 1, which alone holds shards of these sizes. The members 2 and 3 have this room.
+    /// Returns the shortfall for draining member 1, which has the only replicas of shards with the
+    /// given sizes. `spare` is the free space on members 2 and 3.
     fn missing(sizes: &[u64], spare: &[u64]) -> Option<u64> {
         let on_disk = |disk: &u64| wire::CopySize { disk: *disk, memory: 0 };
         let mut keyspace = wire::Keyspace::default();
@@ -91,11 +97,11 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_is_refused_only_if_no_placement_fits() {
+    fn a_drain_is_rejected_only_if_no_placement_fits() {
         assert_eq!(missing(&[5, 4, 4], &[8, 5]), None);
         assert_eq!(missing(&[5, 5, 5], &[8, 5]), Some(2));
         assert_eq!(missing(&[9], &[8, 5]), Some(1));
         assert_eq!(missing(&[9, 9, 9], &[8, 5]), Some(14));
-        assert_eq!(missing(&[9], &[8]), None, "a member reports no figures");
+        assert_eq!(missing(&[9], &[8]), None, "one member does not report its capacity");
     }
 }

@@ -1,5 +1,8 @@
-//! Keeps this node's recent events for operators. Each kind has a code that scripts can match. The texts refer to groups
-//! and current members by id.
+//! Keeps a history of this node's recent events for `trimaran events` and the dashboard.
+//!
+//! Each kind of event has a stable code that scripts can match on. Messages refer to groups and
+//! current members by ID, and the reader substitutes their names. For this to work, a group ID must
+//! be followed by a space, a colon, a comma or the end of the message.
 
 use crate::os::clock;
 use dashboard::report::FailoverRecord;
@@ -8,19 +11,23 @@ use parking_lot::Mutex;
 use proto::trimaranpb::Event;
 use std::collections::VecDeque;
 
-/// How many events each queue keeps; older ones are in the log.
+/// The number of events kept in each queue. Older events are only available in the log.
 const KEPT: usize = 1024;
 
-/// The newest events, in their order. One failure causes thousands of events of shards and links, which would displace
-/// their cause and the moves that follow, so each of the three has a queue.
+/// The most recent events, in chronological order.
+///
+/// A single failure can generate thousands of shard and link events, which would push out both the
+/// original cause and the resulting shard moves. To prevent this, node events, moves, and shard and
+/// link events each have their own queue.
 #[derive(Debug, Default)]
 pub(crate) struct Events(Mutex<[VecDeque<Event>; 3]>);
 
 impl Events {
-    /// Records a note if it is of interest to operators.
+    /// Records an event for the note, if it is relevant to operators.
     pub(crate) fn note(&self, note: &Note) {
         if let Note::MemberRemoved { node, name } = note {
-            // Readers look up the names of current members themselves.
+            // Readers can only resolve the IDs of current members, so substitute the removed
+            // member's name now.
             let id = node.to_string();
             let mut kept = self.0.lock();
             let named = kept.iter_mut().flatten().filter(|event| event.text.contains(&id));
@@ -48,7 +55,7 @@ impl Events {
         kept.push_back(Event { at_ms: clock::wall_ms(), code: code.into(), text });
     }
 
-    /// The newest ones, in their order.
+    /// Returns the `count` most recent events, in chronological order.
     pub(crate) fn newest(&self, count: usize) -> Vec<Event> {
         let kept = self.0.lock();
         let mut all: Vec<_> =
@@ -58,12 +65,13 @@ impl Events {
     }
 }
 
-/// The newest changes of leader: those of the metadata and of `default`, and those of shards.
+/// The most recent leader changes. The metadata group and `default` share one queue, and all other
+/// shards share another.
 #[derive(Debug, Default)]
 pub(crate) struct Failovers(Mutex<[VecDeque<FailoverRecord>; 2]>);
 
 impl Failovers {
-    /// How many each queue keeps.
+    /// The number of records kept in each queue.
     const KEPT: usize = 200;
 
     pub(crate) fn record(&self, failover: &Failover) {
@@ -107,27 +115,26 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("leader", format!("{leader} leads {group} in term {term}"))
         }
         Note::Lead { group, term, leader: None } => {
-            ("leaderless", format!("no leader of {group} is known since term {term}"))
+            ("leaderless", format!("{group} has had no leader since term {term}"))
         }
         Note::AwaitsVoters { group, voters, .. } => {
-            ("leaderless", format!("{group} has no leader, and waits for {}", list(voters)))
+            ("leaderless", format!("{group} has no leader and is waiting for {}", list(voters)))
         }
         Note::Link { peer, up: true } => ("connected", format!("connected to {peer}")),
-        Note::Link { peer, up: false } => {
-            ("disconnected", format!("the connections to {peer} are closed"))
-        }
+        Note::Link { peer, up: false } => ("disconnected", format!("disconnected from {peer}")),
         Note::Members { group, members } => {
             ("members", format!("the replicas of {group} are now {members}"))
         }
-        Note::GivenUp { node } => {
-            ("given-up", format!("{node} is down and is removed without moving its replicas first"))
-        }
+        Note::GivenUp { node } => (
+            "given-up",
+            format!("{node} is down and is being removed without moving its replicas first"),
+        ),
         Note::Assigned { group, from, to, leader, why } => {
             let text = if from == to {
-                format!("{group} is to be led by {leader}: {}", describe_reason(*why))
+                format!("moving leadership of {group} to {leader}: {}", describe_reason(*why))
             } else {
                 format!(
-                    "{group} goes from {} to {}: {}",
+                    "moving {group} from {} to {}: {}",
                     list(from),
                     list(to),
                     describe_reason(*why)
@@ -137,80 +144,93 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         }
         Note::Behind { group, from, bytes, .. } => (
             "behind",
-            format!("behind in {group}: fetching a checkpoint from {from}, {bytes} bytes"),
+            format!("fell behind in {group}, fetching a checkpoint of {bytes} bytes from {from}"),
         ),
         Note::Installed { group, .. } => {
-            ("caught-up", format!("installed the checkpoint of {group}"))
+            ("caught-up", format!("installed a checkpoint of {group}"))
         }
         Note::Unreadable { group, why } => {
-            ("unreadable", format!("cannot install a checkpoint of {group}: {why}"))
+            ("unreadable", format!("failed to install a checkpoint of {group}: {why}"))
         }
         Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
-        Note::CopyRefused { group, is_reserved: true, .. } => {
-            ("no-room", format!("a copy of {group} waits for room that a rebuild has reserved"))
-        }
+        Note::CopyRefused { group, is_reserved: true, .. } => (
+            "no-room",
+            format!("cannot copy {group} yet because the free space is reserved for a rebuild"),
+        ),
         Note::CopyRefused { group, shortfall, .. } => {
             ("no-room", format!("a copy of {group} needs {}", shortfall.describe(shortfall.node)))
         }
         Note::Alarm { group, keyspace, kind, out_of_memory } => (
             "alarm",
             format!(
-                "{keyspace} refuses writes in {group}: {}",
+                "keyspace {keyspace} is rejecting writes in {group}: {}",
                 describe_alarm(*kind, *out_of_memory)
             ),
         ),
-        Note::AlarmEnded { group } => ("alarm-ended", format!("{group} takes writes again")),
-        Note::ReplicaDiscarded { group } => {
-            ("no-room", format!("discarded its replica of {group} to make room for a current copy"))
-        }
+        Note::AlarmEnded { group } => ("alarm-ended", format!("{group} is accepting writes again")),
+        Note::ReplicaDiscarded { group } => (
+            "no-room",
+            format!(
+                "discarded the local replica of {group} to free up space for an up-to-date copy"
+            ),
+        ),
         Note::DiskHasSpace => ("room", "the disk has free space again".into()),
         Note::DiskStalled { silent_for } => (
             "disk-stalled",
-            format!("the disk has not answered for {:.1} s", silent_for.as_secs_f64()),
+            format!("the disk has been unresponsive for {:.1} s", silent_for.as_secs_f64()),
         ),
-        Note::DiskAnswers { lasted } => {
-            ("disk-answers", format!("the disk answers again, after {:.1} s", lasted.as_secs_f64()))
+        Note::DiskAnswers { lasted } => (
+            "disk-answers",
+            format!("the disk is responding again after {:.1} s", lasted.as_secs_f64()),
+        ),
+        Note::Lagging { peer } => {
+            ("lagging", format!("follower {peer} is lagging by more than 5 s"))
         }
-        Note::Lagging { peer } => ("lagging", format!("follower {peer} lags by more than 5 s")),
-        Note::NonVoting => {
-            ("non-voting", "lost its previous disk, and waits to be replaced".into())
-        }
+        Note::NonVoting => (
+            "non-voting",
+            "this member lost its previous disk and is waiting to be replaced".into(),
+        ),
         Note::NotReplaced(obstacle) => ("not-replaced", describe_obstacle(*obstacle)),
         Note::RolledBack { why, .. } => ("rolled-back", why.clone()),
         Note::Contradicted { group, peer, index } => (
             "contradicted",
-            format!("{peer} has committed other entries of {group} from {index} on"),
+            format!(
+                "{peer} has committed conflicting entries in {group}, starting at index {index}"
+            ),
         ),
         Note::Diverged { why } => ("diverged", format!("stopped serving: {why}")),
         Note::CheckpointDamaged { file } | Note::ValuesDamaged { file, .. } => {
-            ("damaged", format!("{file} cannot be read"))
+            ("damaged", format!("failed to read {file}"))
         }
         Note::ValuesMissing { group } => {
             ("damaged", format!("large values of {group} are missing from the disk"))
         }
         Note::ValuesComplete { group } => {
-            ("healed", format!("no large values of {group} are missing any more"))
+            ("healed", format!("all large values of {group} are available again"))
         }
         Note::ValueUnreadable { group, .. } => {
-            ("damaged", format!("a large value of {group} cannot be read"))
+            ("damaged", format!("failed to read a large value of {group}"))
         }
         Note::ValueCopiesWritten { files } => {
-            ("copied", format!("{files} missing copies of values were written"))
+            ("copied", format!("restored {files} missing copies of large value files"))
         }
         Note::Rebuild { keyspace, stage } => ("rebuild", format!("{keyspace} {stage}")),
         Note::RemovedMemberActive { node, urls } => (
             "removed-member-active",
             format!(
-                "the removed member {node} at {} keeps sending and is ignored; stop it, and revoke its certificate",
+                "ignoring messages from removed member {node} at {}; stop it and revoke its \
+                 certificate",
                 urls.join(",")
             ),
         ),
         Note::Healed => ("healed", "the log was repaired from peers".into()),
-        Note::Left => ("left", "no longer leads any group, and may stop".into()),
-        Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),
+        Note::Left => ("left", "finished transferring leadership, ready to shut down".into()),
+        Note::VersionRaised(version) => {
+            ("upgraded", format!("the cluster version is now {version}"))
+        }
         Note::Ready => ("ready", "ready to serve".into()),
         Note::MoveStalled { group, obstacle } => {
-            ("move-stalled", format!("{group} cannot move: {obstacle}"))
+            ("move-stalled", format!("the move of {group} is stalled: {obstacle}"))
         }
         Note::Repair(step) => describe_repair(*step),
         Note::Dropped { .. }
@@ -227,8 +247,8 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
 
 pub(crate) fn describe_alarm(kind: etcd::AlarmKind, out_of_memory: Option<base::NodeId>) -> String {
     match (kind, out_of_memory) {
-        (etcd::AlarmKind::Corrupt, _) => "the alarm CORRUPT is active".into(),
-        (etcd::AlarmKind::NoSpace, None) => "it has reached its quota".into(),
+        (etcd::AlarmKind::Corrupt, _) => "the CORRUPT alarm is active".into(),
+        (etcd::AlarmKind::NoSpace, None) => "the quota has been reached".into(),
         (etcd::AlarmKind::NoSpace, Some(node)) => format!("{node} has reached its memory limit"),
     }
 }
@@ -238,53 +258,63 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
         RepairStep::Dead { node, silent_for } => (
             "dead",
             format!(
-                "{node} has been down for {} s, so others take over its vote and shards",
+                "{node} has been down for {} s, so other members are taking over its vote and \
+                 shards",
                 silent_for.as_secs()
             ),
         ),
         RepairStep::Returned(node) => ("returned", format!("{node} is up again")),
         RepairStep::Replaced { old, new } => {
-            ("replaced", format!("{old} has returned on an empty disk, and becomes {new}"))
+            ("replaced", format!("{old} came back with an empty disk and rejoined as {new}"))
         }
         RepairStep::Vote { from: Some(from), to: Some(to), why } => {
-            ("vote", format!("the vote of {from} goes to {to}: {}", describe_reason(why)))
+            ("vote", format!("{to} replaces {from} as a voter: {}", describe_reason(why)))
         }
         RepairStep::Vote { from: Some(from), why, .. } if !matches!(why, Reason::Balance) => {
-            ("vote", format!("{from} gives up its vote: {}", describe_reason(why)))
+            ("vote", format!("{from} is no longer a voter: {}", describe_reason(why)))
         }
         RepairStep::Vote { from: Some(from), .. } => (
             "vote",
             format!(
-                "{from} gives up its vote: there are more voters than --voters or the zones allow"
+                "{from} is no longer a voter: there were more voters than --voters or the zone \
+                 layout allows"
             ),
         ),
         RepairStep::Vote { to, .. } => {
-            ("vote", format!("{} gets a vote: one was free", list(to.as_slice())))
+            ("vote", format!("promoted {} to fill a voter vacancy", list(to.as_slice())))
         }
         RepairStep::Removed { node, silent_for } => (
             "removed",
             format!(
-                "{node} is removed: it has been down for {} s, and has no vote and no shards",
+                "removed {node}, which has been down for {} s and has no vote or shards",
                 silent_for.as_secs()
             ),
         ),
         RepairStep::Paused { silent, members } => (
             "paused",
             format!(
-                "{silent} of {members} members are silent: nothing is moved or removed until more answer"
+                "{silent} of {members} members are unresponsive, so automatic moves and \
+                 removals are paused"
             ),
         ),
-        RepairStep::Resumed => ("resumed", "more than half of the members answer again".into()),
+        RepairStep::Resumed => (
+            "resumed",
+            "more than half of the members are responding again, so automatic moves and \
+             removals have resumed"
+                .into(),
+        ),
     }
 }
 
 pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
     match obstacle {
         ReplacementObstacle::DuplicateProcess => {
-            "another process runs as this member: stop one of them".into()
+            "another process is running as this member; stop one of them".into()
         }
         ReplacementObstacle::Shard(group) => format!(
-            "{group} has no majority without the lost disk: start its other holders, or put the disk back; if they are lost for good: trimaran recover shards KEYSPACE"
+            "{group} has no quorum without the lost disk; start the other members that store \
+             it, or restore the disk. If they are permanently lost, run: trimaran recover \
+             shards KEYSPACE"
         ),
     }
 }
@@ -292,15 +322,15 @@ pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
 pub(crate) fn describe_reason(why: Reason) -> String {
     match why {
         Reason::Dead { node } => format!("{node} is down"),
-        Reason::Full { node } => format!("{node} has no room, or its disk has stalled"),
-        Reason::Zones => "one zone had too many".into(),
+        Reason::Full { node } => format!("{node} is out of space or has a stalled disk"),
+        Reason::Zones => "rebalancing across zones".into(),
         Reason::Drained { node } => format!("{node} is drained"),
-        Reason::Missing => "it was on too few nodes".into(),
-        Reason::Balance => "others had less than their share".into(),
+        Reason::Missing => "a replica was missing".into(),
+        Reason::Balance => "rebalancing across members".into(),
     }
 }
 
-/// The ids of nodes, separated by spaces.
+/// Formats node IDs as a space-separated list.
 pub(crate) fn list(nodes: &[base::NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
@@ -310,7 +340,7 @@ mod tests {
     use super::*;
     use base::{GroupId, NodeId};
 
-    /// The advice was to delete its keyspace.
+    /// Regression test: the hint used to suggest deleting the keyspace.
     #[test]
     fn a_shard_without_a_majority_is_to_be_recovered() {
         let advice = describe_obstacle(ReplacementObstacle::Shard(GroupId(5)));
@@ -324,7 +354,7 @@ mod tests {
             let leader = Some(NodeId(3));
             events.note(&Note::Lead { group: GroupId(1), term, leader });
         }
-        events.note(&Note::Dropped { from: NodeId(2), why: "nobody asks about that" });
+        events.note(&Note::Dropped { from: NodeId(2), why: "not shown to operators" });
         let why = Reason::Dead { node: NodeId(2) };
         let from = vec![NodeId(2)];
         let to = vec![NodeId(3)];
@@ -332,6 +362,6 @@ mod tests {
         let all = events.newest(usize::MAX);
         assert_eq!((all.len(), all[0].text.as_str()), (KEPT + 1, "n3 leads g1 in term 2"));
         let last = all.last().map(|it| (it.code.as_str(), it.text.as_str()));
-        assert_eq!(last, Some(("assigned", "g5 goes from n2 to n3: n2 is down")));
+        assert_eq!(last, Some(("assigned", "moving g5 from n2 to n3: n2 is down")));
     }
 }

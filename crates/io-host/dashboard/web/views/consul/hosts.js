@@ -1,4 +1,4 @@
-// The hosts of Consul's catalog with the states of their agents, the worst first.
+// Lists the hosts in the Consul catalog with their agent status, worst first.
 
 import { h } from "../../lib/dom.js";
 import { count, number, shortened } from "../../lib/format.js";
@@ -6,17 +6,17 @@ import { go } from "../../lib/route.js";
 import { badge, choice, empty, notice, search, table } from "../../parts/widgets.js";
 import { foot, poll, problems, statusBadge } from "./shared.js";
 
-/** Each read visits the whole catalog, so a large one is read less often. */
+/** Each request scans the whole catalog, so larger catalogs are polled less often. */
 const PAUSE_MS_PER_HOST = 2;
 const OUTPUT_SHOWN_MAX = 120;
 
 const STATES = {
-  failed: { tone: "bad", label: "Failed", meaning: "Its services are critical, and its sessions have ended" },
-  silent: { tone: "bad", label: "Silent", meaning: "Its services are critical, and its sessions go on" },
-  spared: { tone: "warn", label: "Not heard, spared", meaning: "It counts as alive while most agents are not heard" },
-  alive: { tone: "good", label: "Alive", meaning: "The servers hear its heartbeats" },
-  none: { tone: "plain", label: "No agent", meaning: "It was written to the catalog directly" },
-  left: { tone: "plain", label: "Left", meaning: "It has left, or was forced to" },
+  failed: { tone: "bad", label: "Failed", meaning: "The host's services are critical, and its sessions have been invalidated" },
+  silent: { tone: "bad", label: "Unresponsive", meaning: "The host's services are critical, but its sessions remain" },
+  spared: { tone: "warn", label: "Presumed alive", meaning: "Treated as alive because most agents are unresponsive" },
+  alive: { tone: "good", label: "Alive", meaning: "The agent is sending heartbeats" },
+  none: { tone: "plain", label: "No agent", meaning: "The host was registered directly in the catalog" },
+  left: { tone: "plain", label: "Left", meaning: "The agent left the cluster, or was forced to leave" },
 };
 
 const COLUMNS = [
@@ -50,16 +50,16 @@ export class Hosts {
         page && choice("State", options(page.counts, state), state, (it) => select({ state: it }))),
       problems(this.#list, "hosts"),
       page && [
-        page.counts.spared > 0 && notice("warn", "The servers hear less than half of the agents.",
-          "The others count as alive for ten minutes. Check the network between hosts and servers."),
-        page.total === 0 ? empty(text || state ? "No such hosts" : "No hosts to show")
+        page.counts.spared > 0 && notice("warn", "Fewer than half of the agents are sending heartbeats.",
+          "The others are presumed alive for ten minutes. Check the network between the hosts and the servers."),
+        page.total === 0 ? empty(text || state ? "No matching hosts" : "No hosts to show")
           : table("Hosts", COLUMNS, page.hosts, (it) => ({ key: page.hosts.indexOf(it) })),
         foot(this.#list, parameters, count(page.total, "host")),
       ]);
   }
 }
 
-/** The states that occur, with their counts. */
+/** Returns the filter options: each state that at least one host is in, with its count. */
 function options(counts, chosen) {
   const all = Object.values(counts).reduce((sum, it) => sum + it);
   const offered = Object.entries(STATES).filter(([state]) => counts[state] > 0 || state === chosen);

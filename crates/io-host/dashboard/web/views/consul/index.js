@@ -1,4 +1,4 @@
-// Consul's services, hosts and keys, to read. Each part is a view of its own below one heading.
+// A read-only view of Consul services, hosts and keys. Each of the three is a separate subview.
 
 import { go } from "../../lib/route.js";
 import { choice, heading } from "../../parts/widgets.js";

@@ -1,4 +1,4 @@
-// Consul's keys: one page of a folder on one side, and the chosen key with its lock on the other.
+// The Consul KV browser. Shows one page of a folder next to the selected key and its lock.
 
 import { escaped, fromText } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
@@ -10,12 +10,12 @@ import { badge, card, choice, empty, facts, iconButton, search } from "../../par
 import { foot, poll, problems } from "./shared.js";
 
 const CRUMBS_MAX = 6;
-/** Each read visits all keys below the prefix. An open page takes at most so many keys and bytes a second. */
+/** Each request scans all keys under the prefix, so polling is limited to this many keys and bytes per second. */
 const KEYS_PER_SECOND = 1000;
 const BYTES_PER_SECOND = 20_000;
 
 const link = (parameters) => address("consul", { show: "keys", ...parameters });
-/** Shows what is invisible in a key. */
+/** Formats a key, escaping invisible characters. */
 const visible = (text, length) => shortened(escaped(fromText(text)), length);
 
 export class Keys {
@@ -44,14 +44,14 @@ export class Keys {
       this.#drawList(parameters),
       h("div.pane", this.#detail
         ? [h("a.back", { href: link(rest) }, icon("back"), "Back to the list"), this.#detail.draw()]
-        : card("Key", null, empty("Choose a key to see its value"))));
+        : card("Key", null, empty("Select a key to see its value"))));
   }
 
   #drawList(parameters) {
     const { prefix = "" } = parameters;
     const page = this.#list.value;
     return h("section.card.list", { "aria-label": "Keys" },
-      h("div.toolbar", search("Keys that begin with", prefix, (it) => go("consul", { show: "keys", prefix: it }))),
+      h("div.toolbar", search("Search by prefix", prefix, (it) => go("consul", { show: "keys", prefix: it }))),
       h("div.toolbar", crumbs(prefix)),
       problems(this.#list, "keys"),
       page && [
@@ -72,7 +72,7 @@ function crumbs(prefix) {
 }
 
 function entry({ key, count: keys, is_locked }, parameters) {
-  // A key may be the name of its own folder.
+  // A key can have the same name as its folder.
   const name = key.slice((parameters.prefix ?? "").lastIndexOf("/") + 1) || key;
   const href = link(keys ? { prefix: key } : { ...parameters, key });
   return h("li", { key }, h("a", { href, "aria-current": !keys && key === parameters.key ? "true" : null },
@@ -85,10 +85,10 @@ function entry({ key, count: keys, is_locked }, parameters) {
 class Key {
   #key;
   #poll;
-  /** The id of the session that holds the lock, and its poll. */
+  /** The ID of the session that holds the lock, and the `Poll` that loads it. */
   #holder;
   #format;
-  /** What was computed from the value, by name. A large one is too slow to format at every redraw. */
+  /** Caches formatted versions of the value, since large values are too slow to format on every redraw. */
   #computed = {};
 
   constructor(key) {
@@ -112,7 +112,7 @@ class Key {
       pair && [this.#value(pair), pair.session && lock(pair, holder)]);
   }
 
-  /** A session does not change, so it is not read again. A caller may be allowed to read only the key. */
+  /** Loads the session once, since sessions are immutable. This can fail if the user may only read the key. */
   #session(id) {
     if (id !== this.#holder?.id) {
       this.#holder?.poll?.stop();

@@ -1,4 +1,4 @@
-// The services of Consul's catalog, to read: a list on one side, and the instances of the chosen one on the other.
+// A read-only view of the Consul service catalog. Lists services next to the instances of the selected one.
 
 import { session } from "../../data/session.js";
 import { fromText } from "../../lib/bytes.js";
@@ -36,7 +36,7 @@ export class Services {
       h("div.pane", service
         ? [h("a.back", { href: address("consul", rest) }, icon("back"), "Back to the list"),
           this.#drawDetail(service, parameters)]
-        : card("Service", null, empty("Choose a service to see its instances"))));
+        : card("Service", null, empty("Select a service to see its instances"))));
   }
 
   #drawList(parameters) {
@@ -49,7 +49,7 @@ export class Services {
       h("div.toolbar", search("Find a service", rest.search ?? "", (text) => go("consul", { search: text }))),
       problems(this.#list, "services"),
       page && [
-        page.total === 0 ? empty(rest.search ? "No service has such a name" : "No services to show")
+        page.total === 0 ? empty(rest.search ? "No matching services" : "No services to show")
           : h("ul.entries", page.services.map(entry)),
         foot(this.#list, parameters, count(page.total, "service")),
       ],
@@ -70,7 +70,7 @@ export class Services {
   }
 }
 
-/** The listener of a keyspace does not serve the API that this command uses. */
+/** The command is hidden on keyspace listeners, which do not serve the API that it uses. */
 function serviceCommand(...words) {
   return session.value.keyspace === null && command(trimaran(["service", ...words]));
 }

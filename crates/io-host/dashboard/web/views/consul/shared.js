@@ -1,4 +1,4 @@
-// Reads the data of the Consul view, and draws what its parts share.
+// Data loading and UI components shared by the Consul subviews.
 
 import { viewData } from "../../data/api.js";
 import { Poll } from "../../data/poll.js";
@@ -10,15 +10,15 @@ import { badge, empty, iconButton, notice, numberedPager, pager, pollError } fro
 
 const PAUSE_MS = 3000;
 
-/** The tone of each status of a check, the worst first. */
+/** The display tone for each check status, worst first. */
 export const TONES = { critical: "bad", warning: "warn", passing: "good" };
 
 /**
- * Reads `view/consul/PATH` again and again.
+ * Polls `view/consul/PATH`.
  *
  * @param {Record<string, string>} texts the parameters that are sent in base64
  * @param {Record<string, string>} words the other parameters
- * @param {(value: any) => number} pause the milliseconds to wait after a value that was costly to read
+ * @param {(value: any) => number} pause returns a longer polling interval in ms, for values that are expensive to read
  */
 export function poll(path, texts, words = {}, pause = () => 0) {
   const encoded = (all, encode) => Object.entries(all).map(([name, value]) => [name, encode(value ?? "")]);
@@ -28,29 +28,29 @@ export function poll(path, texts, words = {}, pause = () => 0) {
   return new Poll(load, (value) => Math.max(PAUSE_MS, value ? pause(value) : 0));
 }
 
-/** Says why a list is missing, old or incomplete. */
+/** Explains why a list is missing, stale or incomplete. */
 export function problems(source, noun) {
   return [
     pollError(source),
     source.value === undefined && !source.error && empty("Loading…"),
     source.value?.is_filtered && notice("info", `ACLs may hide ${noun}.`,
-      "Without a login, this page shows what the anonymous token may read."),
+      "Unless you log in, this page only shows data that the anonymous token can read."),
   ];
 }
 
-/** Turns the pages of a list whose position is in the parameter `name`. */
+/** Renders a pager that stores its position in the URL parameter `name`. */
 export function pages({ first, page_length, total }, parameters, name) {
   return numberedPager(first, page_length, total, (next) => go("consul", { ...parameters, [name]: next }));
 }
 
-/** The foot of a list. `text` stands in place of the pager if there is one page. */
+/** Renders a list footer. If there is only one page, `text` is shown instead of the pager. */
 export function foot(source, parameters, text) {
   return h("div.toolbar.foot", h("div.controls",
     pages(source.value, parameters, "first") || pager(text),
     iconButton("refresh", "Refresh", () => source.refresh())));
 }
 
-/** The status of a check or an instance. */
+/** Renders the status of a check or service instance. */
 export function statusBadge(status) {
   return badge(TONES[status], capital(status));
 }

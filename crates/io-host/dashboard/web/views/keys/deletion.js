@@ -1,4 +1,4 @@
-// The dialog that lists keys and then deletes exactly those, if they have not changed.
+// The delete dialog. It lists the affected keys, and deletes exactly those keys if they have not changed since.
 
 import { Etcd } from "../../data/etcd.js";
 import { Poll } from "../../data/poll.js";
@@ -8,7 +8,7 @@ import { count, number, shortened } from "../../lib/format.js";
 import { command, ifUnchanged, onKeys } from "../../parts/command.js";
 import { button, dialog, notice, pollError, writeError } from "../../parts/widgets.js";
 
-/** The most keys of one deletion. It is below the default of `--max-txn-ops`. */
+/** The maximum number of keys per deletion. This is below the default `--max-txn-ops`. */
 const KEYS_MAX = 100;
 
 export class Deletion {
@@ -16,7 +16,7 @@ export class Deletion {
   #target;
   #onclose;
   #preview;
-  /** What the last attempt did, if it did not delete everything: `deleted` keys, and an `error` or none. */
+  /** The result of the last incomplete attempt: the number of `deleted` keys, and the `error`, if any. */
   #attempt;
   #isBusy = false;
 
@@ -34,7 +34,7 @@ export class Deletion {
     this.#onclose();
   }
 
-  /** The list is read once for each attempt, so it cannot change between the user's look and click. */
+  /** Loads the list once per attempt, so that it cannot change between the user reviewing it and confirming. */
   #read() {
     const range = this.#target.range ?? keyRange(this.#target.key);
     this.#preview?.stop();
@@ -50,12 +50,12 @@ export class Deletion {
       pollError(this.#preview),
       found?.count === 0 && h("p", "There is nothing to delete."),
       found?.count > KEYS_MAX && notice("info", `There are ${count(found.count, "key")}.`,
-        `The page deletes only what it shows: the first ${KEYS_MAX}.`),
+        `Only the first ${KEYS_MAX}, listed below, will be deleted.`),
       pairs.length > 0 && [
         h("ul.doomed", { tabindex: 0, "aria-label": "Keys to delete" },
           pairs.map((it) => h("li", shortened(escaped(it.key)), h("span.muted", `rev ${it.modified}`)))),
-        h("p.muted.small", "A key that is written after this list was read is not deleted.",
-          !key && " The command does not check that."),
+        h("p.muted.small", "Keys that are modified after this list was loaded will not be deleted.",
+          !key && " The command below does not check for this."),
         command(this.#commandLine(found.pairs)),
       ],
       h("div.actions",
@@ -86,7 +86,10 @@ export class Deletion {
   }
 }
 
-/** Deletes in one transaction if the cluster takes that, and otherwise key by key up to the first that has changed. */
+/**
+ * Deletes the keys in one transaction if possible. Otherwise deletes them one by one, stopping at the first changed
+ * key.
+ */
 async function deleteAll(etcd, pairs) {
   try {
     return { deleted: (await etcd.deleteUnchanged(pairs)) ? pairs.length : 0 };
@@ -104,8 +107,8 @@ async function deleteAll(etcd, pairs) {
 
 function outcome({ deleted, error }) {
   if (deleted === 0 && error) return writeError(error);
-  if (deleted === 0) return notice("warn", "A key has changed meanwhile.", "Nothing was deleted. Check the new list.");
+  if (deleted === 0) return notice("warn", "A key was modified in the meantime.", "Nothing was deleted. Review the updated list.");
   const why = error ? `${error.message}${error.isOutcomeUnknown ? "; its outcome is unknown" : ""}` : "it had changed";
   return notice("warn", `Only ${number(deleted)} of the keys were deleted.`,
-    `The next one failed: ${why}. Check the new list.`);
+    `The next one failed: ${why}. Review the updated list.`);
 }

@@ -1,4 +1,4 @@
-// One key: its value, its history, and the way to edit or delete it.
+// The detail pane for a key, with its value, its history, and buttons to edit or delete it.
 
 import { Code } from "../../data/api.js";
 import { leaseName } from "../../data/etcd.js";
@@ -12,10 +12,10 @@ import { diffBlock, formatsOf, hexWidth, valueBlock } from "../../parts/value.js
 import { button, choice, empty, facts, liveness, pollError } from "../../parts/widgets.js";
 import { Editor } from "./editor.js";
 
-/** How many older versions are read at a time. Large values end the step early. */
+/** The number of older versions to load at a time. Fewer are loaded if the values are large. */
 const HISTORY_STEP = { versions: 5, bytes: 1 << 20 };
 
-/** What was computed from a pair, by name. A value of a megabyte is too slow to format at every redraw. */
+/** Caches formatted versions of each pair, since large values are too slow to format on every redraw. */
 const computed = new WeakMap();
 
 function once(pair, name, compute) {
@@ -44,7 +44,7 @@ export class Detail {
     this.#live.refresh();
   }
 
-  /** Reads the versions to show, the newest first. A value that is `known` is not read again. */
+  /** Loads the versions to display, newest first. Values in `known` are reused instead of being fetched again. */
   async #read(etcd, known) {
     const head = known.length > 0 && (await etcd.get(this.key, { keys_only: true }));
     const current = head && head.modified === known[0].modified ? known[0] : await etcd.get(this.key);
@@ -93,7 +93,7 @@ export class Detail {
 
   #afterEdit() {
     this.#place.refresh();
-    // The form had the focus. The button is back after the next redraw.
+    // Move focus from the closed form to the Edit button, which reappears after the next redraw.
     requestAnimationFrame(() => setTimeout(() => document.getElementById("edit")?.focus()));
   }
 

@@ -1,4 +1,4 @@
-// Creates or edits a key by compare-and-swap, and shows a conflict.
+// The key editor. Writes use compare-and-swap, and conflicts are shown to the user.
 
 import { Etcd } from "../../data/etcd.js";
 import { escaped, fromHex, fromText, toHex, toText, unescaped } from "../../lib/bytes.js";
@@ -8,7 +8,7 @@ import { command, ifUnchanged } from "../../parts/command.js";
 import { diffBlock } from "../../parts/value.js";
 import { button, choice, notice, writeError } from "../../parts/widgets.js";
 
-/** The open edits. They outlive their view, so a look at another key or view loses nothing. */
+/** The open editors. They outlive their view, so switching to another key or view does not discard edits. */
 const editors = new Map();
 const idOf = (keyspace, key) => JSON.stringify([keyspace, key]);
 
@@ -16,34 +16,34 @@ addEventListener("beforeunload", (event) => {
   if ([...editors.values()].some((it) => it.isChanged)) event.preventDefault();
 });
 
-/** The text of a value, if a text area would keep it as it is. It drops carriage returns. */
+/** Returns the value as text, or null if a text area would alter it (text areas drop carriage returns). */
 function editableText(bytes) {
   return bytes.includes("\r") ? null : toText(bytes);
 }
 
 export class Editor {
   #keyspace;
-  /** The key, or null for a new one, whose name is in `#name`. */
+  /** The key being edited, or null for a new key, whose name is stored in `#name`. */
   #key;
   #name;
-  /** The pair that the write replaces; null if the key must not exist. */
+  /** The pair that the write will replace, or null if the key must not exist. */
   #base;
   #format;
   #text;
-  /** The bytes of `#text`; null if that is not valid hex. */
+  /** The bytes represented by `#text`, or null if it is invalid hex. */
   #value;
-  /** What a write has found instead of `#base`: the `current` pair, and its `differences` from the edit. */
+  /** Set after a conflict. Holds the `current` pair and its `differences` from the edited value. */
   #conflict;
   #command;
   #error;
   #isBusy = false;
 
-  /** The open edit of a key, or of a new key if that is null. */
+  /** Returns the open editor for a key. Pass null to get the editor for a new key. */
   static find(keyspace, key) {
     return editors.get(idOf(keyspace, key));
   }
 
-  /** Opens an edit. The name of a new key begins as `prefix`. */
+  /** Opens an editor. For a new key, the name is prefilled with `prefix`. */
   static begin(keyspace, key, base, prefix = "") {
     const editor = new Editor();
     [editor.#keyspace, editor.#key, editor.#base, editor.#name] = [keyspace, key, base, escaped(key ?? prefix)];
@@ -58,8 +58,8 @@ export class Editor {
   }
 
   /**
-   * @param {(key?: string) => void} onend gets the key if it was written
-   * @param {object} [latest] the newest pair that the page has read
+   * @param {(key?: string) => void} onend called when the editor closes, with the key if it was written
+   * @param {object} [latest] the most recently loaded version of the key
    */
   draw(onend, latest) {
     const isNew = this.#key === null;
@@ -74,12 +74,12 @@ export class Editor {
       h("textarea.mono", { id: "value", rows: 10, spellcheck: "false", value: this.#text, onmount: isNew ? null : focus,
         "aria-invalid": this.#value === null, oninput: (event) => this.#edit(event.target.value) }),
       h("p.muted.small", this.#hint()),
-      isOvertaken && notice("warn", "This key has changed since you began.", "Save shows the differences first."),
-      // The focus leaves the button, so that a second Enter does not overwrite what the user has not seen.
+      isOvertaken && notice("warn", "This key changed while you were editing.", "Saving will show a diff first."),
+      // Move focus off the button, so that pressing Enter twice cannot overwrite changes the user has not seen.
       this.#conflict && h("div.conflict", { key: `at ${this.#base?.modified}`, tabindex: -1, onmount: focus },
         this.#drawConflict()),
       writeError(this.#error),
-      this.#error?.isOutcomeUnknown && h("p.muted.small", "It is safe to save again: that compares the key first."),
+      this.#error?.isOutcomeUnknown && h("p.muted.small", "It is safe to save again, because the write is conditional."),
       h("div.actions",
         button(this.#conflict ? "Discard my edit" : "Cancel", () => this.#end(onend)),
         button(this.#conflict ? "Overwrite" : "Save", null,
@@ -93,17 +93,17 @@ export class Editor {
   }
 
   #hint() {
-    if (this.#value === null) return "Hex needs two digits for each byte.";
+    if (this.#value === null) return "Invalid hex: each byte must be two hex digits.";
     const condition = this.#base ? `is still at revision ${this.#base.modified}` : "does not exist";
-    return `${size(this.#value.length)}. It is written only if the key ${condition}.`;
+    return `${size(this.#value.length)}. The value is only written if the key ${condition}.`;
   }
 
   #drawConflict() {
     const { current } = this.#conflict;
-    if (!current) return notice("warn", "Conflict: the key was deleted.", "Overwrite creates it again.");
+    if (!current) return notice("warn", "Conflict: the key was deleted.", "Overwriting will recreate it.");
     return [
-      notice("warn", `Conflict: the key was written at revision ${current.modified}.`,
-        "Your edit was not saved. Overwrite would make these changes to the current value:"),
+      notice("warn", `Conflict: the key was modified at revision ${current.modified}.`,
+        "Your edit was not saved. Overwriting would make these changes to the current value:"),
       this.#value !== null && (this.#conflict.differences ??= diffBlock(current.value, this.#value)),
     ];
   }
@@ -136,7 +136,7 @@ export class Editor {
     [this.#isBusy, this.#error] = [true, undefined];
     try {
       const { isDone, current } = await new Etcd(this.#keyspace).swap(key, this.#base, value);
-      // After an unknown outcome, the write that this one conflicts with can be its own first attempt.
+      // If the previous attempt had an unknown outcome, the conflicting write may be that attempt.
       if (isDone || (wasUnknown && current?.value === value)) this.#end(onend, key);
       else [this.#base, this.#conflict, this.#command] = [current, { current }, undefined];
     } catch (error) {

@@ -1,4 +1,4 @@
-// The keys: a list on one side, and the chosen key, a new key or the latest changes on the other.
+// The key browser. Shows a key list next to the selected key, the new key form, or the latest changes.
 
 import { keyspaceName, keyspaces } from "../../data/cluster.js";
 import { Poll } from "../../data/poll.js";
@@ -15,16 +15,16 @@ import { Editor } from "./editor.js";
 import { List } from "./list.js";
 
 /**
- * What the parts of this view share.
+ * The context shared by the components of this view.
  *
  * @typedef {object} Place
  * @property {string} keyspace
- * @property {(changes: object) => string} link the current address with some parameters changed; values are bytes
+ * @property {(changes: object) => string} link returns the current URL with the given parameters (as bytes) changed
  * @property {(target: {key: string} | {prefix: string, range: object}) => void} askToDelete
- * @property {() => void} refresh reads everything again, after a write
+ * @property {() => void} refresh reloads all data after a write
  */
 
-/** The edit of a new key: an earlier one that has a value, or else a fresh one. */
+/** Returns the editor for a new key, reusing an earlier one if it has unsaved changes. */
 function newKey(keyspace, { prefix }) {
   const earlier = Editor.find(keyspace, null);
   return earlier?.isChanged ? earlier : Editor.begin(keyspace, null, null, unescaped(prefix));
@@ -105,11 +105,11 @@ export default class Keys {
     }));
   }
 
-  /** Links to what the user's roles may read. */
+  /** Renders links to the key ranges that the user's roles can read. */
   #allowed(ranges) {
     const { keyspace, link } = this.#place;
-    if (ranges.length === 0) return notice("info", `${session.value.user} may read no keys in ${keyspace}.`);
-    return notice("info", `${session.value.user} may read:`, h("span.links", ranges.map(({ start, end }) => {
+    if (ranges.length === 0) return notice("info", `${session.value.user} cannot read any keys in ${keyspace}.`);
+    return notice("info", `${session.value.user} can read:`, h("span.links", ranges.map(({ start, end }) => {
       const [text, target] = end === prefixRange(start).end ? [`${escaped(start)}…`, { prefix: start }]
         : end === keyRange(start).end ? [escaped(start), { key: start }]
         : [`${escaped(start)} to ${end === NO_END ? "the end" : escaped(end)}`, { from: start }];

@@ -1,4 +1,4 @@
-// One page of the keys under a prefix, and the changes to them.
+// Lists one page of the keys under a prefix, and shows live changes to them.
 
 import { listPage } from "../../data/listing.js";
 import { Live } from "../../data/live.js";
@@ -20,15 +20,18 @@ export class List {
   #from;
   #isFlat;
   #rights;
-  /** The starts of the pages before this one. */
+  /** The start keys of the previous pages. */
   #trail;
-  /** The part of the prefix that the user may read: undefined until that is known, and null if there is none. */
+  /**
+   * The range under the prefix that the user can read. Undefined until permissions are loaded, and null if there is
+   * none.
+   */
   #range;
   #live;
 
   /**
    * @param {import("./index.js").Place} place
-   * @param {List} [previous] the page of the same list that was shown before
+   * @param {List} [previous] the previously shown page of the same list
    */
   constructor(place, { prefix, from, flat }, rights, previous) {
     [this.#place, this.#rights] = [place, rights];
@@ -44,7 +47,7 @@ export class List {
     this.#live?.refresh();
   }
 
-  /** Starts to read, once the rights are known. */
+  /** Starts loading keys. The user's permissions must already be known. */
   #start() {
     const rest = { start: this.#from, end: NO_END };
     const readable = this.#rights.value.map((it) => overlap(it, prefixRange(this.#prefix)));
@@ -72,7 +75,7 @@ export class List {
       command(onKeys(keyspace, "get", [this.#prefix], ["--prefix", "--keys-only"])));
   }
 
-  /** The changes that the watch of this page has delivered. */
+  /** Renders the changes received by this page's watch. */
   drawChanges() {
     const { keyspace, link } = this.#place;
     const changes = this.#live?.changes ?? [];
@@ -80,9 +83,9 @@ export class List {
     const flags = ["--prefix", ...(this.#live?.mode === "shards" ? ["--each-shard"] : [])];
     return card("Live changes", null,
       changes.length === 0
-        ? empty("Choose a key to see its value and history", isWatched
+        ? empty("Select a key to see its value and history", isWatched
           ? "Changes to the listed keys appear here as they happen."
-          : "The list is read at intervals, so single changes are not shown. This command shows them all.")
+          : "The list is being polled, so individual changes are not shown. Use this command to watch them.")
         : h("ol.changes", changes.map(({ key, modified, isDeletion }) => h("li", { key: `${modified} ${key}` },
           isDeletion ? badge("bad", "Delete") : badge("good", "Put"),
           h("a.key-link", { href: link({ key }) }, shortened(escaped(key))),
@@ -106,7 +109,7 @@ export class List {
   }
 
   #entries(page, chosenKey) {
-    if (this.#range === null) return empty("No permission", "Your roles may read no keys with this prefix.");
+    if (this.#range === null) return empty("No permission", "Your roles do not allow reading any keys with this prefix.");
     if (!page) return !this.#live?.error && !this.#rights.error && empty("Loading…");
     if (page.entries.length === 0) return empty(this.#prefix ? "No keys with this prefix" : "No keys yet");
     const hidden = this.#isFlat ? 0 : this.#prefix.lastIndexOf("/") + 1;

@@ -1,4 +1,4 @@
-// ZooKeeper's tree and its sessions, to read: a list on one side, and the chosen znode or session on the other.
+// A read-only view of the ZooKeeper tree and sessions. Shows a list next to the selected znode or session.
 
 import { h } from "../../lib/dom.js";
 import { go } from "../../lib/route.js";
@@ -43,7 +43,7 @@ export default class ZooKeeper {
         this.#list.draw(this.#parameters),
         h("div.pane",
           isChosen && h("a.back", { href: link({ show, ...rest }) }, icon("back"), "Back to the list"),
-          this.#detail ? this.#detail.draw() : card("Session", null, empty("Choose a session to see its znodes")))),
+          this.#detail ? this.#detail.draw() : card("Session", null, empty("Select a session to see its znodes")))),
     ];
   }
 }

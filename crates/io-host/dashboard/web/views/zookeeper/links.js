@@ -1,45 +1,45 @@
-// Writes and reads the addresses of the ZooKeeper view, and turns its pages.
+// URL handling and pagination for the ZooKeeper view.
 
 import { escaped, unescaped } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
 import { address } from "../../lib/route.js";
 import { iconButton, pager } from "../../parts/widgets.js";
 
-/** The pause between two reads of a list or a small znode. */
+/** The polling interval for lists and small znodes. */
 export const PAUSE_MS = 3000;
 
-/** The address with these parameters. */
+/** Returns the URL of the ZooKeeper view with the given parameters. */
 export function link(parameters) {
   return address("zookeeper", parameters);
 }
 
-/** The path in a parameter, as bytes. It begins with a slash, and only the root ends with one. */
+/** Parses a path parameter into bytes. The result has a leading slash, and no trailing slash unless it is the root. */
 export function pathIn(text) {
   return `/${unescaped(text).split("/").filter(Boolean).join("/")}`;
 }
 
-/** The address that shows a znode beside its siblings. */
+/** Returns the URL that shows a znode next to its siblings. */
 export function znodeLink(path) {
   return link({ parent: escaped(path.slice(0, path.lastIndexOf("/"))), znode: escaped(path) });
 }
 
-/** The address that shows a session. */
+/** Returns the URL that shows a session. */
 export function sessionLink(id, from) {
   return link({ show: "sessions", from, session: id });
 }
 
-/** Remembers where the earlier pages of a list began, because the node lists only forwards. */
+/** Tracks where the previous pages of a list started, because the server can only paginate forwards. */
 export class Pages {
   #trail;
 
-  /** @param {Pages} [previous] those of the page that was shown before */
+  /** @param {Pages} [previous] the state of the previously shown page */
   constructor(from = "", previous = undefined) {
     const known = previous ? [...previous.#trail, previous.from] : [];
     this.from = from;
     this.#trail = known.includes(from) ? known.slice(0, known.indexOf(from)) : known;
   }
 
-  /** The foot of a list. `next` is the start of the next page, if there is one. */
+  /** Renders a list footer. `next` is the start of the next page, if there is one. */
   draw(text, parameters, next, poll) {
     const turn = (from) => () => (location.hash = link({ ...parameters, from }));
     return h("div.toolbar.foot", h("div.controls",

@@ -1,4 +1,4 @@
-// One page of the sessions, and one session with its ephemeral znodes.
+// The session list, and the detail pane that shows a session's ephemeral znodes.
 
 import { viewData } from "../../data/api.js";
 import { Poll } from "../../data/poll.js";
@@ -13,7 +13,7 @@ export class Sessions {
   #pages;
   #poll;
 
-  /** @param {Sessions} [previous] the page that was shown before */
+  /** @param {Sessions} [previous] the previously shown page */
   constructor(from, previous) {
     this.#pages = new Pages(from, previous?.#pages);
     const parameters = { from: encodeURIComponent(from ?? "") };
@@ -74,6 +74,6 @@ function ephemerals({ ephemerals: total, paths }) {
   return [
     h("ul.entries", paths.map(atob).map(entry)),
     total > paths.length && h("p.muted.small.padded",
-      `${number(total - paths.length)} not shown: an ACL hides them, or the list is too long.`),
+      `${number(total - paths.length)} not shown, because they are hidden by an ACL or the list is too long.`),
   ];
 }

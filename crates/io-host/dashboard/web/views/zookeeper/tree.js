@@ -1,4 +1,4 @@
-// One page of the children of a znode, and one znode with its data, its Stat and its ACL.
+// The list of a znode's children, and the detail pane that shows a znode's data, Stat and ACL.
 
 import { viewData } from "../../data/api.js";
 import { Poll } from "../../data/poll.js";
@@ -11,9 +11,9 @@ import { badge, choice, empty, facts, iconButton, pollError, search, table } fro
 import { PAUSE_MS, Pages, link, pathIn, sessionLink } from "./links.js";
 
 const CRUMBS_MAX = 6;
-/** A large znode is read less often, so that an open page takes at most so many bytes a second. */
+/** Large znodes are polled less often, to stay below this many bytes per second. */
 const BYTES_PER_SECOND = 20_000;
-/** In the order of their bits. */
+/** The permission names, in bit order. */
 const PERMISSIONS = ["read", "write", "create", "delete", "admin"];
 
 const children = (count) => `${number(count)} ${count === 1 ? "child" : "children"}`;
@@ -23,7 +23,7 @@ export class Children {
   #pages;
   #poll;
 
-  /** @param {Children} [previous] the page of the same list that was shown before */
+  /** @param {Children} [previous] the previously shown page of the same list */
   constructor(path, from, previous) {
     [this.#path, this.#pages] = [path, new Pages(from, previous?.#pages)];
     const parameters = { path: btoa(path), from: btoa(unescaped(from)) };
@@ -75,7 +75,7 @@ export class Znode {
   #path;
   #poll;
   #format;
-  /** What was computed from the data, by name. A megabyte is too slow to format at every redraw. */
+  /** Caches formatted versions of the data, since large values are too slow to format on every redraw. */
   #computed = {};
 
   constructor(path) {
@@ -113,7 +113,7 @@ export class Znode {
 }
 
 function summary({ data_length, version, ctime, mtime, ephemeral_owner: owner }) {
-  // The znodes that always exist have no times.
+  // Built-in znodes have no timestamps.
   const time = (ms) => (ms ? clock(ms) : number(null));
   return facts([
     ["Size", size(data_length)],
@@ -128,7 +128,7 @@ function details({ stat, acl }) {
   const allowed = ({ permissions }) => PERMISSIONS.filter((_, bit) => permissions & (1 << bit)).join(", ") || "none";
   const columns = [
     { title: "Scheme", cell: (it) => it.scheme },
-    { title: "Id", cell: (it) => h("code", shortened(it.id)) },
+    { title: "ID", cell: (it) => h("code", shortened(it.id)) },
     { title: "Permissions", cell: allowed },
   ];
   return [

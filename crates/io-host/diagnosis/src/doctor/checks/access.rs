@@ -7,32 +7,34 @@ use crate::encryption::{Stage, left};
 use crate::health::exposure::{AwaitedBootstrap, OpeningKind, Power};
 use proto::trimaranpb::EncryptionState;
 
-/// A certificate that expires sooner triggers a finding.
+/// Certificates that expire in fewer than this many days are reported.
 const DAYS_LEFT_MIN: i64 = 14;
 
-/// Members with plaintext in a cluster that is meant to be encrypted.
+/// Reports members that still have unencrypted data, or data encrypted with an old key, in a
+/// cluster that uses encryption.
 pub(super) fn encryption(cluster: &ClusterFacts) -> Found {
     let status = cluster.health.cluster_status.as_ref()?;
     let is_wanted = status.encryption.values().any(|it| it.master_key != 0);
     let finding = |(id, state): (&u64, &EncryptionState)| {
         let name = status.name(*id);
         let left = left(state).map(|it| format!(": {it}")).unwrap_or_default();
-        let watch = "trimaran encryption status; it needs a quorum and disk space";
-        let readable = "a copy of its disk shows data";
+        let watch = "monitor progress with `trimaran encryption status`; rewriting the files requires a \
+             quorum and free disk space";
+        let readable = "anyone with a copy of the disk can read the data";
         Some(match Stage::of(Some(state)) {
             Stage::Plain if is_wanted => Severity::Warning.finding(
-                format!("{name} is not encrypted, and other members are"),
+                format!("{name} is not encrypted, but other members are"),
                 readable,
-                "restart it with --encryption-key-file",
+                "restart the member with --encryption-key-file",
             ),
             Stage::Encrypting => Severity::Notice.finding(
-                format!("{name} has plaintext left{left}"),
+                format!("{name} still has unencrypted data{left}"),
                 readable,
                 watch,
             ),
             Stage::Rotating => Severity::Notice.finding(
-                format!("{name} has files under a former data key{left}"),
-                "that key still opens them",
+                format!("{name} still has files encrypted with an old data key{left}"),
+                "the old key can still decrypt these files",
                 watch,
             ),
             Stage::Plain | Stage::Unknown | Stage::Encrypted => return None,
@@ -41,8 +43,8 @@ pub(super) fn encryption(cluster: &ClusterFacts) -> Found {
     Some(status.encryption.iter().filter_map(finding).collect())
 }
 
-/// Listeners that are exposed without authentication or without TLS. Administration from the network is critical, unless
-/// the operator has chosen it.
+/// Reports listeners that are exposed without authentication or TLS. Unauthenticated administration
+/// over the network is critical unless the operator has explicitly opted in.
 pub(super) fn open(cluster: &ClusterFacts) -> Found {
     let exposure = cluster.health.exposure();
     let mut found = Vec::new();
@@ -52,7 +54,8 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
             _ if opening.is_chosen => None,
             OpeningKind::PlainClients | OpeningKind::Clients(Power::Unknown) => None,
             OpeningKind::Peers => Some(
-                "; if only members can reach it, start them with --insecure or TRIMARAN_INSECURE=true",
+                "; if only members can reach the peer port, start them with --insecure or \
+                 TRIMARAN_INSECURE=true",
             ),
             OpeningKind::Clients(_) => {
                 Some("; if this is intended, start the members with --open or TRIMARAN_OPEN=true")
@@ -70,37 +73,41 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
 fn notice(kind: OpeningKind, problem: String) -> Finding {
     let finding = |impact, remedy| Severity::Notice.finding(problem, impact, remedy);
     match kind {
-        OpeningKind::Clients(Power::Everything) => finding(
+        OpeningKind::Clients(Power::Everything | Power::OwnerOnly) => finding(
             "authentication is disabled, and no client certificate is required",
-            "trimaran auth user add root, then: trimaran auth enable",
+            "run `trimaran auth user add root`, then `trimaran auth enable`",
         ),
         OpeningKind::Clients(Power::Bootstrap) => {
-            finding("the first caller gets the management token", "consul acl bootstrap")
+            finding("the first client to do so gets the management token", "consul acl bootstrap")
         }
         OpeningKind::Clients(Power::Operator) => finding(
-            "a caller without a token has operator:write or acl:write",
-            "use ACLs with the default policy deny, and give the anonymous token neither right",
+            "requests without a token have operator:write or acl:write permission",
+            "enable ACLs with the default policy deny, and do not grant either permission to \
+             the anonymous token",
         ),
         OpeningKind::Clients(Power::Reconfig) => finding(
-            "a server that it adds gets all data",
-            "turn off skipACL and restrict the ACL of /zookeeper/config, or turn off reconfigEnabled",
+            "an attacker can add a server and receive a copy of all data",
+            "disable skipACL and restrict the ACL on /zookeeper/config, or disable reconfigEnabled",
         ),
         OpeningKind::Clients(Power::Unknown) => finding(
-            "Consul's port gives it the agent's default token, or no member has reported the ACLs",
+            "either the Consul port applies the agent's default token to such requests, or no \
+             member has reported the ACLs",
             "check that the default token has neither operator:write nor acl:write",
         ),
         OpeningKind::PlainClients => finding(
-            "anyone on the network path can read them and log in",
-            "--cert-file and --key-file, and https:// in --listen-client-urls",
+            "anyone on the network path can intercept the credentials and log in",
+            "set --cert-file and --key-file, and use https:// in --listen-client-urls",
         ),
         OpeningKind::Peers => finding(
-            "anyone who can reach it can act as a node, with full access",
-            "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and https:// in the peer URLs",
+            "anyone who can reach the port can impersonate a member and gain full access",
+            "set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and use https:// \
+             in the peer URLs",
         ),
     }
 }
 
-/// What stays open although a keyspace has ACLs, and what is locked for lack of them.
+/// Reports unauthenticated access to keyspaces that have ACLs, and a Consul API that is locked
+/// because its ACLs are missing.
 pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
     let status = cluster.health.cluster_status.as_ref()?;
 
@@ -108,13 +115,15 @@ pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
         let (severity, impact, remedy) = match gap {
             Gap::AnonymousToken { writes, .. } => (
                 if writes { Severity::Warning } else { Severity::Notice },
-                "every caller of Consul's API has them, also if the cluster requires users",
+                "every Consul API client has this access, even if authentication is enabled",
                 "set the default policy to deny, and remove the token's policies: consul acl token update -id 00000000-0000-0000-0000-000000000002",
             ),
             Gap::PeerPort { .. } => (
                 Severity::Notice,
-                "anyone who can reach it can act as a node; on loopback that is every local user",
-                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and https:// in the peer URLs",
+                "anyone who can reach the port can impersonate a member; on a loopback address, \
+                 this includes every local user",
+                "set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and use \
+                 https:// in the peer URLs",
             ),
         };
         severity.finding(gap.to_string(), impact, remedy)
@@ -122,13 +131,14 @@ pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
     let mut found = Vec::from_iter(status.gaps().into_iter().map(finding));
     if let Some(awaited) = AwaitedBootstrap::find(status) {
         let severity = if awaited.are_acls_lost { Severity::Critical } else { Severity::Notice };
-        let impact = "Consul's API and DNS refuse all callers but users";
+        let impact =
+            "the Consul API and DNS reject all requests except those from authenticated users";
         found.push(severity.finding(awaited.problem().to_owned(), impact, awaited.remedy));
     }
     Some(found)
 }
 
-/// Users who can log in but have no permissions.
+/// Reports users who can log in but have no permissions.
 pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     let idle = cluster.without_roles.as_ref()?;
     if idle.is_empty() {
@@ -137,39 +147,41 @@ pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     let names = idle.join(", ");
     let many = if idle.len() == 1 { "has" } else { "have" };
     let problem = format!("{names} {many} no role and no permissions");
-    let impact = "a grant may be missing, or the user may be obsolete";
-    let remedy = "trimaran auth user grant-role NAME ROLE, or: trimaran auth user remove NAME";
+    let impact = "a role grant may be missing, or the user may no longer be needed";
+    let remedy =
+        "run `trimaran auth user grant-role NAME ROLE` or `trimaran auth user remove NAME`";
     Some(vec![Severity::Notice.finding(problem, impact, remedy)])
 }
 
-/// Node and CA certificates that have expired or expire soon.
+/// Reports member and CA certificates that have expired or are about to expire.
 pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
     cluster.with_metrics().next()?;
     let known =
         cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
     let ends = known.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
         let problem = format!("the certificate of {name} {}", end(days));
-        let impact =
-            "clients or other nodes refuse an expired certificate; trimaran_certificate_expiry_seconds shows which \
-             one it is";
+        let impact = "clients and peers reject expired certificates; the \
+             trimaran_certificate_expiry_seconds metric shows which certificate is affected";
         let remedy = format!(
-            "trimaran certs node {name} HOST --yes, and copy it there: no restart is needed"
+            "run `trimaran certs node {name} HOST --yes` and copy the new certificate to the \
+             member; no restart is needed"
         );
         urgency(days).finding(problem, impact, remedy)
     });
-    // A trusted file may have CAs that nobody uses, so this is never critical.
+    // The trusted CA file may include unused CAs, so this is never critical.
     let trusted =
         cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.authority?)));
     let trusted = trusted.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
-        let problem = format!("a CA that {name} trusts {}", end(days));
-        let impact = "the member then refuses all certificates that it has signed";
-        let remedy = "replace that CA if it is in use, and remove it from the trusted file";
+        let problem = format!("a CA trusted by {name} {}", end(days));
+        let impact = "once a CA expires, the member rejects all certificates signed by it";
+        let remedy = "replace the CA if it is still in use, and remove it from the trusted CA file";
         Severity::Warning.finding(problem, impact, remedy)
     });
     let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
         let problem = format!("the certificate authority {}", end(days));
-        let impact = "after that, clients and nodes refuse all certificates that it has signed";
-        let remedy = "create a new CA, trust both until all certificates are replaced, and then remove the old one";
+        let impact = "once the CA expires, clients and members reject all certificates signed by it";
+        let remedy = "create a new CA, trust both CAs until all certificates have been replaced, then \
+             remove the old CA";
         urgency(days).finding(problem, impact, remedy)
     });
     Some(authority.into_iter().chain(ends).chain(trusted).collect())
@@ -198,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn users_behind_a_plain_port_are_a_notice_and_a_silent_member_is_unknown() {
+    fn authentication_without_tls_is_a_notice_and_unreported_listeners_are_unknown() {
         let mut cluster = cluster(nodes(1));
         cluster.health.has_users = Some(true);
         assert_eq!(open(&cluster), None);

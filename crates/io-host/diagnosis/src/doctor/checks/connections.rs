@@ -1,11 +1,11 @@
-//! Checks for failures of DNS and TLS, which make a running member look stopped.
+//! Checks for DNS and TLS failures, which can make a running member appear to be down.
 
 use crate::doctor::facts::{ClusterFacts, Obstacle};
 use crate::doctor::finding::{Finding, Found, Severity};
 
-const DNS_REMEDY: &str = "getent hosts NAME, and check each name server in /etc/resolv.conf";
+const DNS_REMEDY: &str = "run `getent hosts NAME`, and check each name server in /etc/resolv.conf";
 
-/// Names of members that other members or this machine cannot resolve.
+/// Reports member host names that cannot be resolved by other members or by this machine.
 pub(super) fn dns(cluster: &ClusterFacts) -> Found {
     let mut found = Vec::new();
     for (node, metrics) in cluster.with_metrics() {
@@ -13,24 +13,28 @@ pub(super) fn dns(cluster: &ClusterFacts) -> Found {
             let name = node.name();
             let peer = cluster.name(*peer);
             let problem =
-                format!("{name} cannot reach {peer}: the DNS lookup of its peer URL fails");
-            let impact = format!("the log of {name} has the name and the error");
+                format!("{name} cannot reach {peer} because the DNS lookup of its peer URL failed");
+            let impact = format!("see the log on {name} for the host name and the error");
             found.push(Severity::Critical.finding(
                 problem,
                 impact,
-                format!("on {name}: {DNS_REMEDY}"),
+                format!("on {name}, {DNS_REMEDY}"),
             ));
         }
     }
     for (id, obstacle) in &cluster.obstacles {
         let Obstacle::Dns(impact) = obstacle else { continue };
-        let problem = format!("{} cannot be reached from here because of DNS", cluster.name(*id));
+        let problem = format!(
+            "{} is unreachable from this machine because of a DNS error",
+            cluster.name(*id)
+        );
         found.push(Severity::Critical.finding(problem, impact, DNS_REMEDY));
     }
     known(cluster, found)
 }
 
-/// TLS files that a member cannot reload, and members with which no handshake succeeds.
+/// Reports TLS files that a member failed to reload, and members with which the TLS handshake
+/// fails.
 pub(super) fn tls(cluster: &ClusterFacts) -> Found {
     let mut found = Vec::new();
     for (node, metrics) in cluster.with_metrics() {
@@ -39,23 +43,24 @@ pub(super) fn tls(cluster: &ClusterFacts) -> Found {
                 "crl" => (
                     Severity::Critical,
                     "revocation list",
-                    "it refuses their new connections, and revocations close no open connection between nodes",
+                    "new connections on this port are rejected, and existing peer connections \
+                     stay open even if their certificate is revoked",
                 ),
                 "ca" => (
                     Severity::Critical,
                     "trusted CAs",
-                    "it still trusts the previous ones, and a restart would fail",
+                    "the member still trusts the previous CAs, and would fail to restart",
                 ),
                 _ => (
                     Severity::Warning,
                     "certificate",
-                    "it still presents the previous one, and a restart would fail",
+                    "the member still presents the previous certificate, and would fail to restart",
                 ),
             };
             let name = node.name();
             let problem = format!("{name} cannot load its {file} for {port}");
             let remedy =
-                format!("replace the file that the log of {name} names: no restart is needed");
+                format!("replace the file named in the log on {name}; no restart is needed");
             found.push(severity.finding(problem, impact, remedy));
         }
     }
@@ -63,13 +68,14 @@ pub(super) fn tls(cluster: &ClusterFacts) -> Found {
         let Obstacle::Tls(impact) = obstacle else { continue };
         let name = cluster.name(*id);
         let problem = format!("{name} is running, but the TLS handshake with it fails");
-        let remedy = format!("replace the file that this error or the log of {name} names");
+        let remedy = format!("replace the file named in this error or in the log on {name}");
         found.push(Severity::Critical.finding(problem, impact, remedy));
     }
     known(cluster, found)
 }
 
-/// Without any member's metrics, the absence of findings proves nothing.
+/// Returns `None` if there are no findings and no member reported metrics, since the check is then
+/// inconclusive.
 fn known(cluster: &ClusterFacts, found: Vec<Finding>) -> Found {
     (!found.is_empty() || cluster.with_metrics().next().is_some()).then_some(found)
 }

@@ -4,8 +4,8 @@ use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Found, Severity};
 use std::collections::BTreeMap;
 
-/// Members whose `default` differs from that of most others. Hashes are comparable only at the same revision and
-/// compaction revision.
+/// Reports members whose data in the `default` keyspace differs. Hashes are only compared if both
+/// the revision and the compaction revision match.
 pub(super) fn differ(cluster: &ClusterFacts) -> Found {
     let mut alike: BTreeMap<(i64, i64), BTreeMap<u32, Vec<u64>>> = BTreeMap::new();
     for (id, status) in &cluster.hashes {
@@ -25,10 +25,12 @@ pub(super) fn differ(cluster: &ClusterFacts) -> Found {
         let mut sides: Vec<&Vec<u64>> = hashes.values().collect();
         sides.sort_by_key(|ids| std::cmp::Reverse(ids.len()));
         let labels: Vec<String> = sides.iter().map(|ids| names(ids)).collect();
-        let problem = format!("at revision {revision} data differs between {}", labels.join(" and "));
+        let problem = format!("data at revision {revision} differs between {}", labels.join(" and "));
         let impact = "reads return different results on different members";
-        // The larger side need not be right: a single member may hold writes that the others have lost.
-        let remedy = "keep a copy of the data directory of each side before any other step (see docs/guides/damage.md)";
+        // The majority is not necessarily right: a single member may have writes that the others
+        // have lost.
+        let remedy = "keep a copy of the data directory from each side before doing anything else (see \
+             docs/guides/damage.md)";
         Severity::Critical.finding(problem, impact, remedy)
     });
     Some(findings.collect())
@@ -40,7 +42,7 @@ mod tests {
     use crate::doctor::facts::tests::{cluster, nodes};
     use proto::etcdserverpb::HashKvResponse;
 
-    /// For each member its hash, and the revision that it has compacted at.
+    /// Runs the check with a (hash, compaction revision) pair for each member.
     fn hashed(all: &[(u32, i64)]) -> Found {
         let mut cluster = cluster(nodes(3));
         let status = |(hash, compact_revision): &(u32, i64)| HashKvResponse {
@@ -57,7 +59,7 @@ mod tests {
     fn members_with_different_hashes_are_named() {
         assert_eq!(hashed(&[(7, 5), (7, 5), (7, 5)]), Some(Vec::new()));
         let found = hashed(&[(7, 5), (8, 5), (7, 5)]).unwrap();
-        assert_eq!(found[0].problem, "at revision 90 data differs between n1, n3 and n2");
+        assert_eq!(found[0].problem, "data at revision 90 differs between n1, n3 and n2");
         assert!(found[0].remedy.starts_with("keep a copy"), "n2 may have the only copy of a write");
         assert_eq!(found[0].severity, Severity::Critical);
     }

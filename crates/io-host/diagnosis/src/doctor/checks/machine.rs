@@ -1,4 +1,4 @@
-//! Checks whether a machine and a data directory are suitable for a node.
+//! Checks whether a machine and its data directory are suitable for running a node.
 
 use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
 use crate::doctor::finding::{Finding, Found, Severity};
@@ -7,31 +7,33 @@ use crate::size::size;
 use placement::sizing::DataSize;
 use std::time::Duration;
 
-/// A node writes its log while it serves clients and peers.
+/// The minimum CPU count. A node writes its log concurrently with serving clients and peers.
 const CPUS: usize = 2;
-/// Each connection of a client or peer needs a file descriptor.
+/// The minimum open file limit. Every client and peer connection uses a file descriptor.
 const FILES: u64 = 4096;
-/// The log has a current and a preallocated segment, and keeps those that no checkpoint covers.
+/// The minimum number of log segments that must fit on the disk. The log needs the current segment,
+/// a preallocated one, and any segments not yet covered by a checkpoint.
 const SEGMENTS: u64 = 4;
 
-/// The input of the machine checks. `None` or an empty list means unknown.
+/// The input to the machine checks. `None` or an empty list means that the value is unknown.
 #[derive(Clone, Default, Debug)]
 pub struct MachineFacts {
-    /// The directory, as it was named.
+    /// The data directory path, as given by the user.
     pub dir: String,
-    /// Why the directory is not writable.
+    /// The reason why the directory is not writable, if any.
     pub trouble: Option<String>,
-    /// The process that has locked the directory.
+    /// The process that holds the directory lock, if any.
     pub holder: Option<String>,
-    /// The file system of the directory.
+    /// The type of file system that the directory is on.
     pub home: FileSystem,
-    /// The latencies of small synced writes, in ascending order.
+    /// The measured latencies of small synced writes, in ascending order.
     pub syncs: Vec<Duration>,
-    /// The free bytes, plus those that the directory already uses.
+    /// The space available to the node in bytes, including the space that the directory already
+    /// uses.
     pub space: Option<u64>,
-    /// The memory of the machine, or the limit of the control group.
+    /// The machine's total memory or the cgroup memory limit, in bytes.
     pub memory: Option<u64>,
-    /// The limit of open files.
+    /// The open file limit.
     pub files: Option<u64>,
     /// The number of usable CPUs.
     pub cpus: Option<usize>,
@@ -41,28 +43,28 @@ pub struct MachineFacts {
     pub quota: u64,
 }
 
-/// The kind of file system that holds the directory.
+/// The type of file system that a data directory is on.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum FileSystem {
     /// A local disk, or an unrecognized file system.
     #[default]
     Disk,
-    /// A network file system, with its name.
+    /// A network file system, with the name of its type.
     Network(&'static str),
-    /// Memory.
+    /// An in-memory file system, such as tmpfs.
     Memory,
     /// The writable layer of a container.
     Layer,
 }
 
 impl MachineFacts {
-    /// The sync latency at this percentile.
+    /// Returns the sync latency at the given percentile.
     fn sync(&self, hundredths: usize) -> Option<Duration> {
         let at = self.syncs.len().checked_sub(1)? * hundredths / 100;
         self.syncs.get(at).copied()
     }
 
-    /// A summary of the sync latency.
+    /// Returns a one-line summary of the sync latency, if it was measured.
     pub fn sync_summary(&self) -> Option<String> {
         let half = short(self.sync(50)?);
         let most = short(self.sync(99)?);
@@ -78,7 +80,7 @@ pub(super) fn directory(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
     one(machine.trouble.as_ref().map(|trouble| {
         let problem = format!("cannot write to {dir}: {trouble}");
-        let impact = "a node cannot start there";
+        let impact = "a server cannot start with this data directory";
         let remedy = format!(
             "choose another directory, or create it: sudo install -d -m 700 -o \"$USER\" {dir}"
         );
@@ -89,11 +91,11 @@ pub(super) fn directory(machine: &MachineFacts) -> Found {
 pub(super) fn holder(machine: &MachineFacts) -> Found {
     one(machine.holder.as_ref().map(|holder| {
         let problem = format!("{holder} has locked {}", machine.dir);
-        let impact = "a second node cannot start there";
+        let impact = "a second server cannot use the same data directory";
         Severity::Critical.finding(
             problem,
             impact,
-            "ignore this if it is your node; otherwise choose another directory",
+            "ignore this if that process is your server; otherwise, choose another directory",
         )
     }))
 }
@@ -107,13 +109,15 @@ pub(super) fn file_system(machine: &MachineFacts) -> Found {
     match machine.home {
         FileSystem::Disk => Some(Vec::new()),
         FileSystem::Network(name) => {
-            let impact = "a network outage stalls the node, and syncs may not be durable";
+            let impact = "a network outage would stall the server, and syncs may not be durable";
             finding(&format!("on a network file system ({name})"), impact, local)
         }
-        FileSystem::Memory => finding("in memory", "a reboot loses all data", local),
+        FileSystem::Memory => {
+            finding("on an in-memory file system", "all data will be lost on reboot", local)
+        }
         FileSystem::Layer => {
-            let impact = "removing the container loses all data";
-            finding("in the container's writable layer", impact, "mount a volume there")
+            let impact = "all data will be lost when the container is removed";
+            finding("in the container's writable layer", impact, "mount a volume at this path")
         }
     }
 }
@@ -123,7 +127,8 @@ pub(super) fn syncs(machine: &MachineFacts) -> Found {
     let severity = if longest >= HALTING_SECONDS { Severity::Warning } else { Severity::Notice };
     one((longest >= SLOW_SECONDS).then(|| {
         let problem = format!("the p99 sync latency is {:.0} ms", longest * 1e3);
-        let impact = "every write waits for the disks of a majority";
+        let impact = "writes are slower, because each write must be synced to disk on a majority of \
+             members";
         severity.finding(problem, impact, "use a dedicated SSD")
     }))
 }
@@ -134,20 +139,20 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
     let problem = format!("{} has {} available", machine.dir, size(space));
     if space < SEGMENTS * segment {
         let impact = format!("the log alone needs {}", size(SEGMENTS * segment));
-        let remedy = "free some space, or start the node with a smaller --segment-bytes";
+        let remedy = "free up disk space, or start the server with a smaller --segment-bytes";
         return one(Some(Severity::Critical.finding(problem, impact, remedy)));
     }
-    // Large values on a single node need most.
+    // The worst case for disk usage is a single node that stores only large values.
     let needed = |bytes| DataSize { small: 0, large: bytes }.disk_bytes(2, *segment);
     let wanted = needed(*quota);
     one((space < wanted).then(|| {
-        let impact = format!("a full quota needs up to {}", size(wanted));
+        let impact = format!("storing a full quota of data requires up to {}", size(wanted));
         let remedy = match space.checked_sub(needed(0)) {
             Some(rest) => {
                 let most = rest / (needed(1) - needed(0));
                 format!("start every member with --quota-backend-bytes {}", round(most))
             }
-            None => "free some space, or start the node with a smaller --segment-bytes".into(),
+            None => "free up disk space, or start the server with a smaller --segment-bytes".into(),
         };
         Severity::Notice.finding(problem, impact, remedy)
     }))
@@ -156,9 +161,11 @@ pub(super) fn space(machine: &MachineFacts) -> Found {
 pub(super) fn files(machine: &MachineFacts) -> Found {
     let files = machine.files?;
     one((files < FILES).then(|| {
-        let problem = format!("the limit of open files is {files}");
-        let impact = "each client connection needs one, and further clients are refused";
-        let remedy = "ulimit -n 65536 before the node starts; for systemd: LimitNOFILE=65536";
+        let problem = format!("the open file limit is only {files}");
+        let impact = "each client connection uses a file descriptor, and new connections are refused at \
+             the limit";
+        let remedy = "run `ulimit -n 65536` before starting the server, or set LimitNOFILE=65536 in the \
+             systemd unit";
         Severity::Notice.finding(problem, impact, remedy)
     }))
 }
@@ -169,12 +176,12 @@ pub(super) fn memory(machine: &MachineFacts) -> Found {
     one((memory < needed_for(quota)).then(|| {
         let problem = format!("only {} of memory is available", size(memory));
         let impact = format!(
-            "a full quota of {} needs {}, unless its values are large",
+            "a full quota of {} requires {} of memory, unless most of the data is in large values",
             size(quota),
             size(needed_for(quota))
         );
         let remedy = match quota_for(memory) {
-            0 => "give it more memory".to_owned(),
+            0 => "add more memory".to_owned(),
             quota => format!("start every member with --quota-backend-bytes {quota}"),
         };
         Severity::Notice.finding(problem, impact, remedy)
@@ -186,7 +193,7 @@ pub(super) fn cpus(machine: &MachineFacts) -> Found {
     one((cpus < CPUS).then(|| {
         let problem = "only one CPU is available";
         let impact = "client requests, log writes and replication compete for it";
-        Severity::Notice.finding(problem, impact, "give the node at least two CPUs")
+        Severity::Notice.finding(problem, impact, "give the server at least two CPUs")
     }))
 }
 
@@ -197,7 +204,7 @@ fn short(time: Duration) -> String {
     }
 }
 
-/// Whole mebibytes, for a flag.
+/// Rounds down to whole MiB, for use as a flag value.
 const fn round(bytes: u64) -> u64 {
     bytes >> 20 << 20
 }
@@ -222,7 +229,7 @@ mod tests {
         }
     }
 
-    /// The finding of a check after one change to a suitable machine.
+    /// Applies `change` to a machine that passes the check, and returns the resulting finding.
     fn reported(
         check: fn(&MachineFacts) -> Found,
         change: impl FnOnce(&mut MachineFacts),
@@ -246,7 +253,7 @@ mod tests {
     fn network_memory_and_container_file_systems_are_reported() {
         let on = |home| reported(file_system, |it| it.home = home);
         assert_eq!(on(FileSystem::Network("NFS")).1, "data is on a network file system (NFS)");
-        assert_eq!(on(FileSystem::Memory).1, "data is in memory");
+        assert_eq!(on(FileSystem::Memory).1, "data is on an in-memory file system");
         assert_eq!(on(FileSystem::Layer).1, "data is in the container's writable layer");
     }
 
@@ -259,7 +266,7 @@ mod tests {
         assert_eq!(with(600, 10).0, Severity::Warning);
         let mut once = good();
         once.syncs.push(Duration::from_secs(9));
-        assert_eq!(syncs(&once), Some(Vec::new()), "one is no rule");
+        assert_eq!(syncs(&once), Some(Vec::new()), "a single outlier is ignored");
         assert_eq!(syncs(&MachineFacts::default()), None);
         let sync_summary = good().sync_summary().unwrap();
         assert_eq!(sync_summary, "sync latency is 1.0 ms (p50), 1.0 ms (p99)");
@@ -277,7 +284,7 @@ mod tests {
     fn low_file_limit_memory_or_cpu_count_is_reported() {
         assert_eq!(
             reported(files, |it| it.files = Some(1024)).1,
-            "the limit of open files is 1024"
+            "the open file limit is only 1024"
         );
         assert_eq!(
             reported(memory, |it| it.memory = Some(1 << 30)).1,
@@ -285,7 +292,7 @@ mod tests {
         );
         assert_eq!(reported(cpus, |it| it.cpus = Some(1)).1, "only one CPU is available");
         for check in [space, files, memory, cpus] {
-            assert_eq!(check(&MachineFacts::default()), None, "nobody knows");
+            assert_eq!(check(&MachineFacts::default()), None, "the value is unknown");
         }
     }
 }

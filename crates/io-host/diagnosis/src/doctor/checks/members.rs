@@ -1,28 +1,29 @@
-//! Checks for members that do not respond, report errors or lag.
+//! Checks for members that are unreachable, report errors, or lag behind.
 
 use crate::cluster_status::{Liveness, STAGING};
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{HealthState, INCOMPLETE_REMEDY, NodeHealth, SPLIT_REMEDY};
+use crate::size::counted;
 use proto::cause::condition::{MemberCondition, StatusError};
 use std::collections::BTreeMap;
 
-/// A member that lags by more entries is not about to catch up.
+/// A member that is more than this many entries behind is unlikely to catch up soon.
 const LAG: u64 = 10_000;
 
-/// Members that are unreachable, or that may be missing from the member list.
+/// Reports unreachable members, and warns if the member list may be incomplete.
 pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
     let impact = match (cluster.health.state, cluster.health.spare) {
-        (HealthState::Split, _) => "it may have joined the other cluster".to_owned(),
+        (HealthState::Split, _) => "the member may have joined the other cluster".to_owned(),
         (state, _) if state > HealthState::Unknown => {
             "some or all keys cannot be written".to_owned()
         }
         (HealthState::Unknown, _) => "it is unknown whether all keys can be written".to_owned(),
         (_, 0) if cluster.health.may_have_more_spare() => {
-            "it is unknown whether another node can be lost".to_owned()
+            "the cluster's remaining fault tolerance is unknown".to_owned()
         }
-        (_, 0) => "no other node can be lost".to_owned(),
-        (_, spare) => format!("only {spare} more can be lost"),
+        (_, 0) => "the cluster cannot tolerate another member failure".to_owned(),
+        (_, spare) => format!("the cluster can tolerate {}", counted(spare, "more member failure")),
     };
     let finding = |node: &NodeHealth| {
         let name = node.name();
@@ -32,7 +33,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             let problem = format!("{name} has never started");
             let endpoint = cluster.endpoint();
             let remedy =
-                format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
+                format!("start it with --join {endpoint}, or run: trimaran member remove {id:x}");
             return Severity::Critical.finding(problem, &impact, remedy);
         }
         if node.may_run() {
@@ -40,12 +41,12 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             let severity = if is_heard { Severity::Warning } else { Severity::Critical };
             return severity.finding(
                 node.trouble().unwrap_or_default(),
-                "it is not checked, and clients here may not reach it",
+                "this member was not checked, and clients on this machine may be unable to reach it",
                 node.access_hint().unwrap_or_default(),
             );
         }
         if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
-            let remedy = format!("start it, then: trimaran member activate {argument}");
+            let remedy = format!("start it, then run: trimaran member activate {argument}");
             return Severity::Warning.finding(node.trouble().unwrap_or_default(), &impact, remedy);
         }
         let holds_nothing =
@@ -53,28 +54,32 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         if node.member.is_dead && node.member.is_standby && holds_nothing {
             return replaced(cluster, node);
         }
-        // Removing a member needs a majority.
+        // Don't suggest removing the member without a quorum, since removal requires one.
         let remedy = match cluster.health.state {
             _ if node.misrouted_url.is_some() => node.access_hint().unwrap_or_default(),
             _ if node.member.client_urls.is_empty() => {
-                "start it; if it is running, add it to --endpoints".to_owned()
+                "start the member; if it is already running, add its address to --endpoints"
+                    .to_owned()
             }
-            HealthState::NoQuorum => "start it".to_owned(),
+            HealthState::NoQuorum => "start the member".to_owned(),
             HealthState::Split => "first decide which cluster to keep".to_owned(),
-            _ => format!("start it; if it is permanently lost: trimaran member remove {argument}"),
+            _ => format!(
+                "start it; if it is permanently lost, run: trimaran member remove {argument}"
+            ),
         };
         Severity::Critical.finding(node.trouble().unwrap_or_default(), &impact, remedy)
     };
     let incomplete = cluster.health.incomplete_view().map(|problem| {
-        let impact = "members that were added later are not checked";
+        let impact = "members that were added later were not checked";
         Severity::Critical.finding(problem, impact, INCOMPLETE_REMEDY)
     });
     let mut findings = Vec::from_iter(incomplete);
     match &cluster.health.cut_off {
-        // Nothing is known about the others, and a member that waits at a new address explains its own isolation.
+        // The state of the other members is unknown. A member that is waiting at a new address
+        // already reports why it is isolated.
         Some(_) if cluster.responding().all(|(node, _)| node.awaited_move().is_some()) => {}
         Some(cut_off) => {
-            let impact = "writes and linearizable reads fail here";
+            let impact = "writes and linearizable reads fail on the isolated members";
             findings.push(Severity::Critical.finding(cut_off.problem(), impact, cut_off.remedy()));
         }
         None => findings.extend(cluster.unreachable().map(finding)),
@@ -82,25 +87,31 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
     Some(findings)
 }
 
-/// A dead member on which nothing depends any more.
+/// Returns the finding for a dead member that the cluster no longer depends on.
 fn replaced(cluster: &ClusterFacts, node: &NodeHealth) -> Finding {
     let argument = node.argument();
     let status = cluster.health.cluster_status.as_ref();
     let remedy = if status.is_some_and(|it| it.drained.contains(&node.member.id)) {
         format!(
-            "it is drained, so it stays a member: start it when you need it, or run: trimaran member remove {argument}"
+            "drained members are not removed automatically; start it when you need it, or run: \
+             trimaran member remove {argument}"
         )
     } else {
         format!(
-            "start it before --remove-after removes it; to keep it for longer, run: trimaran member maintenance --drain {argument}; \
-             to remove it now: trimaran member remove {argument}"
+            "start it before --remove-after expires. To keep it for longer, run `trimaran \
+             member maintenance --drain {argument}`; to remove it now, run `trimaran member \
+             remove {argument}`"
         )
     };
-    let impact = "others have taken over its vote and its shards";
-    Severity::Notice.finding(format!("{} is down, and was replaced", node.name()), impact, remedy)
+    let impact = "other members have taken over its vote and its shards";
+    Severity::Notice.finding(
+        format!("{} is down and has been replaced", node.name()),
+        impact,
+        remedy,
+    )
 }
 
-/// Names that several members have.
+/// Reports names that are shared by several members.
 pub(super) fn names(cluster: &ClusterFacts) -> Found {
     let mut ids: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for member in cluster.health.nodes.iter().map(|it| &it.member) {
@@ -108,14 +119,15 @@ pub(super) fn names(cluster: &ClusterFacts) -> Found {
     }
     ids.retain(|name, ids| !name.is_empty() && ids.len() > 1);
     let finding = |(name, ids): (&str, Vec<String>)| {
-        let problem = format!("the members {} have the same name, {name}", ids.join(", "));
-        let impact = "reports do not tell them apart, and commands need their ids";
-        Severity::Warning.finding(problem, impact, "restart one with another --name")
+        let problem = format!("members {} have the same name, {name}", ids.join(", "));
+        let impact = "they are indistinguishable in reports, and commands must refer to them by ID";
+        Severity::Warning.finding(problem, impact, "restart one of them with a different --name")
     };
     Some(ids.into_iter().map(finding).collect())
 }
 
-/// Addresses that lead to different clusters, and members that the nodes of another cluster dial.
+/// Reports endpoints that belong to different clusters, and members that receive connections from
+/// another cluster.
 pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
     let mut problems = Vec::from_iter(cluster.health.split());
     for node in &cluster.health.nodes {
@@ -132,30 +144,33 @@ pub(super) fn clusters(cluster: &ClusterFacts) -> Found {
     )
 }
 
-/// Members that run and do not reach each other.
+/// Reports pairs of running members that cannot reach each other.
 pub(super) fn unconnected(cluster: &ClusterFacts) -> Found {
     let links = cluster.health.cluster_status.as_ref()?.broken_links();
-    // A member that has stopped serving, or waits at a new address, has cut its links itself.
+    // A member that has stopped serving, or is waiting at a new address, closed its connections
+    // deliberately.
     let nodes = &cluster.health.nodes;
     let is_fenced = |node: &NodeHealth| node.has_diverged() || node.awaited_move().is_some();
     let serves = |id: u64| !nodes.iter().any(|it| it.member.id == id && is_fenced(it));
     let findings = links.into_iter().filter(|(a, b)| serves(*a) && serves(*b)).map(|(a, b)| {
         let problem =
             format!("{} and {} cannot reach each other", cluster.name(a), cluster.name(b));
-        let impact = "both may be needed for a quorum if other nodes fail";
-        let remedy = "check that each of the two can connect to the other's peer URL";
+        let impact = "if other members fail, these two may be needed to form a quorum";
+        let remedy = "check that each member can connect to the other's peer URL";
         Severity::Notice.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }
 
-/// The suggested remedy.
-const LOOK: &str = "check the disk with iostat -x and dmesg";
+/// The suggested fix for a stalled disk.
+const LOOK: &str = "check the disk with `iostat -x` and `dmesg`";
 
-/// A further remedy, if the others can write without that node.
-const STOP: &str = "; if it remains stalled, stop the node: the others have a quorum without it";
+/// Appended to [`LOOK`] if the cluster can accept writes without the stalled member.
+const STOP: &str =
+    "; if it remains stalled, stop the member, since the others have a quorum without it";
 
-/// Members that have no leader while others do: a link works in one direction only, or not at all.
+/// Reports members that have no leader even though the cluster has one. This indicates a broken or
+/// one-way link.
 pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
     let nodes = &cluster.health.nodes;
     let leader = cluster.health.leader();
@@ -164,19 +179,22 @@ pub(super) fn without_leader(cluster: &ClusterFacts) -> Found {
     let without = cluster
         .responding()
         .filter(|(node, _)| node.reports(MemberCondition::NoLeader))
-        // Under Zab a member has no leader until it has its copy.
+        // With Zab, a member has no leader until it has stored the leader's state, which a full
+        // disk prevents.
         .filter(|(node, _)| !node.reports(MemberCondition::NoSpace));
     let findings = without.map(|(node, _)| {
-        let problem = format!("{} receives nothing from the leader, {leader}", node.name());
+        let problem = format!("{} is not receiving messages from the leader, {leader}", node.name());
         let impact =
-            "writes and linearizable reads block on this node, and it may add no fault tolerance";
-        let remedy = "check that each of the two can connect to the other's peer URL";
+            "writes and linearizable reads block on this member, and it may not contribute to \
+             fault tolerance";
+        let remedy = "check that each member can connect to the other's peer URL";
         Severity::Critical.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }
 
-/// The errors that members report about themselves. Alarms and leaders have checks of their own.
+/// Reports the errors in each member's status. Alarms and missing leaders are handled by separate
+/// checks.
 pub(super) fn errors(cluster: &ClusterFacts) -> Found {
     let is_led = match cluster.health.state {
         HealthState::Unknown => {
@@ -194,8 +212,9 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
     Some(findings)
 }
 
-/// A log repair that cannot finish, because a shard has no quorum without the damaged replica. The other keyspaces work,
-/// so the operator only needs to recover that shard.
+/// Returns a finding if a log repair cannot finish because one shard has no quorum without the
+/// damaged replica. The other keyspaces are unaffected, so the operator only needs to recover that
+/// shard.
 fn blocked_repair(
     cluster: &ClusterFacts,
     node: &NodeHealth,
@@ -208,7 +227,8 @@ fn blocked_repair(
         return None;
     }
     let keyspace = &keyspaces.iter().find(|it| it.lost > 0 && it.awaited.contains(&name))?.name;
-    // The new shards of a rebuild are listed as `NAME+new`. Only one rebuild runs at a time, so that one must end first.
+    // The new shards of a rebuild are listed as `NAME+new`. Only one rebuild can run at a time, so
+    // it must be cancelled before the recovery can start.
     let fix = match keyspace.strip_suffix(STAGING) {
         Some(name) => {
             format!("trimaran keyspace cancel {name}, then trimaran recover shards {name}")
@@ -218,10 +238,12 @@ fn blocked_repair(
     Some(Severity::Critical.finding(
         format!("{name}: {}", error.problem),
         format!(
-            "it votes in no keyspace until all its shards are repaired, and a shard of {keyspace} has no quorum to repair it from"
+            "the member cannot vote in any keyspace until all its shards are repaired, and a \
+             shard of {keyspace} has no quorum to repair from"
         ),
         format!(
-            "start all other members. If they are running, waiting does not help: {fix}"
+            "start all other members. If they are already running, waiting will not help; run: \
+             {fix}"
         ),
     ))
 }
@@ -230,65 +252,71 @@ fn judge_error(node: &NodeHealth, error: StatusError<'_>, is_led: bool) -> Optio
     let problem = format!("{}: {}", node.name(), error.problem);
     let finding = |impact, remedy: &str| Some(Severity::Critical.finding(problem, impact, remedy));
     if let Some(remedy) = error.remedy {
-        return finding("the cluster cannot resolve this by itself", remedy);
+        return finding("this requires manual intervention", remedy);
     }
     match error.condition {
         MemberCondition::Alarm { .. }
         | MemberCondition::NoLeader
         | MemberCondition::OtherCluster => None,
         MemberCondition::DiskStalled => finding(
-            "it acknowledges no writes, so they depend on the other disks",
+            "the member cannot acknowledge writes, so they depend on the other members' disks",
             &format!("{LOOK}{}", if is_led { STOP } else { "" }),
         ),
         MemberCondition::NoSpace => finding(
-            "it stores no more data",
-            "free space on its disk, or enlarge it. If all disks are full: delete keys, then \
-             trimaran ctl compaction and trimaran defrag. If a deletion is rejected, retry it",
+            "the member cannot store any more data",
+            "free up space on the disk, or enlarge it. If all disks are full, delete keys, then \
+             run `trimaran ctl compaction` and `trimaran ctl defrag`. Retry any deletion that \
+             is rejected",
         ),
         _ if node.has_diverged() => finding(
-            "other members have voted with older data or on empty disks, so the cluster \
-             has lost acknowledged writes; this member may have the only copy",
-            "keep its data directory. Stop it, and read its writes with: trimaran \
-             recover quorum DIR --into NEW (see docs/guides/damage.md)",
+            "the cluster has lost acknowledged writes because other members voted with stale \
+             data or empty disks; this member may have the only copy",
+            "keep the member's data directory. Stop the member, and extract its writes with \
+             `trimaran recover quorum DIR --into NEW` (see docs/guides/damage.md)",
         ),
         MemberCondition::LogDamaged if !is_led => finding(
-            "its repair needs a leader that the others elect",
-            "start all other members. If most have lost data, waiting does not help: keep \
-             all data directories, and see docs/guides/damage.md",
+            "the log cannot be repaired until the other members elect a leader",
+            "start all other members. If most of them have lost data, waiting will not help; \
+             keep all data directories and see docs/guides/damage.md",
         ),
         MemberCondition::LogDamaged => finding(
-            "it adds no fault tolerance until it has copied the missing data from its peers",
-            "wait, and restart no member meanwhile. Unless it discarded a replica for lack of space, \
-             check its disk afterwards",
+            "the member does not contribute to fault tolerance until it has copied the missing \
+             data from its peers",
+            "wait for the repair to finish, and do not restart any members in the meantime. \
+             Check the disk afterwards, unless the member discarded a replica to free up space",
         ),
         MemberCondition::RefusesOwnCertificate => finding(
-            "open connections between nodes go on, but new ones may fail: restart no node",
-            "its log says why; while a CA is replaced, trust both",
+            "existing peer connections still work, but new ones may fail; do not restart any \
+             members",
+            "see the member's log for the cause; when rotating a CA, trust both the old and the \
+             new CA",
         ),
         MemberCondition::NoVote if !is_led => finding(
-            "only a leader that the others elect can give it one",
-            "start all other members. If most were emptied, waiting does not help: recover from a remaining \
-             directory or a backup (docs/guides/lost-majority.md); or, for a new and empty cluster, stop \
-             all members, empty them all, and only then start them",
+            "the member cannot become a voter until the other members elect a leader",
+            "start all other members. If most of their disks were wiped, waiting will not help; \
+             recover from a surviving data directory or a backup \
+             (docs/guides/lost-majority.md). To start over with an empty cluster, stop all \
+             members and wipe all their data directories before starting any of them",
         ),
         MemberCondition::NoVote => finding(
-            "it adds no fault tolerance",
-            "start all other members: they replace a member that has lost its disk. If this \
-             persists, its log and `trimaran events` at that member say why",
+            "the member does not contribute to fault tolerance",
+            "start all other members, which automatically replace a member that has lost its \
+             disk. If this persists, check the member's log and `trimaran events` for the reason",
         ),
         _ => finding(
-            "it may not count towards a quorum until this is resolved",
-            "check its disk, and run: trimaran events",
+            "the member may not count towards a quorum until this is resolved",
+            "check the member's disk, and run: trimaran events",
         ),
     }
 }
 
-/// Members that answer and are still in maintenance.
+/// Reports members that are responding but are still in maintenance mode.
 pub(super) fn still_in_maintenance(cluster: &ClusterFacts) -> Found {
     let findings =
         cluster.responding().filter(|(node, _)| node.member.is_offline).map(|(node, _)| {
             let name = node.name();
-            let impact = "it is not replaced if it fails, and shards are not balanced";
+            let impact =
+                "the member will not be replaced if it fails, and shard rebalancing is paused";
             Severity::Notice.finding(
                 format!("{name} is up, but still in maintenance"),
                 impact,
@@ -298,7 +326,7 @@ pub(super) fn still_in_maintenance(cluster: &ClusterFacts) -> Found {
     Some(findings.collect())
 }
 
-/// Members that lag far behind the others.
+/// Reports members that lag far behind the others.
 pub(super) fn lag(cluster: &ClusterFacts) -> Found {
     let following = cluster
         .responding()
@@ -308,12 +336,12 @@ pub(super) fn lag(cluster: &ClusterFacts) -> Found {
         let problem = if behind > LAG && !node.member.is_standby {
             format!("{} is {behind} entries behind", node.name())
         } else if cluster.health.cluster_status.as_ref()?.lags(node.member.id) {
-            format!("{} needs more than 5 s to store a write", node.name())
+            format!("{} takes more than 5 s to replicate a write", node.name())
         } else {
             return None;
         };
-        let impact = "it adds no fault tolerance until it has caught up";
-        let remedy = "check its disk and network, then: trimaran status --wait";
+        let impact = "the member does not contribute to fault tolerance until it has caught up";
+        let remedy = "check the member's disk and network, then run: trimaran status --wait";
         Some(Severity::Warning.finding(problem, impact, remedy))
     });
     Some(findings.collect())
@@ -332,12 +360,12 @@ mod tests {
         let found = unreachable(&cluster(some.clone())).unwrap();
         assert_eq!((found.len(), found[0].severity), (1, Severity::Critical));
         assert_eq!(found[0].problem, "n3 is down");
-        assert_eq!(found[0].impact, "no other node can be lost");
+        assert_eq!(found[0].impact, "the cluster cannot tolerate another member failure");
         assert!(found[0].remedy.ends_with("trimaran member remove n3"));
         some[1].status = None;
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].impact, "some or all keys cannot be written");
-        assert_eq!(found[0].remedy, "start it", "nobody is there to agree to a removal");
+        assert_eq!(found[0].remedy, "start the member", "a removal requires a quorum");
     }
 
     #[test]
@@ -346,7 +374,7 @@ mod tests {
         assert_eq!(names(&cluster(some.clone())), Some(Vec::new()));
         some[2].member.name = "n2".into();
         let found = names(&cluster(some)).unwrap();
-        assert_eq!(found[0].problem, "the members 2, 3 have the same name, n2");
+        assert_eq!(found[0].problem, "members 2, 3 have the same name, n2");
     }
 
     #[test]
@@ -356,7 +384,7 @@ mod tests {
         some[3].member.name = String::new();
         let found = unreachable(&cluster(some)).unwrap();
         assert_eq!(found[0].problem, "the member at http://10.0.0.4:2380 has never started");
-        assert!(found[0].remedy.contains("--join 10.0.0.1:2379, or: trimaran member remove 4"));
+        assert!(found[0].remedy.contains("--join 10.0.0.1:2379, or run: trimaran member remove 4"));
     }
 
     #[test]
@@ -371,12 +399,13 @@ mod tests {
         status.errors = vec!["the disk has not answered for 12 s".into()];
         let found = &errors(&cluster(some)).unwrap()[0];
         assert_eq!(found.problem, "n2: the disk has not answered for 12 s");
-        assert!(found.remedy.contains("stop the node"), "{found:?}");
+        assert!(found.remedy.contains("stop the member"), "{found:?}");
     }
 
-    /// With two of three logs damaged it said "until that is over", of a repair that could never begin.
+    /// Regression test: with two of three logs damaged, `doctor` advised waiting for a repair that
+    /// could never start.
     #[test]
-    fn damaged_log_remedy_points_to_manual_recovery_without_a_leader() {
+    fn damaged_log_hint_points_to_manual_recovery_without_a_leader() {
         let mut some = nodes(3);
         some[0].status.as_mut().unwrap().errors =
             vec!["this member lost part of its log and is left out".into()];
@@ -385,9 +414,10 @@ mod tests {
         assert!(errors(&cluster(some)).unwrap()[0].remedy.contains("damage.md"));
     }
 
-    /// With two of three disks hung it was told to stop the nodes: the third cannot go on alone.
+    /// Regression test: with two of three disks stalled, `doctor` advised stopping those members,
+    /// although the third has no quorum on its own.
     #[test]
-    fn the_remedy_never_stops_a_node_that_the_others_need() {
+    fn hint_never_suggests_stopping_a_member_needed_for_quorum() {
         let mut some = nodes(3);
         some[2].status = None;
         some[1].status = None;
@@ -402,7 +432,7 @@ mod tests {
         let mut some = nodes(3);
         some[1].status.as_mut().unwrap().errors = vec!["etcdserver: no leader".into()];
         let found = without_leader(&cluster(some)).unwrap();
-        assert_eq!(found[0].problem, "n2 receives nothing from the leader, n1");
+        assert_eq!(found[0].problem, "n2 is not receiving messages from the leader, n1");
     }
 
     #[test]
@@ -415,11 +445,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_lacks_few_large_entries_is_reported_too() {
+    fn a_member_lagging_by_a_few_large_entries_is_reported() {
         let mut cluster = cluster(nodes(3));
         let held =
             proto::trimaranpb::Held { group: 1, leader: 1, behind: vec![3], ..Default::default() };
         cluster.health.cluster_status.as_mut().unwrap().add(vec![held], Some(1));
-        assert_eq!(lag(&cluster).unwrap()[0].problem, "n3 needs more than 5 s to store a write");
+        assert_eq!(
+            lag(&cluster).unwrap()[0].problem,
+            "n3 takes more than 5 s to replicate a write"
+        );
     }
 }

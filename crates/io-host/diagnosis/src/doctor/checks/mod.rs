@@ -1,4 +1,4 @@
-//! Lists all checks. Findings of equal urgency are reported in this order.
+//! The list of all checks. Findings of equal severity are reported in the order listed here.
 
 mod access;
 
@@ -80,7 +80,7 @@ const MACHINE: &[Check<MachineFacts>] = &[
 
 /// Runs the cluster checks.
 pub fn cluster(facts: &ClusterFacts) -> DoctorReport {
-    let remark = "all nodes are on one machine, which suits only development";
+    let remark = "all members are on one machine, which is only suitable for development";
     let remark = facts.is_for_development().then(|| remark.to_owned());
     let exposure = Some(facts.health.exposure());
     DoctorReport { exposure, ..DoctorReport::new(CLUSTER, facts, remark) }

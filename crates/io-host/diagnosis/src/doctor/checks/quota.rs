@@ -9,20 +9,20 @@ use proto::cause::condition::MemberCondition;
 use proto::trimaranpb::{Held, Keyspace};
 use std::collections::BTreeSet;
 
-/// The percentage of the quota that triggers a finding.
+/// The quota usage, in percent, at which a keyspace is reported.
 const NEARLY: u64 = 80;
 
-/// The history size that triggers a finding if there is no quota.
+/// The history size above which a cluster without a quota is reported.
 const HISTORY_BYTES: u64 = 512 << 20;
 
-/// The space that `default` uses, in bytes.
+/// The space used by the `default` keyspace, in bytes.
 struct QuotaUsage {
     held: u64,
-    /// The part that a compaction would free.
+    /// The number of bytes that a compaction would free.
     history: u64,
-    /// Whether automatic compaction is on; `None` if unknown.
+    /// Whether automatic compaction is enabled, or `None` if unknown.
     auto_compacts: Option<bool>,
-    /// The smallest quota of any member.
+    /// The smallest quota configured on any member.
     quota: Option<u64>,
 }
 
@@ -41,7 +41,7 @@ impl QuotaUsage {
         }
     }
 
-    /// How to gain space.
+    /// Returns a suggestion for freeing up space.
     fn remedy(&self, cluster: &ClusterFacts) -> String {
         match 2 * self.history > self.held {
             true => format!("trimaran ctl compaction {}", cluster.revision()),
@@ -52,7 +52,8 @@ impl QuotaUsage {
         }
     }
 
-    /// How to free the space of live data. Deleted keys stay in the history until it is compacted.
+    /// Returns a suggestion for freeing the space used by live data. Deleted keys remain in the
+    /// history until it is compacted.
     const fn deletion(&self) -> &'static str {
         if matches!(self.auto_compacts, Some(true)) {
             "delete keys"
@@ -62,25 +63,27 @@ impl QuotaUsage {
     }
 }
 
-/// How to gain space in a keyspace other than `default`.
+/// Returns a suggestion for freeing up space in a keyspace other than `default`.
 fn keyspace_remedy(cluster: &ClusterFacts, keyspace: &Keyspace, held: &Held) -> String {
     let name = &keyspace.name;
     let deletion = match name.as_str() {
         "zookeeper" => "delete znodes",
         _ if is_like_default(keyspace) => QuotaUsage::of(cluster).deletion(),
-        _ if keyspace.shards.len() > 1 => "delete keys (a range needs del --each-shard)",
+        _ if keyspace.shards.len() > 1 => "delete keys (use `del --each-shard` for ranges)",
         _ => "delete keys",
     };
     let larger = held.quota.max(held.stored).saturating_mul(2 * keyspace.shards.len() as u64);
-    format!("{deletion}, or: trimaran keyspace set {name} --quota {larger}")
+    format!("{deletion}, or run: trimaran keyspace set {name} --quota {larger}")
 }
 
-/// Whether it has etcd's exact semantics: clients compact it, and its alarm stays until it is disarmed.
+/// Returns true if the keyspace has exactly etcd's semantics, meaning that clients compact it and
+/// alarms stay active until disarmed.
 fn is_like_default(keyspace: &Keyspace) -> bool {
     keyspace.shards.len() == 1 && !matches!(keyspace.name.as_str(), "zookeeper" | "consul")
 }
 
-/// The keyspaces other than `default` that have an alarm, and the members whose memory limit has raised one.
+/// Reports alarms in keyspaces other than `default`, and members that raised an alarm by reaching
+/// their memory limit.
 fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let Some(status) = &cluster.health.cluster_status else { return Vec::new() };
     let all = status.keyspaces.iter().flat_map(|it| status.shards_of(it));
@@ -89,32 +92,32 @@ fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
     let out_of_memory = |id| {
         let name = cluster.name(id);
         let remedy = format!(
-            "{}, or restart {name} with more memory and a higher --memory-limit, if it has one; the alarm then clears \
-             automatically",
+            "{}, or restart {name} with more memory (and a higher --memory-limit, if set); the \
+             alarm then clears automatically",
             QuotaUsage::of(cluster).deletion()
         );
         let problem = format!("{name} has reached its memory limit");
-        let impact = "its shards refuse writes that need space";
+        let impact = "its shards reject writes that need more space";
         Severity::Critical.finding(problem, impact, remedy)
     };
     let full = |keyspace: &Keyspace| {
-        // Full disks have their own finding.
+        // Full disks are reported separately.
         let has_alarm = |it: &&Held| it.read_only && it.out_of_memory == 0 && it.full.is_empty();
         let held = status.shards_of(keyspace).filter(has_alarm).max_by_key(|it| it.stored)?;
         let name = &keyspace.name;
         let then = match is_like_default(keyspace) {
-            true => format!("then: trimaran --keyspace {name} ctl alarm disarm"),
+            true => format!("then run: trimaran --keyspace {name} ctl alarm disarm"),
             false => "the alarm then clears automatically".to_owned(),
         };
         let problem = format!("an alarm is active in keyspace {name}");
         let remedy = format!("{}; {then}", keyspace_remedy(cluster, keyspace, held));
-        let impact = "writes that need space are refused";
+        let impact = "writes that need more space are rejected";
         Some(Severity::Critical.finding(problem, impact, remedy))
     };
     members.into_iter().map(out_of_memory).chain(status.keyspaces.iter().filter_map(full)).collect()
 }
 
-/// Active alarms. All members report the same ones for `default`.
+/// Reports active alarms. All members report the same alarms for `default`.
 pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     let mut alarms = BTreeSet::new();
     for error in cluster.health.nodes.iter().flat_map(|node| node.errors()) {
@@ -132,17 +135,23 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     let finding = |(id, kind): (u64, &str)| {
         let (impact, remedy) = match kind {
             "NOSPACE" if full(id) => (
-                "too few disks have space: writes are refused, and linearizable reads fail too if its log is behind",
-                "free space on its disk; the alarm then clears automatically".to_owned(),
+                "too few members have free disk space, so writes are rejected; linearizable \
+                 reads also fail if this member's log is behind",
+                "free up disk space on the member; the alarm then clears automatically".to_owned(),
             ),
             "NOSPACE" => (
-                "all members refuse writes until it is disarmed",
-                format!("{}; then: trimaran ctl alarm disarm", QuotaUsage::of(cluster).remedy(cluster)),
+                "all members reject writes until the alarm is disarmed",
+                format!(
+                    "{}; then run: trimaran ctl alarm disarm",
+                    QuotaUsage::of(cluster).remedy(cluster)
+                ),
             ),
             _ => (
-                "the data of a member may differ from that of the others",
-                "trimaran ctl endpoint hashkv --cluster, keep a copy of each data directory that differs and replace its member; \
-                 then: trimaran ctl alarm disarm".to_owned(),
+                "the members may have inconsistent data",
+                "compare the members with `trimaran ctl endpoint hashkv --cluster`. For each \
+                 member that differs, keep a copy of its data directory and replace it; then \
+                 run: trimaran ctl alarm disarm"
+                    .to_owned(),
             ),
         };
         let problem = format!("alarm {kind} is active on {}", cluster.name(id));
@@ -151,13 +160,14 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     Some(alarms.into_iter().map(finding).chain(keyspace_alarms(cluster)).collect())
 }
 
-/// Keyspaces whose fullest shard is near its quota. The history of `default` does not count if it is compacted automatically.
+/// Reports keyspaces whose fullest shard is close to its quota. For `default`, history is excluded
+/// if it is compacted automatically.
 pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     let usage = QuotaUsage::of(cluster);
     let finding = |name: &str, held: u64, quota: u64, remedy: String| {
         let percent = held.saturating_mul(100).checked_div(quota).filter(|it| *it >= NEARLY)?;
-        let problem = format!("{name} has used {percent} % of its quota of {}", size(quota));
-        let impact = "writes are refused when the quota is reached";
+        let problem = format!("{name} has used {percent}% of its {} quota", size(quota));
+        let impact = "writes will be rejected when the quota is reached";
         Some(Severity::Warning.finding(problem, impact, remedy))
     };
     let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
@@ -181,8 +191,11 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     Some(findings)
 }
 
-/// Members whose machine or control group has too little memory for what they may hold: `default` at its quota, and
-/// their other shards as they are. The share of large values, which stay on disk, is taken to remain.
+/// Reports members whose machine or cgroup does not have enough memory for their data.
+///
+/// The estimate assumes that `default` grows to its quota while the other shards stay the same
+/// size. It also assumes that the proportion of large values, which are kept on disk, does not
+/// change.
 pub(super) fn memory(cluster: &ClusterFacts) -> Found {
     let mut findings = Vec::new();
     for (node, status) in cluster.responding() {
@@ -205,26 +218,30 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         };
         let limit_text = size(limit);
         let needed = size(needed(status.db_size_quota));
-        let problem =
-            format!("{name} may use {limit_text} of memory, and needs {needed} at its quota");
+        let problem = format!(
+            "{name} is limited to {limit_text} of memory, but needs {needed} to reach its \
+                 quota"
+        );
         let remedy =
             match ((quota_for(limit) as f64 / in_memory.max(0.01)) as u64).saturating_sub(shards) {
-                0 => "give it more memory".to_owned(),
+                0 => "add more memory".to_owned(),
                 quota => format!(
-                    "give it more memory, or start every member with --quota-backend-bytes {quota}"
+                    "add more memory, or start every member with --quota-backend-bytes {quota}"
                 ),
             };
         findings.push(severity.finding(
             problem,
-            "writes are refused before the quota is reached",
+            "writes will be rejected before the quota is reached",
             remedy,
         ));
     }
     Some(findings)
 }
 
-/// History that is not compacted, or too slowly. Automatic compaction keeps it within half of the quota. If that is
-/// off, a client may compact instead, which leaves little history.
+/// Reports history that is not being compacted, or not fast enough.
+///
+/// Automatic compaction keeps the history below half of the quota. If it is disabled, a client may
+/// be compacting instead, in which case there is little history.
 pub(super) fn history(cluster: &ClusterFacts) -> Found {
     let QuotaUsage { history, auto_compacts, quota, .. } = QuotaUsage::of(cluster);
     let auto_compacts = auto_compacts?;
@@ -241,14 +258,14 @@ pub(super) fn history(cluster: &ClusterFacts) -> Found {
     let now = format!("trimaran ctl compaction {}", cluster.revision());
     let (problem, impact, remedy) = match auto_compacts {
         true => (
-            format!("{amount} of history: compaction does not keep up"),
-            "history uses space that the data needs",
+            format!("history has grown to {amount}, and compaction is not keeping up"),
+            "old revisions count towards the quota, leaving less space for live data",
             now,
         ),
         false => (
-            format!("{amount} of history, and automatic compaction is off"),
-            "history will fill the quota, and writes will be refused",
-            format!("{now}; and start members with --auto-compaction-retention 1h"),
+            format!("history has grown to {amount}, and automatic compaction is disabled"),
+            "history will eventually fill the quota, and writes will be rejected",
+            format!("{now}, and start members with --auto-compaction-retention 1h"),
         ),
     };
     Some(vec![Severity::Warning.finding(problem, impact, remedy)])
@@ -259,7 +276,7 @@ mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
 
-    /// Of a quota of 1000 bytes.
+    /// Returns the facts for a cluster with a quota of 1000 bytes.
     fn holding(held: i64, history: f64, kept: f64) -> ClusterFacts {
         let mut some = nodes(3);
         for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
@@ -274,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn every_alarm_is_reported_once_with_a_remedy() {
+    fn every_alarm_is_reported_once_with_a_hint() {
         let mut some = nodes(3);
         for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
             status.errors = vec!["etcdserver: no leader".into()];
@@ -286,14 +303,14 @@ mod tests {
         }
         let mut full = some.clone();
         full[1].status.as_mut().unwrap().errors.push("the disk of this member is full".into());
-        assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("free space on its disk"));
+        assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("free up disk space"));
         let found = alarms(&cluster(some)).unwrap();
         let reported: Vec<&str> = found.iter().map(|finding| finding.problem.as_str()).collect();
         assert_eq!(reported, ["alarm NOSPACE is active on n2", "alarm CORRUPT is active on n3"]);
         assert!(
             found[0]
                 .remedy
-                .ends_with("--quota-backend-bytes 2000; then: trimaran ctl alarm disarm")
+                .ends_with("--quota-backend-bytes 2000; then run: trimaran ctl alarm disarm")
         );
     }
 
@@ -302,7 +319,7 @@ mod tests {
         assert_eq!(quota(&holding(799, 0.0, 3600.0)), Some(Vec::new()));
         assert_eq!(quota(&holding(900, 400.0, 3600.0)), Some(Vec::new()));
         let found = quota(&holding(850, 0.0, 3600.0)).unwrap();
-        assert_eq!(found[0].problem, "default has used 85 % of its quota of 1.0 kB");
+        assert_eq!(found[0].problem, "default has used 85% of its 1.0 kB quota");
         assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000"));
         let found = quota(&holding(900, 600.0, 0.0)).unwrap();
         assert_eq!(found[0].remedy, "trimaran ctl compaction 500");
@@ -331,10 +348,16 @@ mod tests {
     fn uncompacted_history_is_reported_before_it_fills_the_quota() {
         assert_eq!(history(&holding(900, 125.0, 0.0)), Some(Vec::new()));
         let found = history(&holding(900, 126.0, 0.0)).unwrap();
-        assert_eq!(found[0].problem, "126 B of history, and automatic compaction is off");
+        assert_eq!(
+            found[0].problem,
+            "history has grown to 126 B, and automatic compaction is disabled"
+        );
         assert_eq!(history(&holding(900, 500.0, 3600.0)), Some(Vec::new()));
         let found = history(&holding(900, 700.0, 3600.0)).unwrap();
-        assert_eq!(found[0].problem, "700 B of history: compaction does not keep up");
-        assert_eq!(history(&cluster(nodes(3))), None, "nobody says how much there is");
+        assert_eq!(
+            found[0].problem,
+            "history has grown to 700 B, and compaction is not keeping up"
+        );
+        assert_eq!(history(&cluster(nodes(3))), None, "no member reports its history size");
     }
 }

@@ -1,19 +1,21 @@
-//! Checks the leaders, replica counts and placement of shards.
+//! Checks shard leadership, replica counts and placement.
 
 use crate::doctor::facts::{ClusterFacts, host};
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::{KeyspaceHealth, NodeHealth, lock_delay};
+use crate::size::counted;
 use placement::risk::{KeyspaceId, Layout, Risk};
 use proto::trimaranpb::{Keyspace, Rebuild, Shard, rebuild::Stage};
 use std::collections::BTreeSet;
 
-/// The replica count that tolerates one failure.
+/// The number of replicas needed to tolerate one failure.
 const COPIES: usize = 3;
 
-/// The remedy if members that may be running do not answer the caller.
-const ASK_ELSEWHERE: &str = "repeat the command where all members can be reached";
+/// The suggested fix when members may be running but are unreachable from the caller.
+const ASK_ELSEWHERE: &str = "run the command again from a machine that can reach all members";
 
-/// Groups that cannot be written, for lack of a majority or of a leader, and those of which that is unknown.
+/// Reports groups that cannot accept writes because they have no quorum or no leader, and groups
+/// whose quorum is unknown.
 pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
     let metadata = &cluster.health.leaderless_metadata;
     let is_member = |name: &String| cluster.health.nodes.iter().any(|it| it.name() == *name);
@@ -34,40 +36,44 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
         };
         let back = match cluster.unreachable().find(|node| !node.may_run()) {
             Some(_) => format!(
-                "start the unreachable members, or repair the network to them; only if their data is permanently lost, see: trimaran {rescue}"
+                "start the unreachable members, or restore network connectivity to them; only \
+                 if their data is permanently lost, see: trimaran {rescue}"
             ),
             None if cluster.unreachable().next().is_some() => ASK_ELSEWHERE.to_owned(),
             None if !served.awaited.is_empty() && served.awaited.iter().all(is_member) => {
-                "check the links between the members, and the errors that they report".to_owned()
+                "check the network between the members, and any errors they report".to_owned()
             }
             None => format!(
-                "check the links between the members; if holders were removed, do not start them, and see: trimaran {rescue}"
+                "check the network between the members; if members with replicas were removed, \
+                 do not restart them, and see: trimaran {rescue}"
             ),
         };
         let lost = lost - stalled;
         let lost = (lost > 0).then(|| {
             let problem = served.with_awaited(format!("no quorum is reachable for {}", part(lost)));
-            Severity::Critical.finding(problem, "writes to it fail", back)
+            Severity::Critical.finding(problem, "writes to the affected keys fail", back)
         });
         let stalled = (*stalled > 0).then(|| {
             let problem =
                 format!("too many disks are stalled or unreadable to write to {}", part(*stalled));
-            let remedy = "wait for the stalled disks, or repair them; do not discard their data";
-            Severity::Critical.finding(problem, "writes to it block", remedy)
+            let remedy =
+                "wait for the stalled disks to recover, or fix them; do not discard their data";
+            Severity::Critical.finding(problem, "writes to the affected keys block", remedy)
         });
         let leaderless = (leaderless > 0).then(|| {
             let problem = served.with_awaited(format!("no leader for {}", part(leaderless)));
-            let impact = "writes to it block";
+            let impact = "writes block until a leader is elected";
             Severity::Critical.finding(
                 problem,
                 impact,
-                "if this persists: trimaran events --code leaderless",
+                "if this persists, run: trimaran events --code leaderless",
             )
         });
-        // The check of the members reports that they are cut off.
+        // If the responding members are partitioned, the `members` check already reports that.
         let unknown = (*unknown > 0 && cluster.health.cut_off.is_none()).then(|| {
-            let problem = format!("the quorum of {} is unknown", part(*unknown));
-            let impact = "too few of its holders answer here";
+            let problem =
+                format!("cannot determine whether there is a quorum for {}", part(*unknown));
+            let impact = "too few replicas are reachable from this machine";
             Severity::Warning.finding(problem, impact, ASK_ELSEWHERE)
         });
         lost.into_iter().chain(stalled).chain(leaderless).chain(unknown)
@@ -75,27 +81,34 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
     Some(cluster.health.keyspaces.iter().chain(metadata).flat_map(of).collect())
 }
 
-/// Moves that make no progress.
+/// Reports shard moves that are not making progress.
 pub(super) fn moves(cluster: &ClusterFacts) -> Found {
     let finding = |problem| {
-        let impact =
-            "it keeps its old replicas meanwhile, and those on failed members are not replaced";
-        let remedy = "start or repair that member, or wait for the copy of a large shard; see: trimaran events";
+        let impact = "the shard keeps its old replicas until the move completes, so replicas on failed \
+             members are not replaced";
+        let remedy = "start or fix the member that is blocking the move, or wait if a large shard is \
+             still being copied; see: trimaran events";
         Severity::Warning.finding(problem, impact, remedy)
     };
     Some(cluster.health.cluster_status.as_ref()?.stalled_moves().into_iter().map(finding).collect())
 }
 
-/// Keyspaces that refuse work because of a rebuild, and a restore whose upload may have been abandoned.
+/// Reports keyspaces that are rejecting requests because of a rebuild, and restores whose upload
+/// may have been abandoned.
 pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
     let finding = |it: &Rebuild| {
         let name = &it.name;
-        let impact =
-            "they take space, and no other keyspace can be restored or recovered meanwhile";
+        let impact = "the shards take up space, and no other keyspace can be restored or recovered in \
+             the meantime";
         let remedy = format!(
-            "if its command was interrupted, run it again, or: trimaran keyspace cancel {name}"
+            "if the restore command was interrupted, run it again, or run: trimaran keyspace \
+             cancel {name}"
         );
-        Severity::Notice.finding(format!("new shards of {name} wait for an upload"), impact, remedy)
+        Severity::Notice.finding(
+            format!("the new shards of {name} are waiting for a backup to be uploaded"),
+            impact,
+            remedy,
+        )
     };
     let rebuild = &cluster.health.cluster_status.as_ref()?.rebuild;
     let mut found: Vec<Finding> =
@@ -103,14 +116,21 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
     for KeyspaceHealth { name, paused, lock_delay_ms, .. } in &cluster.health.keyspaces {
         if *paused > 0 {
             let problem = format!("{name} is being copied into new shards");
-            let remedy = format!("wait for the copy, or: trimaran keyspace cancel {name}");
-            found.push(Severity::Critical.finding(problem, "its writes are paused", remedy));
+            let remedy =
+                format!("wait for the copy to finish, or run: trimaran keyspace cancel {name}");
+            found.push(Severity::Critical.finding(
+                problem,
+                "writes to the keyspace are paused",
+                remedy,
+            ));
         }
         if *lock_delay_ms > 0 {
             let problem = lock_delay(name, *lock_delay_ms);
-            let impact = "puts with a lease, ephemeral znodes and Consul's acquire are refused";
+            let impact = "puts with a lease, ephemeral znode creation and Consul lock acquisition are \
+                 rejected";
             let remedy = format!(
-                "wait; or stop all clients that held a lock before, then: trimaran keyspace allow-locks {name}"
+                "wait for the delay to expire, or stop all clients that previously held a lock \
+                 and run: trimaran keyspace allow-locks {name}"
             );
             found.push(Severity::Critical.finding(problem, impact, remedy));
         }
@@ -118,7 +138,7 @@ pub(super) fn rebuild(cluster: &ClusterFacts) -> Found {
     Some(found)
 }
 
-/// Members that can hold shards.
+/// Returns the members that are eligible to store shards.
 fn eligible(cluster: &ClusterFacts) -> Vec<&NodeHealth> {
     let drained =
         |id| cluster.health.cluster_status.as_ref().is_some_and(|it| it.drained.contains(&id));
@@ -126,7 +146,8 @@ fn eligible(cluster: &ClusterFacts) -> Vec<&NodeHealth> {
     nodes.filter(|node| !node.member.is_learner && !drained(node.member.id)).collect()
 }
 
-/// Keyspaces with fewer replicas than the members could hold, or with replicas that cannot be replaced.
+/// Reports keyspaces that have fewer replicas than the cluster could support, or whose replicas
+/// cannot be replaced.
 pub(super) fn copies(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
     let eligible = eligible(cluster).len();
@@ -136,7 +157,8 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
         let name = &keyspace.name;
         let wanted = copies_of(keyspace)?;
         let served = cluster.health.keyspaces.iter().find(|it| it.name == *name)?;
-        // A member that only this command cannot reach is not eligible either, so the shards must show the lack too.
+        // A member that is only unreachable from this machine also counts as ineligible, so require
+        // the shards to confirm the shortage.
         let is_waiting = |shard: &Shard| {
             shard.nodes.len() < keyspace.replicas as usize
                 || shard.nodes.iter().any(|id| cluster_status.drained.contains(id))
@@ -147,13 +169,16 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
             let problem = format!(
                 "{name} needs {replicas} replicas, but only {eligible} members can hold one"
             );
-            let impact = "lost replicas cannot be replaced, and no drain can finish";
+            let impact = "lost replicas cannot be replaced, and drains cannot complete";
             let remedy = cluster.join();
             return Some(Severity::Warning.finding(problem, impact, remedy));
         }
         if served.under_replicated > 0 && gone == 0 && served.moving == 0 {
-            let problem = format!("{} shards of {name} lack a replica", served.under_replicated);
-            let impact = "they tolerate one failure less, although all members are reachable";
+            let problem = format!(
+                "{name} is missing a replica in {}",
+                counted(served.under_replicated, "shard")
+            );
+            let impact = "fault tolerance is reduced, even though all members are reachable";
             return Some(Severity::Warning.finding(
                 problem,
                 impact,
@@ -166,8 +191,9 @@ pub(super) fn copies(cluster: &ClusterFacts) -> Found {
             _ => format!("{name} has only {wanted} replicas"),
         };
         let remedy = format!("trimaran keyspace set {name} --replicas {better}");
-        let impact = "the failure of one node stops writes to some of its keys";
-        // Without a leader a shard gets no replicas, and lost holders may have been removed from it.
+        let impact = "a single member failure would make some of its keys unavailable for writes";
+        // Skip leaderless shards. They cannot gain replicas, and their lost replicas may already
+        // have been removed.
         let is_led = cluster_status.led(keyspace) == keyspace.shards.len();
         (wanted < better && is_led).then(|| Severity::Notice.finding(problem, impact, remedy))
     };
@@ -178,7 +204,8 @@ fn copies_of(keyspace: &Keyspace) -> Option<usize> {
     keyspace.shards.iter().map(|shard| shard.nodes.len()).min()
 }
 
-/// Shards with several replicas on one machine, although other machines are available.
+/// Reports shards that have several replicas on the same machine even though other machines are
+/// available.
 pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
     let home = |id: &u64| cluster.health.nodes.iter().find(|it| it.member.id == *id).and_then(host);
@@ -196,8 +223,9 @@ pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
             0 => format!("shard {number} of {name} has several replicas on one machine"),
             more => format!("{} shards of {name} have several replicas on one machine", more + 1),
         };
-        let impact = "they fail together, although other machines are available";
-        // Prefer the current holders, to avoid copying.
+        let impact =
+            "these replicas would fail together, and could be spread over other machines instead";
+        // Prefer members that already have a replica, to avoid copying data.
         let holds = |node: &&&NodeHealth| shard.nodes.contains(&node.member.id);
         let order =
             eligible.iter().filter(holds).chain(eligible.iter().filter(|node| !holds(node)));
@@ -213,10 +241,10 @@ pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
 
-/// For this many seconds after a member starts, leadership may still be unbalanced.
+/// The number of seconds after a member starts during which unbalanced leadership is expected.
 const SETTLING: f64 = 60.0;
 
-/// Members that lead more than twice their share of many shards.
+/// Reports members that lead more than twice their fair share of shards.
 pub(super) fn leader_skew(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
     if cluster.with_metrics().any(|(_, it)| it.age.is_some_and(|age| age < SETTLING)) {
@@ -228,18 +256,20 @@ pub(super) fn leader_skew(cluster: &ClusterFacts) -> Found {
     let findings = eligible.iter().filter_map(|node| {
         let led = cluster_status.led_by(node.member.id);
         let problem = format!("{} leads {led} of {all} shards", node.name());
-        let impact = "it carries most of the load, and its failure interrupts all these shards";
-        let remedy = "wait for automatic rebalancing; if this persists: trimaran events";
+        let impact = "this member handles most of the load, and its failure would interrupt all of these \
+             shards";
+        let remedy = "wait for automatic rebalancing; if this persists, check `trimaran events`";
         (led > most).then(|| Severity::Notice.finding(problem, impact, remedy))
     });
     Some(findings.collect())
 }
 
-/// A hot shard has at least this many requests per second, and this many times the average of the other shards.
+/// A shard is hot if it serves at least `HOT_REQUESTS_MIN` requests per second and `HOT_FACTOR`
+/// times the average of the other shards.
 const HOT_REQUESTS_MIN: u64 = 1_000;
 const HOT_FACTOR: u64 = 4;
 
-/// The busiest shard of each keyspace, if it has far more than its share of the requests.
+/// Reports the busiest shard of each keyspace if it receives a disproportionate share of requests.
 pub(super) fn hot(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
     let finding = |Keyspace { name, shards, .. }: &Keyspace| {
@@ -249,12 +279,14 @@ pub(super) fn hot(cluster: &ClusterFacts) -> Found {
         let others = (all - most).checked_div(shards.len() as u64 - 1)?;
         (most >= HOT_REQUESTS_MIN.max(HOT_FACTOR * others)).then(|| {
             let problem = format!(
-                "shard {number} of {name} is hot: it gets {most} of the keyspace's {all} requests per second"
+                "shard {number} of {name} is hot, serving {most} of the keyspace's {all} \
+                 requests per second"
             );
-            let impact = "one shard limits the keyspace, however many nodes there are";
+            let impact = "this shard limits the keyspace's throughput, regardless of the number of \
+                 members";
             let remedy = format!(
-                "spread the busiest keys over more partitions, or read them at a weaker level; see: trimaran \
-                 shard list {name} --top"
+                "spread the busiest keys over more partitions, or read them with a weaker \
+                 consistency level; see: trimaran shard list {name} --top"
             );
             Severity::Notice.finding(problem, impact, remedy)
         })
@@ -262,11 +294,12 @@ pub(super) fn hot(cluster: &ClusterFacts) -> Found {
     Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
 }
 
-/// A skewed shard has at least this many keys, and this many times the average of the other shards.
+/// A shard is skewed if it has at least `SKEWED_KEYS_MIN` keys and `SKEWED_FACTOR` times the
+/// average of the other shards.
 const SKEWED_KEYS_MIN: u64 = 1_000;
 const SKEWED_FACTOR: u64 = 4;
 
-/// The largest shard of each keyspace, if it has far more than its share of the keys.
+/// Reports the largest shard of each keyspace if it stores a disproportionate share of keys.
 pub(super) fn skewed(cluster: &ClusterFacts) -> Found {
     let cluster_status = cluster.health.cluster_status.as_ref()?;
     let finding = |Keyspace { name, shards, partition, .. }: &Keyspace| {
@@ -284,14 +317,16 @@ pub(super) fn skewed(cluster: &ClusterFacts) -> Found {
         let delimiter = u8::try_from(partition.delimiter).unwrap_or_default().escape_ascii();
         Some(Severity::Warning.finding(
             format!("shard {number} of {name} has {most} of the keyspace's {all} keys"),
-            "most keys share one partition, so this shard reaches its part of the quota while the others are nearly empty",
+            "most keys are in the same partition, so this shard will reach its share of the \
+             quota while the others are nearly empty",
             format!(
-                "hash a longer prefix: trimaran keyspace set {name} --partition '{delimiter}:{}' --dry-run",
+                "partition by a longer key prefix: trimaran keyspace set {name} --partition \
+                 '{delimiter}:{}' --dry-run",
                 partition.depth + 1
             ),
         ))
     };
-    // Whole keys hash evenly.
+    // Keyspaces that hash the whole key are always evenly distributed.
     let partitioned =
         cluster_status.keyspaces.iter().filter(|it| it.partition.is_some_and(|it| it.depth > 0));
     Some(partitioned.filter_map(finding).collect())
@@ -331,15 +366,27 @@ mod tests {
         let found = copies(&made(nodes(3), &[(1, &[1])])).unwrap();
         assert_eq!(found[0].problem, "orders has only one replica");
         assert_eq!(found[0].remedy, "trimaran keyspace set orders --replicas 3");
-        assert_eq!(problem(copies(&made(nodes(1), &[(1, &[1])]))), NONE, "there is nobody else");
-        assert_eq!(problem(copies(&made(nodes(3), &[(0, &[1])]))), NONE, "it needs a recovery");
+        assert_eq!(
+            problem(copies(&made(nodes(1), &[(1, &[1])]))),
+            NONE,
+            "there are no other members"
+        );
+        assert_eq!(
+            problem(copies(&made(nodes(3), &[(0, &[1])]))),
+            NONE,
+            "the shard needs to be recovered first"
+        );
     }
 
     #[test]
     fn replicas_that_cannot_be_replaced_are_reported() {
         let mut some = nodes(4);
         some[2].status = None;
-        assert_eq!(problem(copies(&made(some.clone(), &[(1, &[1, 2, 3])]))), NONE, "n4 takes it");
+        assert_eq!(
+            problem(copies(&made(some.clone(), &[(1, &[1, 2, 3])]))),
+            NONE,
+            "n4 can take over the replica"
+        );
         some.truncate(3);
         let found = copies(&made(some, &[(1, &[1, 2, 3])]));
         assert_eq!(problem(found), ["orders needs 3 replicas, but only 2 members can hold one"]);
@@ -362,13 +409,17 @@ mod tests {
         assert_eq!(found[0].remedy, "trimaran shard move orders 0 n1 n3 n4");
         assert_eq!(problem(hosts(&made(some.clone(), &[(1, &[1, 3, 4])]))), NONE);
         some.truncate(2);
-        assert_eq!(problem(hosts(&made(some, &[(1, &[1, 2])]))), NONE, "there is no other");
+        assert_eq!(
+            problem(hosts(&made(some, &[(1, &[1, 2])]))),
+            NONE,
+            "there are no other machines"
+        );
     }
 
     #[test]
     fn hot_shard_is_reported() {
         use proto::trimaranpb::{Held, Load};
-        // Two members serve these reads each.
+        // Two members each serve the given read rates.
         let found = |reads: &[u64]| {
             let mut status = cluster_status(&nodes(3), &vec![(1, &[1, 2, 3][..]); reads.len()]);
             for member in [None, Some(1), Some(2)] {
@@ -382,11 +433,11 @@ mod tests {
             problem(hot(&holding(nodes(3), status)))
         };
         let named =
-            "shard 1 of orders is hot: it gets 1200 of the keyspace's 1600 requests per second";
+            "shard 1 of orders is hot, serving 1200 of the keyspace's 1600 requests per second";
         assert_eq!(found(&[100, 600, 100]), [named]);
-        assert_eq!(found(&[400, 600, 400]), NONE, "all are busy");
-        assert_eq!(found(&[0, 400, 0]), NONE, "that is little");
-        assert_eq!(found(&[9_000]), NONE, "it is the only one");
+        assert_eq!(found(&[400, 600, 400]), NONE, "all shards are busy");
+        assert_eq!(found(&[0, 400, 0]), NONE, "the load is too low");
+        assert_eq!(found(&[9_000]), NONE, "there is only one shard");
     }
 
     #[test]
@@ -398,9 +449,13 @@ mod tests {
             problem(leader_skew(&made(nodes(3), &[(2, all); 12]))),
             ["n2 leads 12 of 12 shards"]
         );
-        assert_eq!(problem(leader_skew(&made(nodes(3), &[(2, all); 2]))), NONE, "two are no crowd");
+        assert_eq!(
+            problem(leader_skew(&made(nodes(3), &[(2, all); 2]))),
+            NONE,
+            "there are too few shards"
+        );
         let mut young = made(nodes(3), &[(2, all); 12]);
         young.metrics.get_mut(&3).unwrap().age = Some(5.0);
-        assert_eq!(problem(leader_skew(&young)), NONE, "n3 has just come back");
+        assert_eq!(problem(leader_skew(&young)), NONE, "n3 has just restarted");
     }
 }

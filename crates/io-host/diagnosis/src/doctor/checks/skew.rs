@@ -6,10 +6,10 @@ use crate::doctor::metrics::Clock;
 use crate::upgrade::FINISH;
 use std::collections::BTreeMap;
 
-/// Synchronized clocks differ by milliseconds.
+/// The maximum acceptable clock skew. Synchronized clocks differ by only milliseconds.
 const APART_SECONDS: f64 = 1.0;
 
-/// Clocks that differ by more than the round-trip times can explain.
+/// Reports clock skew that is too large to be explained by round-trip times.
 pub(super) fn clocks(cluster: &ClusterFacts) -> Found {
     let clocks: Vec<(String, Clock)> =
         cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.clock?))).collect();
@@ -22,14 +22,15 @@ pub(super) fn clocks(cluster: &ClusterFacts) -> Found {
     let last = clocks.iter().min_by(|a, b| least(&a.1).total_cmp(&least(&b.1)))?;
     let apart = most(&first.1) - least(&last.1);
     let finding = (apart > APART_SECONDS).then(|| {
-        let problem = format!("the clock of {} is {apart:.0} s ahead of that of {}", first.0, last.0);
-        let impact = "their logs and events cannot be ordered, and they disagree on when certificates expire";
-        Severity::Notice.finding(problem, impact, "timedatectl set-ntp true on both machines")
+        let problem = format!("the clock on {} is {apart:.0} s ahead of {}", first.0, last.0);
+        let impact = "logs and events from these members cannot be ordered reliably, and they disagree \
+             about when certificates expire";
+        Severity::Notice.finding(problem, impact, "run `timedatectl set-ntp true` on both machines")
     });
     Some(finding.into_iter().collect())
 }
 
-/// Members that run different versions.
+/// Reports members that run different versions.
 pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (node, metrics) in cluster.with_metrics() {
@@ -43,19 +44,20 @@ pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     }
     let runs = |(version, names): (&&str, &Vec<String>)| format!("{}: {version}", names.join(", "));
     let problem = versions.iter().map(runs).collect::<Vec<_>>().join("; ");
-    let impact = "mixed versions are meant only for the duration of an upgrade";
-    let remedy = "upgrade one node at a time, and after each run: trimaran status --wait";
+    let impact = "members should only run different versions during an upgrade";
+    let remedy = "upgrade one member at a time, running `trimaran status --wait` after each";
     Some(vec![Severity::Notice.finding(problem, impact, remedy)])
 }
 
-/// An upgrade that was begun and not finished.
+/// Reports an upgrade that was started but not finished.
 pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
     let upgrade = cluster.health.upgrade.as_ref()?;
     let finding = upgrade.is_under_way().then(|| {
-        let impact = "what the new release adds is refused, and the members can still go back to the old one";
+        let impact = "the new release's features are disabled, and members can still be rolled back to \
+             the old release";
         let remedy = match upgrade.awaited.as_slice() {
             [] => FINISH.to_owned(),
-            names => format!("upgrade or remove {}, then: {FINISH}", names.join(", ")),
+            names => format!("upgrade or remove {}, then run: {FINISH}", names.join(", ")),
         };
         Severity::Notice.finding(upgrade.to_string(), impact, remedy)
     });
@@ -81,8 +83,8 @@ mod tests {
         assert_eq!(with(&[(7.0, 0.1), (7.2, 0.1), (6.9, 0.1)]), Some(Vec::new()));
         assert_eq!(with(&[(0.0, 0.1), (2.0, 1.5), (0.0, 0.1)]), Some(Vec::new()));
         let found = with(&[(0.3, 0.0), (0.0, 0.0), (-9.0, 0.0)]).unwrap();
-        assert_eq!(found[0].problem, "the clock of n1 is 9 s ahead of that of n3");
-        assert_eq!(clocks(&cluster(nodes(3))), None, "nobody says what time it is");
+        assert_eq!(found[0].problem, "the clock on n1 is 9 s ahead of n3");
+        assert_eq!(clocks(&cluster(nodes(3))), None, "no member reports its clock");
     }
 
     #[test]
@@ -91,7 +93,7 @@ mod tests {
         assert_eq!(upgrade(&cluster), Some(Vec::new()));
         cluster.health.upgrade =
             Some(Upgrade { current: 1, target: 2, awaited: vec!["n2".into()] });
-        let remedy = "upgrade or remove n2, then: trimaran upgrade finish";
+        let remedy = "upgrade or remove n2, then run: trimaran upgrade finish";
         assert_eq!(upgrade(&cluster).unwrap()[0].remedy, remedy);
     }
 

@@ -1,42 +1,44 @@
-//! Checks the number and placement of voters, and finds learners to promote.
+//! Checks the number and placement of voters, and finds learners that are ready for promotion.
 
 use crate::doctor::facts::{ClusterFacts, host};
 use crate::doctor::finding::{Found, Severity};
 use std::collections::BTreeMap;
 
-/// A learner within this many entries counts as caught up.
+/// A learner is considered caught up if it is at most this many entries behind.
 const NEAR: u64 = 1000;
 
-/// One voter, or an even number of them.
+/// Reports a cluster with a single voter or an even number of voters.
 pub(super) fn count(cluster: &ClusterFacts) -> Found {
     let votes = cluster.voters().count();
     let join = cluster.join();
     let found = match votes {
         1 if cluster.is_for_development() => None,
         1 => Some(Severity::Notice.finding(
-            "the cluster has only one voting node",
-            "its failure stops the cluster, and the loss of its disk loses all data",
+            "the cluster has only one voting member",
+            "if this member fails, the cluster becomes unavailable, and if its disk fails, all \
+             data is lost",
             join,
         )),
         2 => Some(Severity::Warning.finding(
-            "the cluster has 2 voting nodes",
-            "the failure of either stops writes, so it is less available than one node",
+            "the cluster has 2 voting members",
+            "writes stop if either member fails, so the cluster is less available than a single \
+             member",
             join,
         )),
         even if even % 2 == 0 => Some(Severity::Notice.finding(
-            format!("the cluster has {even} voting nodes"),
+            format!("the cluster has {even} voting members"),
             format!(
-                "it tolerates no more failures than {} nodes, and each write needs one more",
+                "it tolerates no more failures than {} members would, but needs a larger quorum",
                 even - 1
             ),
-            format!("trimaran member remove NAME, or add a node: {join}"),
+            format!("trimaran member remove NAME, or add a member: {join}"),
         )),
         _ => None,
     };
     Some(found.into_iter().collect())
 }
 
-/// Voters that share a machine, except in a development cluster.
+/// Reports voters that share a machine. Development clusters are exempt.
 pub(super) fn machines(cluster: &ClusterFacts) -> Found {
     if cluster.is_for_development() {
         return Some(Vec::new());
@@ -52,27 +54,28 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
         let problem = format!("{} share the host {home}", names.join(", "));
         let is_here = |id| nodes.iter().any(|node| node.member.id == id);
         let (severity, impact) = match cluster.voters_survive(is_here) {
-            true => {
-                (Severity::Notice, format!("its failure removes {} of {all} votes", names.len()))
-            }
-            false => (Severity::Warning, "its failure stops all writes".to_owned()),
+            true => (
+                Severity::Notice,
+                format!("a failure of this host would take down {} of {all} voters", names.len()),
+            ),
+            false => (Severity::Warning, "a failure of this host would stop all writes".to_owned()),
         };
         let last = nodes.last().map(|node| node.argument()).unwrap_or_default();
-        let remedy = format!("{}; then: trimaran member remove {last}", cluster.join());
+        let remedy = format!("{}; then run: trimaran member remove {last}", cluster.join());
         severity.finding(problem, impact, remedy)
     });
     Some(findings.collect())
 }
 
-/// Learners that have caught up but were not promoted.
+/// Reports learners that have caught up but have not been promoted.
 pub(super) fn learners(cluster: &ClusterFacts) -> Found {
     let ready = cluster.responding().filter(|(node, status)| {
         node.member.is_learner && cluster.health.entries_behind(status) <= NEAR
     });
     let findings = ready.map(|(node, _)| {
         let name = node.name();
-        let problem = format!("the learner {name} has caught up but was not promoted");
-        let impact = "it adds no fault tolerance";
+        let problem = format!("learner {name} has caught up but has not been promoted");
+        let impact = "learners do not contribute to fault tolerance";
         Severity::Notice.finding(
             problem,
             impact,
@@ -102,10 +105,16 @@ mod tests {
         assert_eq!((reported(3), reported(5)), (None, None));
         assert_eq!(
             reported(1),
-            Some((Severity::Notice, "the cluster has only one voting node".into()))
+            Some((Severity::Notice, "the cluster has only one voting member".into()))
         );
-        assert_eq!(reported(2), Some((Severity::Warning, "the cluster has 2 voting nodes".into())));
-        assert_eq!(reported(4), Some((Severity::Notice, "the cluster has 4 voting nodes".into())));
+        assert_eq!(
+            reported(2),
+            Some((Severity::Warning, "the cluster has 2 voting members".into()))
+        );
+        assert_eq!(
+            reported(4),
+            Some((Severity::Notice, "the cluster has 4 voting members".into()))
+        );
         let mut alone = nodes(1);
         at(&mut alone, &["127.0.0.1"]);
         assert_eq!(count(&cluster(alone)), Some(Vec::new()));

@@ -1,4 +1,4 @@
-//! Checks that the loss of one zone stops nothing.
+//! Checks that the cluster can survive the loss of any single zone.
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
@@ -6,7 +6,8 @@ use proto::etcdserverpb::Member;
 use proto::trimaranpb::{Keyspace, Shard};
 use std::collections::BTreeSet;
 
-/// Zones without which the voters or a shard have no majority, and members without a zone among others that have one.
+/// Reports zones whose loss would leave the voters or a shard without a majority. Also reports
+/// members that have no zone when others do.
 pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
     let mut members = Vec::from_iter(cluster.health.nodes.iter().map(|node| &node.member));
     members.retain(|it| !it.is_learner && !it.name.is_empty());
@@ -28,9 +29,10 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
         let mut held = Vec::new();
         if !cluster.voters_survive(is_here) {
             let votes = voters.iter().filter(|it| is_here(**it)).count();
-            held.push(format!("{votes} of {} votes", voters.len()));
+            held.push(format!("{votes} of {} voters", voters.len()));
         }
-        // A shard with fewer than three replicas needs each of them, which another check reports.
+        // Skip shards with fewer than three replicas. They cannot tolerate any failure, which a
+        // separate check reports.
         let is_lost = |shard: &&Shard| {
             let group = status.map(|it| it.configuration(shard.group, &shard.nodes));
             shard.nodes.len() > 2 && group.is_some_and(|it| !it.survives(|node| is_here(node.0)))
@@ -38,7 +40,10 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
         for Keyspace { name, shards, .. } in keyspaces.clone() {
             let count = shards.iter().filter(is_lost).count();
             if count > 0 {
-                held.push(format!("the majority of {count} of {} shards of {name}", shards.len()));
+                held.push(format!(
+                    "a majority of the replicas in {count} of {} shards of {name}",
+                    shards.len()
+                ));
             }
         }
         if held.is_empty() {
@@ -46,14 +51,19 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
         }
         let remedy = match live.len() {
             3.. if voters.len() < 3 => "restart all members with --voters 3 or more".to_owned(),
-            ..3 => format!("add nodes in a further zone: {} --zone NAME", cluster.join()),
+            ..3 => format!("add members in another zone: {} --zone NAME", cluster.join()),
             _ => format!(
-                "wait until votes and shards have moved, or add nodes in the other zones: {} --zone NAME",
+                "wait for voters and shards to be rebalanced, or add members in the other \
+                 zones: {} --zone NAME",
                 cluster.join()
             ),
         };
         let problem = format!("zone {zone} holds {}", held.join(" and "));
-        findings.push(Severity::Warning.finding(problem, "its loss stops these writes", remedy));
+        findings.push(Severity::Warning.finding(
+            problem,
+            "losing this zone would stop writes to the affected keyspaces",
+            remedy,
+        ));
     }
     findings.extend(without_zone(&members));
     Some(findings)
@@ -62,9 +72,10 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
 fn without_zone(members: &[&Member]) -> Option<Finding> {
     let names: Vec<&str> =
         members.iter().filter(|it| it.zone.is_empty()).map(|it| it.name.as_str()).collect();
-    let problem = format!("no zone is given for {}", names.join(", "));
-    let impact = "each counts as a zone of its own, so replicas may fail together";
-    let remedy = "restart each with --zone NAME";
+    let problem = format!("no zone is configured for {}", names.join(", "));
+    let impact = "each of these members is treated as a separate zone, so replicas may be placed on \
+         machines that fail together";
+    let remedy = "restart each of these members with --zone NAME";
     (!names.is_empty()).then(|| Severity::Notice.finding(problem, impact, remedy))
 }
 
@@ -88,8 +99,10 @@ mod tests {
         assert_eq!(problems(&["a", "b", "c", "a", "a"]), [""; 0]);
         assert_eq!(
             problems(&["a", "a", "b", "b"]),
-            ["zone a holds 2 of 3 votes and the majority of 1 of 1 shards of orders"]
+            [
+                "zone a holds 2 of 3 voters and a majority of the replicas in 1 of 1 shards of orders"
+            ]
         );
-        assert_eq!(problems(&["a", "b", ""]), ["no zone is given for n3"]);
+        assert_eq!(problems(&["a", "b", ""]), ["no zone is configured for n3"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Names the client APIs, and what an unauthenticated client can do with the data of one.
+//! The client APIs, and the levels of data access that an unauthenticated client can have.
 
 use proto::trimaranpb::ListenerReport;
 use proto::trimaranpb::listener_report::Kind;
@@ -14,7 +14,7 @@ pub enum Api {
 }
 
 impl Api {
-    /// The APIs that a listener serves.
+    /// Returns the APIs that a listener serves.
     pub(super) fn served_at(listener: &ListenerReport) -> impl Iterator<Item = Self> {
         let kind = listener.kind();
         let etcd = (listener.serves_calls || kind == Kind::Keyspace).then_some(Self::Etcd);
@@ -34,31 +34,32 @@ impl fmt::Display for Api {
     }
 }
 
-/// What an unauthenticated client can do with the data of an API. Later variants expose more, or may.
+/// An unauthenticated client's access to the data of an API, ordered from least to most potential
+/// exposure.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum DataAccess {
-    /// Nothing.
+    /// No access.
     Denied,
-    /// Only DNS queries.
+    /// DNS queries only.
     Lookups,
-    /// The reads that Consul's anonymous token or default policy allows.
+    /// Read access, as permitted by the Consul anonymous token or default policy.
     AnonymousReads,
-    /// The reads and writes that Consul's anonymous token or default policy allows.
+    /// Read and write access, as permitted by the Consul anonymous token or default policy.
     AnonymousWrites,
-    /// What the ACL of each znode allows to anyone.
+    /// The access that each znode's ACL grants to everyone.
     ZnodeAcls,
-    /// What the agent's default token allows.
+    /// The access granted by the agent's default token.
     NodeToken,
-    /// It depends on a state that no member has reported.
+    /// The access depends on state that no member has reported.
     Unknown,
-    /// Nothing yet, but the first caller of `acl bootstrap` gets the management token.
+    /// No access yet, but the first client to call `acl bootstrap` gets the management token.
     Bootstrap,
-    /// Every read and write.
+    /// Full read and write access.
     Full,
 }
 
 impl DataAccess {
-    /// Its name in output for scripts.
+    /// Returns the name used in JSON output.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Denied => "none",
@@ -77,15 +78,15 @@ impl fmt::Display for DataAccess {
             Self::Denied => "no access",
             Self::Lookups => "can look up nodes and services in DNS",
             Self::AnonymousReads => {
-                "can read what the anonymous token or the default policy allows"
+                "can read anything allowed by the anonymous token or the default policy"
             }
             Self::AnonymousWrites => {
-                "can read and write what the anonymous token or the default policy allows"
+                "can read and write anything allowed by the anonymous token or the default policy"
             }
-            Self::ZnodeAcls => "can read and write every znode whose ACL allows anyone",
-            Self::NodeToken => "have the rights of the agent's default token",
+            Self::ZnodeAcls => "can read and write any znode with an open ACL",
+            Self::NodeToken => "have the permissions of the agent's default token",
             Self::Unknown => "unknown",
-            Self::Bootstrap => "can bootstrap the ACLs and take the management token",
+            Self::Bootstrap => "can bootstrap the ACLs and obtain the management token",
             Self::Full => "can read and write everything",
         })
     }

@@ -1,5 +1,6 @@
-//! Says whether a cluster is open or closed, and what a caller without credentials can do at each listener. `rights` judges
-//! one listener, and `apis` names what that means for each API.
+//! Determines whether a cluster is open or closed, and what an unauthenticated client can do on
+//! each listener. `rights` evaluates a single listener, and `apis` defines the access levels for
+//! each API.
 
 mod apis;
 mod rights;
@@ -19,50 +20,51 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-/// The exposure of all members that respond.
+/// The network exposure of all responding members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterExposure {
     has_users: Option<bool>,
-    /// The lowest one that a member enforces.
+    /// The lowest protection level enforced by any member.
     level: Option<Level>,
-    /// The listeners, member by member.
+    /// The listeners of all members, grouped by member.
     pub listeners: Vec<ExposedListener>,
-    /// The members that have not listed their listeners.
+    /// The names of the members that did not report their listeners.
     pub unlisted: Vec<String>,
 }
 
-/// One listener of a member.
+/// A member's listener and the access that it allows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExposedListener {
-    /// The name of the member.
+    /// The member's name.
     pub node: String,
-    /// What the member reports.
+    /// The listener as reported by the member.
     pub report: ListenerReport,
-    /// What a caller without credentials can do there.
+    /// The permissions of an unauthenticated client on this listener.
     pub rights: AnonymousRights,
     has_open_flag: bool,
     has_insecure_flag: bool,
 }
 
-/// A way in which some members are open to the network.
+/// An exposure to the network that affects one or more members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Opening {
-    /// The way.
+    /// The kind of exposure.
     pub kind: OpeningKind,
-    /// The names of the members.
+    /// The names of the affected members.
     pub nodes: Vec<String>,
-    /// Whether their operator has accepted it: with `--open` for clients, or with `--insecure` for peers.
+    /// True if the operator opted in, with `--open` for client ports or `--insecure` for peer
+    /// ports.
     pub is_chosen: bool,
 }
 
-/// What is open to the network.
+/// A kind of network exposure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpeningKind {
-    /// A port for clients gives this power to every caller.
+    /// A client port grants this administrative privilege to every client.
     Clients(Power),
-    /// There are users, and a port for clients without TLS.
+    /// Authentication is enabled, but a client port does not use TLS.
     PlainClients,
-    /// A peer port verifies no certificates.
+    /// A peer port does not verify certificates.
     Peers,
 }
 
@@ -97,7 +99,8 @@ impl ClusterExposure {
         }
     }
 
-    /// `None` if that is unknown. One open member makes the cluster open.
+    /// Returns whether the cluster is closed, or `None` if this is unknown. A single open member
+    /// makes the whole cluster open.
     pub fn is_closed(&self) -> Option<bool> {
         if self.has_users == Some(true) || self.level? != Level::Open {
             return Some(true);
@@ -105,7 +108,7 @@ impl ClusterExposure {
         self.has_users
     }
 
-    /// The state in output for scripts.
+    /// Returns the access state as used in JSON output.
     pub fn word(&self) -> &'static str {
         match self.is_closed() {
             Some(true) => "closed",
@@ -114,9 +117,11 @@ impl ClusterExposure {
         }
     }
 
-    /// For each API that a member serves, the most that an unauthenticated client can do at any of its listeners.
+    /// Returns the broadest access that an unauthenticated client has to each API, across all
+    /// listeners.
     ///
-    /// Peer ports do not count. They serve no API, and [`Self::openings`] reports those that verify no certificates.
+    /// Peer ports are excluded, since they do not serve an API. [`Self::openings`] reports peer
+    /// ports that do not verify certificates.
     pub fn apis(&self) -> BTreeMap<Api, DataAccess> {
         let mut all = BTreeMap::new();
         let mut can_back_up = false;
@@ -128,25 +133,27 @@ impl ClusterExposure {
             }
         }
         if can_back_up {
-            // A backup and a restore bypass the ACLs of every API.
+            // Backup and restore bypass the ACLs of every API.
             all.values_mut().for_each(|it| *it = DataAccess::Full);
         }
         all
     }
 
-    /// Who can administer the cluster, and then what unauthenticated clients can do in each API. It is empty if that is unknown.
+    /// Returns summary lines that describe who can administer the cluster and what unauthenticated
+    /// clients can do in each API. Returns no lines if this is unknown.
     pub fn summary(&self) -> Vec<String> {
         let Some(is_closed) = self.is_closed() else { return Vec::new() };
         let first = if !is_closed {
-            "open: every caller that can connect has full access"
+            "open: anyone who can connect has full access"
         } else if self.has_users == Some(false) {
-            "administration needs a member's socket"
+            "administration requires a member's Unix socket"
         } else {
-            "administration needs root or a member's socket"
+            "administration requires the root user or a member's Unix socket"
         };
         let mut lines = vec![first.to_owned()];
         let apis = self.apis();
-        // The first line of an open cluster says it all, unless its listeners require certificates.
+        // For an open cluster the first line is sufficient, unless its listeners require
+        // certificates.
         if is_closed || apis.values().any(|it| *it != DataAccess::Full) {
             lines.extend(
                 apis.iter().map(|(api, access)| format!("unauthenticated {api} clients: {access}")),
@@ -155,18 +162,19 @@ impl ClusterExposure {
         lines
     }
 
-    /// Whether everything that the rights depend on is known.
+    /// Returns true if all the information needed to determine the permissions is available.
     pub(crate) const fn is_complete(&self) -> bool {
         self.has_users.is_some() && self.level.is_some() && self.unlisted.is_empty()
     }
 
-    /// The known ways in which members are open to the network.
+    /// Returns all known network exposures.
     pub fn openings(&self) -> Vec<Opening> {
         let mut all: Vec<Opening> = Vec::new();
         for listener in self.listeners.iter().filter(|it| !it.is_local()) {
             let Some(kind) = self.opening_at(listener) else { continue };
             let is_chosen = match kind {
-                // In an open cluster, the peer port gives a caller nothing that `--open` does not.
+                // In an open cluster, the peer port grants no more access than `--open` already
+                // does.
                 OpeningKind::Peers if self.is_closed() != Some(true) => {
                     listener.has_insecure_flag || listener.has_open_flag
                 }
@@ -195,14 +203,15 @@ impl ClusterExposure {
 }
 
 impl ExposedListener {
-    /// Whether only the member's machine can reach it.
+    /// Returns true if the listener is only reachable from the member's own machine.
     pub fn is_local(&self) -> bool {
-        // Only a Unix socket has another kind of address.
+        // An address that does not parse is a Unix socket.
         let address = self.report.address.parse::<SocketAddr>().ok();
         address.is_none_or(|it| it.ip().to_canonical().is_loopback())
     }
 
-    /// Its TLS in a word. With `mutual` it requires a certificate.
+    /// Returns the listener's TLS mode: `no`, `yes`, or `mutual` if it requires a client
+    /// certificate.
     pub fn tls(&self) -> &'static str {
         if self.report.requires_certificate {
             "mutual"
@@ -223,18 +232,15 @@ impl fmt::Display for Opening {
                 return write!(f, "clients of {names} send passwords and data without TLS");
             }
             OpeningKind::Peers => {
-                return write!(
-                    f,
-                    "the peer port of {names} verifies no certificates and trusts every caller"
-                );
+                return write!(f, "the peer port of {names} does not verify certificates");
             }
         };
         let what = match power {
-            Power::Everything => "has full access",
-            Power::Bootstrap => "can bootstrap Consul's ACLs",
-            Power::Operator => "can remove servers through Consul's API",
-            Power::Reconfig => "can change the members with ZooKeeper's reconfig",
-            Power::Unknown => "has rights that are not known here",
+            Power::Everything | Power::OwnerOnly => "has full access",
+            Power::Bootstrap => "can bootstrap the Consul ACLs",
+            Power::Operator => "can remove servers through the Consul API",
+            Power::Reconfig => "can change the membership with the ZooKeeper reconfig command",
+            Power::Unknown => "has unknown permissions",
         };
         write!(f, "anyone who can reach {names} {what}")
     }

@@ -1,4 +1,4 @@
-//! Derives what a caller without credentials can do at one listener.
+//! Determines what an unauthenticated client can do on a single listener.
 
 use super::apis::{Api, DataAccess};
 use crate::cluster_status::ClusterStatus;
@@ -7,39 +7,43 @@ use proto::trimaranpb::listener_report::Kind;
 use proto::trimaranpb::{Exposure, Held, ListenerReport};
 use std::collections::BTreeMap;
 
-/// What a caller without credentials can do at a listener.
+/// The permissions of an unauthenticated client on a listener.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AnonymousRights {
-    /// What it can read, such as `status` or `consul (ACLs)`.
+    /// The kinds of data that the client can read, such as `status` or `consul (ACLs)`.
     pub reads: Vec<&'static str>,
-    /// What it can write.
+    /// The kinds of data that the client can write.
     pub writes: Vec<&'static str>,
-    /// What it can administer.
+    /// The client's administrative privilege, if any.
     pub administers: Option<Power>,
-    /// Its access to the data of each API that the listener serves.
+    /// The client's data access for each API that the listener serves.
     pub(super) apis: BTreeMap<Api, DataAccess>,
 }
 
-/// A kind of administration.
+/// An administrative privilege.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Power {
-    /// All of it.
+    /// Full administrative access.
     Everything,
-    /// The bootstrap of Consul's ACLs, which gives a management token.
+    /// Full access, but only for the OS root user and the user that runs the server. This applies
+    /// to the Unix socket, which rejects all other users.
+    OwnerOnly,
+    /// Permission to bootstrap the Consul ACLs, which returns a management token.
     Bootstrap,
-    /// The removal of servers through Consul's API, or making a token for that.
+    /// Permission to remove servers through the Consul API, or to create a token that can.
     Operator,
-    /// ZooKeeper's `reconfig`.
+    /// Permission to run the ZooKeeper `reconfig` command.
     Reconfig,
-    /// It depends on a token or a state that no member has reported.
+    /// The privilege depends on a token or on state that no member has reported.
     Unknown,
 }
 
 impl Power {
-    /// Its name in a table.
+    /// Returns the name used in the listener table.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Everything => "everything",
+            Self::OwnerOnly => "owner only",
             Self::Bootstrap => "acl bootstrap",
             Self::Operator | Self::Reconfig => "members",
             Self::Unknown => "unknown",
@@ -66,9 +70,9 @@ impl AnonymousRights {
     }
 }
 
-/// Consul's API and DNS refuse their clients until somebody bootstraps the ACLs.
+/// The state in which the Consul API and DNS reject clients until the ACLs are bootstrapped.
 pub(crate) struct AwaitedBootstrap {
-    /// Whether the cluster has had ACLs before.
+    /// True if the cluster previously had ACLs.
     pub(crate) are_acls_lost: bool,
     pub(crate) remedy: String,
 }
@@ -88,7 +92,8 @@ impl AwaitedBootstrap {
             let socket = &member.listeners.iter().find(|it| it.kind() == Kind::Socket)?.address;
             let name = status.name(*id);
             remedy = format!(
-                "restore a backup that has ACLs; or, on {name}: curl -X PUT --unix-socket '{socket}' http://localhost/v1/acl/bootstrap"
+                "restore a backup that includes the ACLs, or run this on {name}: curl -X PUT \
+                 --unix-socket '{socket}' http://localhost/v1/acl/bootstrap"
             );
         }
         Some(Self { are_acls_lost: member.remembers_acls, remedy })
@@ -96,14 +101,14 @@ impl AwaitedBootstrap {
 
     pub(crate) const fn problem(&self) -> &'static str {
         if self.are_acls_lost {
-            "consul has lost its ACLs and is locked"
+            "keyspace consul has lost its ACLs and is locked"
         } else {
-            "consul waits for the bootstrap of its ACLs"
+            "the Consul ACLs have not been bootstrapped yet"
         }
     }
 }
 
-/// What the rights at the listeners of one member depend on.
+/// The member and cluster state that determines the permissions on a member's listeners.
 pub(super) struct Circumstances<'a> {
     pub(super) member: &'a Exposure,
     pub(super) status: &'a ClusterStatus,
@@ -115,7 +120,8 @@ impl Circumstances<'_> {
         let mut rights = AnonymousRights::none_at(listener);
         match listener.kind() {
             _ if listener.requires_certificate => {}
-            Kind::Socket => {}
+            // The OS authenticates these users, so unauthenticated API clients gain no access.
+            Kind::Socket => return rights.uniform(Power::OwnerOnly, DataAccess::Denied),
             Kind::Peer => return rights.uniform(Power::Everything, DataAccess::Full),
             Kind::Metrics => rights.reads.push("metrics"),
             Kind::Zookeeper if listener.requires_login => rights.reads.push("metrics"),
@@ -205,7 +211,8 @@ impl Circumstances<'_> {
             }
         }
         if shard.anonymous_administers {
-            // With users only root removes servers, but the token may be one that makes tokens.
+            // With authentication enabled, only root can remove servers. However, the anonymous
+            // token may be able to create other tokens.
             rights.administers = Some(if has_users { Power::Unknown } else { Power::Operator });
         }
     }
@@ -221,9 +228,10 @@ impl Circumstances<'_> {
     }
 }
 
-/// The shard of a keyspace, unless no member has reported it. One that its first client has yet to create has no ACLs.
+/// Returns the status of the keyspace's shard, or `None` if no member has reported it. A keyspace
+/// that has not been created yet is treated as having no ACLs.
 fn shard(status: &ClusterStatus, name: &str) -> Option<Held> {
     let Some(keyspace) = status.keyspace(name) else { return Some(Held::default()) };
-    // A restarted replica reports no ACLs until a leader lets it apply its log.
+    // After a restart, a replica reports no ACLs until it has a leader and can apply its log.
     status.shards_of(keyspace).find(|it| it.leader != 0 || it.has_acls).cloned()
 }

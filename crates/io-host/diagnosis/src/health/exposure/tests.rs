@@ -1,4 +1,4 @@
-//! The rights and openings that follow from the reports of members.
+//! Tests the permissions and exposures that are derived from member reports.
 
 use super::*;
 use crate::cluster_status::Liveness;
@@ -39,7 +39,7 @@ fn report(member: &Exposure, shard: &Held) -> KeyspacesResponse {
     KeyspacesResponse { exposure: Some(member.clone()), held, ..KeyspacesResponse::default() }
 }
 
-/// `READ|WRITE|ADMINISTER` in a cluster without users.
+/// Returns the listener's table row as `READ|WRITE|ADMINISTER`, with authentication disabled.
 fn row(member: &Exposure, shard: &Held) -> String {
     let rights = of_reports(vec![report(member, shard)], Some(false)).listeners.remove(0).rights;
     let power = rights.administers.map_or("", Power::word);
@@ -47,7 +47,7 @@ fn row(member: &Exposure, shard: &Held) -> String {
 }
 
 #[test]
-fn a_client_port_follows_the_level_and_its_certificates() {
+fn client_port_access_depends_on_protection_level_and_certificates() {
     let at = |level| row(&member(level, Kind::Client), &Held::default());
     assert_eq!(at(Level::Open), "everything|everything|everything");
     assert_eq!(at(Level::ClosedExceptEtcd), "status,etcd|etcd|");
@@ -58,7 +58,7 @@ fn a_client_port_follows_the_level_and_its_certificates() {
 }
 
 #[test]
-fn consuls_port_follows_the_bootstrap_and_the_anonymous_token() {
+fn consul_port_access_depends_on_acl_bootstrap_and_anonymous_token() {
     let mut consul = member(Level::Closed, Kind::Consul);
     let mut shard = Held::default();
     assert_eq!(row(&consul, &shard), "status,consul|consul|members");
@@ -129,20 +129,21 @@ fn the_summary_has_the_widest_access_to_each_api_at_any_member() {
             .map(|it| member(Level::Closed, it)),
     );
     let expected = [
-        "administration needs a member's socket",
+        "administration requires a member's Unix socket",
         "unauthenticated etcd clients: no access",
-        "unauthenticated ZooKeeper clients: can read and write every znode whose ACL allows anyone",
-        "unauthenticated Consul clients: can read what the anonymous token or the default policy allows",
+        "unauthenticated ZooKeeper clients: can read and write any znode with an open ACL",
+        "unauthenticated Consul clients: can read anything allowed by the anonymous token or \
+         the default policy",
     ];
     assert_eq!(summary(&members), expected);
     members.push(Exposure { skips_acls: true, ..member(Level::Closed, Kind::Zookeeper) });
     assert!(summary(&members)[2].ends_with("can read and write everything"));
     members.push(member(Level::Open, Kind::Client));
-    assert_eq!(summary(&members), ["open: every caller that can connect has full access"]);
+    assert_eq!(summary(&members), ["open: anyone who can connect has full access"]);
 }
 
 #[test]
-fn one_open_member_keeps_the_cluster_open_and_a_silent_one_is_unlisted() {
+fn one_open_member_makes_the_cluster_open_and_unresponsive_members_are_unlisted() {
     let at = |level| report(&member(level, Kind::Client), &Held::default());
     let reports = vec![at(Level::Closed), at(Level::Open), KeyspacesResponse::default()];
     let exposure = of_reports(reports.clone(), Some(false));

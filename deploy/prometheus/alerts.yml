@@ -167,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The p99 read and write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
-          action: Search the member's log for "a request was slow". These lines include a breakdown of the latency.
+          action: Search the member's log for "slow request". These lines include a breakdown of the latency.
           guide: docs/guides/far-and-slow.md
       - alert: TrimaranConnectionsAlmostExhausted
         expr: trimaran_client_connections / trimaran_client_connections_max > 0.8

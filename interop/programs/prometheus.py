@@ -199,7 +199,7 @@ def check_streams(member: Member, prometheus: Prometheus) -> None:
 
 def check_slow_request(cluster: Cluster) -> None:
     def blames_quorum() -> bool:
-        lines = [json.loads(line) for line in log.read_text().splitlines()[seen:] if "a request was slow" in line]
+        lines = [json.loads(line) for line in log.read_text().splitlines()[seen:] if '"slow request"' in line]
         return any(line["kind"] == "Put" and line["quorum_ms"] > line["took_ms"] / 2 for line in lines)
 
     leader = cluster.leader()

@@ -74,7 +74,7 @@ def test(lab: Lab, chromium: Browser) -> None:
             tab.sees(re.compile("ACLs may hide hosts.*No hosts to show", re.S))
             tab.go("consul", show="keys", key="app/leader")
             tab.sees(re.compile("ACLs may hide keys.*No keys to show", re.S), LIST)
-            tab.sees("anonymous token may not read this", DETAIL)
+            tab.sees("anonymous token is not allowed to read this", DETAIL)
 
 
 def check_keys(tab: Tab, put: Callable[[str, object], Any]) -> None:

@@ -37,7 +37,7 @@ def test(lab: Lab, chromium: Browser) -> None:
                 tab.sees("z99")
                 tab.click("Previous page")
                 tab.page.get_by_role("link", name="secret").click()
-                tab.sees("The ACL hides this znode", DETAIL)
+                tab.sees("This znode is protected by an ACL", DETAIL)
                 tab.page.get_by_role("link", name="ephemeral").click()
                 tab.sees(re.compile(r'"host": "<b>one</b>".*world\s+anyone\s+read, write', re.S), DETAIL)
             with step("an ephemeral znode leads to its session, also on a phone"):

@@ -175,7 +175,10 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     ctl(&format!("--user root:secret member add b --learner --peer-urls {}", url(second)));
     ctl(&format!("--user root:secret member add c --peer-urls {}", url(third)));
     let impostor = refused("b", joining("b", second, spare, "other-cluster"));
-    assert!(impostor.code == Some(1) && impostor.err.contains("covers no host"), "{impostor:?}");
+    assert!(
+        impostor.code == Some(1) && impostor.err.contains("does not match any known peer URL"),
+        "{impostor:?}"
+    );
     let members = [("b", second), ("c", third)]
         .map(|(name, port)| etcd(&dir, name, &joining(name, port, port, "member")));
     members.iter().for_each(|(_, log)| logged(log, READY));

@@ -74,7 +74,7 @@ fn administration_outside_the_log_is_logged_with_its_result() {
     key.drop_former();
     assert_ne!(encrypted.call("root", "encryption rotate").code, Some(0));
     let log = node.flushed("first") + &encrypted.flushed("second");
-    assert!(has_line(&log, &["RotateKeys", "which is in use"]), "{log}");
+    assert!(has_line(&log, &["RotateKeys", "is still in use"]), "{log}");
     assert!(has_line(&log, &["Defragment", "root", "\"ok\""]), "{log}");
     assert!(has_line(&log, &["Defragment", "ann", "permission denied"]), "{log}");
 }

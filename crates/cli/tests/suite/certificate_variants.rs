@@ -131,7 +131,7 @@ fn doctor_tries_the_flags_the_peer_rules_and_a_client_of_a_start_line() {
     let parts = ["--wal-dir is rejected", "from other machines", "not an allowed peer name"];
     assert_refused(&check(app, open), &parts);
     let dials = "--peer-client-cert-file app.crt --peer-client-key-file app.key";
-    assert_refused(&check(app, dials), &["app.crt: ", "is for clients only"]);
+    assert_refused(&check(app, dials), &["app.crt: ", "client-only certificate"]);
 }
 
 /// The holder of a client certificate in the trusted file could sign one for `root`.

@@ -86,7 +86,7 @@ fn peer_port_rejects_a_client_only_certificate_with_a_matching_host() {
     };
     let (_n1, log) = start("n1", &client1, &peer1);
     let _app = start("app", &client2, &peer2);
-    logged(&log, "is for clients only");
+    logged(&log, "client-only certificate");
 }
 
 /// The peers' CA is an intermediate of `ca.crt`, and no certificate file has the chain.
@@ -99,7 +99,8 @@ fn peer_client_certificate_is_accepted_only_if_its_ca_signs_no_clients() {
     let signed = "-CA sub.crt -CAkey sub.key -addext basicConstraints=CA:FALSE -addext";
     request(&dir, "listens", &format!("{signed} subjectAltName=IP:127.0.0.1"));
     request(&dir, "dials", &format!("{signed} extendedKeyUsage=clientAuth"));
-    for (clients, expected) in [("other.crt", "ready to serve"), ("ca.crt", "is for clients only")]
+    for (clients, expected) in
+        [("other.crt", "ready to serve"), ("ca.crt", "client-only certificate")]
     {
         let [client1, peer1] = free();
         let [client2, peer2] = free();
@@ -169,7 +170,7 @@ fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
     let is_denied =
         |name, words| call(&dir, name, &at, words).err.contains("cannot load its revocation list");
     wait_until("the revoked client is refused", || is_denied("bad", &["get", "k"]));
-    logged(&log, "its connection is closed");
+    logged(&log, "closing client connection");
     assert!(is_denied("good", &["doctor"]));
     assert!(page(&probes, "/readyz").contains("revocation_list failed"));
     assert!(page(&probes, "/health").contains("REVOCATION_LIST"));

@@ -148,7 +148,7 @@ fn a_start_that_would_shut_out_the_clients_of_etcd_is_refused_and_both_choices_w
 
     let zookeeper = "--listen-zookeeper-urls=tcp://127.0.0.1:0";
     assert_eq!(machine.spawn(&[zookeeper]).wait(), Some(1));
-    logged(&log, "enable users first");
+    logged(&log, "enable authentication first");
 
     let node = machine.start(&["--bcrypt-cost=4"]);
     machine.enable_users();
@@ -353,7 +353,7 @@ fn a_lease_without_keys_stops_a_start_that_would_close_the_cluster() {
     machine.as_stranger("ctl lease grant 600").ok();
     drop(node);
     let mut node = machine.spawn(&["--listen-zookeeper-urls=tcp://127.0.0.1:0"]);
-    logged(&machine.home.join("log"), "etcd's API is in use");
+    logged(&machine.home.join("log"), "would lock out the clients");
     assert_eq!(node.wait(), Some(1));
 }
 

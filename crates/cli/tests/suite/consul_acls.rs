@@ -106,7 +106,7 @@ impl Server {
     /// The lines of the log about that, in lower case.
     fn changes_to_deny(&self) -> Vec<String> {
         let log = fs::read_to_string(self.dir.join("log")).unwrap();
-        log.lines().filter(|it| it.contains("in place of allow")).map(str::to_lowercase).collect()
+        log.lines().filter(|it| it.contains("from allow to deny")).map(str::to_lowercase).collect()
     }
 
     fn instances_in_dns(&self) -> u16 {

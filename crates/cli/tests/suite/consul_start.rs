@@ -132,7 +132,7 @@ fn dry_runs_fail_as_the_start_does_and_write_nothing() {
                 r#"verify_outgoing = true ca_file = "no" cert_file = "no" key_file = "no""#,
                 "No such file",
             ),
-            ("ports { http = 8600 }", "also listens"),
+            ("ports { http = 8600 }", "another configured listener"),
             (r#"pid_file = "a/pid""#, "a/pid"),
             (r#"data_dir = "a/d""#, "a/d"),
             (r#"data_dir = """#, "data_dir"),

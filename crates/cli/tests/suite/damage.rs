@@ -57,7 +57,7 @@ fn corrupt_log_is_repaired_from_peers() {
     let log = cluster.dir.join(format!("{}.log", hurt.name));
     let output = |what: &str| fs::read_to_string(&log).unwrap_or_default().contains(what);
     wait_until("it says what it lost", || output("is damaged at byte"));
-    wait_until("it is healed", || output("the log was repaired from peers"));
+    wait_until("it is healed", || output("repaired the log from peers"));
     wait_until("nothing is left set aside", || {
         files(&dir, "lost-").is_empty() && files(&dir, "node.healing").is_empty()
     });
@@ -137,7 +137,7 @@ fn wait_until_reported(cluster: &Cluster, node: &str, in_log: &str, in_events: &
 }
 
 fn wait_until_complete(cluster: &Cluster, node: &str) {
-    let in_log = "no large values are missing any more";
+    let in_log = "large values are no longer missing";
     wait_until_reported(cluster, node, in_log, "are available again");
     wait_until("it is healthy", || ask(cluster, node, &["status"]).out.starts_with("healthy"));
     let doctor = ask(cluster, node, &["doctor"]).out;
@@ -166,7 +166,7 @@ fn a_member_that_lost_its_values_reports_the_damage_and_the_repair() {
         !status.is_empty()
     });
     assert!(status.contains(UNREADABLE), "{status}");
-    let in_log = "large values are missing from the disk";
+    let in_log = "large values are missing from disk";
     wait_until_reported(&cluster, "n1", in_log, "are missing from the disk");
 
     for node in ["n2", "n3"] {

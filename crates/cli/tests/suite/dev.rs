@@ -51,7 +51,7 @@ fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
     let other = if cut == "n1" { "n2" } else { "n1" };
     on(&cut, &["put", "k", "old"]).ok();
     let log = || std::fs::read_to_string(cluster.dir.join(format!("{cut}.log"))).expect("a log");
-    let closed = || log().matches("a connection from a peer closed").count();
+    let closed = || log().matches("incoming peer connection closed").count();
     let closed_before = closed();
     let output = cluster.dev(&["partition", &cut]).ok();
     assert!(

@@ -111,7 +111,7 @@ fn the_dry_run_refuses_what_the_start_refuses() {
         ["--listen-client-http-urls http://0.0.0.0:0", "--insecure"],
         ["--listen-metrics-urls http://203.0.113.77:1234", "cannot listen on"],
         ["--listen-client-urls unix:///absent/socket", "cannot listen on"],
-        [&twice, "also listens on"],
+        [&twice, "another configured listener"],
         ["--data-dir junk/data", "junk/data"],
         ["--data-dir= --name old", "contains etcd data"],
         ["--log-level loud", "--log-level"],

@@ -96,7 +96,7 @@ fn a_member_that_has_joined_is_replaced_and_its_old_disk_stops() {
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::rename(&kept, &data).unwrap();
     let started = cluster.dev(&["start", "n4"]);
-    assert!(started.err.contains("replaced after it had started on another disk"), "{started:?}");
+    assert!(started.err.contains("replaced after it started on another disk"), "{started:?}");
 }
 
 /// A restore gives the cluster and its members other ids than their flags do.

@@ -129,7 +129,7 @@ fn no_file_shows_what_any_api_has_written_before_or_after_a_conversion() {
     at(&cluster, &["keyspace", "create", "many", "--shards=3"]).ok();
     write_markers(&cluster, "before");
     assert!(at(&cluster, &["encryption", "status"]).ok().starts_with("plain:"));
-    assert!(at(&cluster, &["encryption", "rotate"]).err.contains("is not encrypted"));
+    assert!(at(&cluster, &["encryption", "rotate"]).err.contains("is not enabled"));
     let shown = files_with(&data, MARKER);
     assert!(shown.contains("wal-") && shown.contains("registry"), "{shown}");
 
@@ -144,7 +144,7 @@ fn no_file_shows_what_any_api_has_written_before_or_after_a_conversion() {
     let old = key.current();
     key.prepend();
     key.drop_former();
-    assert!(rotate().err.contains("which is in use"));
+    assert!(rotate().err.contains("is still in use"));
     fs::write(&key.0, format!("{}\n{old}", key.current())).unwrap();
     assert!(rotate().ok().starts_with("encrypted:"));
     key.drop_former();

@@ -172,7 +172,7 @@ fn a_standalone_server_grows_by_new_lines_and_a_stale_file_changes_nothing() {
 
     let stale = ensemble.lines(&[1]);
     ensemble.start(1, &stale);
-    logged(&ensemble.dir(1).join("log"), "stays a member");
+    logged(&ensemble.dir(1).join("log"), "remains in the cluster");
     ensemble.wait_until_a_loss_is_tolerated(1);
     // With its file, an emptied server would found other ids than the cluster has.
     ensemble.empty(9);
@@ -230,9 +230,10 @@ fn a_broken_file_admits_nobody() {
     let all = ensemble.lines(&[1, 2]);
     ensemble.start(1, &first);
     ensemble.wait_for_mode(1, "standalone");
-    for (lines, why) in
-        [(ensemble.line(2), "it lacks server.1"), (format!("{all}server.3=a"), "expected server.N")]
-    {
+    for (lines, why) in [
+        (ensemble.line(2), "it has no server.1"),
+        (format!("{all}server.3=a"), "expected server.N"),
+    ] {
         ensemble.edit(1, &lines);
         logged(&ensemble.dir(1).join("log"), why);
         ensemble.start(2, &all);
@@ -363,7 +364,7 @@ fn a_server_takes_the_role_in_its_own_file() {
     ensemble.wait_for_synced_followers(2);
     // The file of another server changes nothing.
     ensemble.start(2, &with_observer);
-    logged(&ensemble.dir(2).join("log"), "has another role");
+    logged(&ensemble.dir(2).join("log"), "role differs");
     ensemble.start(3, &with_observer);
     ensemble.wait_for_mode(3, "observer");
 }
@@ -450,7 +451,7 @@ fn only_reconfig_brings_a_removed_server_back_whether_it_was_restarted_or_has_mi
     let third = ensemble.line(3);
     let log = ensemble.dir(3).join("log");
     change(&ensemble, None, Some("3"));
-    logged(&log, "waits until it is added again");
+    logged(&log, "is waiting to be added again");
     // All files are outdated now. With the last one a new server would found a cluster.
     ensemble.start(2, &all);
     for lines in [&all, &third] {
@@ -498,7 +499,7 @@ fn a_server_that_waits_for_admission_is_not_reported_as_another_cluster() {
     ensemble.start(1, &ensemble.line(1));
     ensemble.wait_for_mode(1, "standalone");
     ensemble.start(2, &ensemble.lines(&[1, 2]));
-    logged(&ensemble.dir(1).join("log"), "rejected a connection on the peer port");
+    logged(&ensemble.dir(1).join("log"), "rejected peer connection");
     for verb in ["status", "doctor"] {
         let report = run(&["--endpoints", &ensemble.endpoint(1), verb]).out;
         assert!(!report.is_empty() && !report.contains("another cluster"), "{report}");
@@ -516,7 +517,7 @@ fn scale_down_and_up(name: &str, own_host: &str, admit: fn(&Ensemble, usize)) {
     for number in [3, 2] {
         let leaving = number.to_string();
         reconfig(&mut ensemble.administrator(1), [None, Some(&leaving), None], -1).unwrap();
-        logged(&ensemble.dir(number).join("log"), "waits until it is added again");
+        logged(&ensemble.dir(number).join("log"), "is waiting to be added again");
     }
     ensemble.empty(3);
     ensemble.start(1, &format!("{RECONFIG}{}", ensemble.line(1)));

@@ -79,6 +79,6 @@ fn warnings_about_rejected_peer_connections_are_rate_limited() {
     send(server.pid(), Signal::TERM);
     assert_eq!(server.wait(), Some(0));
     let log = std::fs::read_to_string(&path).expect("the log");
-    let warnings = log.lines().filter(|line| line.contains("rejected a connection")).count();
+    let warnings = log.lines().filter(|line| line.contains("rejected peer connection")).count();
     assert!((1..500).contains(&warnings), "{warnings} warnings");
 }

@@ -37,7 +37,7 @@ struct Setting {
 }
 
 const CANNOT_ENABLE: &str = "cannot enable authentication";
-const LOCKS_OUT_ETCD: &[(History, &str)] = &[(UsedByEtcdClients, "etcd's API is in use")];
+const LOCKS_OUT_ETCD: &[(History, &str)] = &[(UsedByEtcdClients, "would lock out the clients")];
 const ZOOKEEPER: &str = "--listen-zookeeper-urls=tcp://127.0.0.1:ZOOKEEPER_PORT";
 const CONSUL: &str = "--listen-consul-urls=http://127.0.0.1:CONSUL_PORT";
 const TLS: &str =

@@ -164,7 +164,7 @@ fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
         assert_ne!(read.code, Some(0), "{read:?}");
         servers.start(leader);
         wait_until("it is repaired", || {
-            servers.log(victim).contains("the log was repaired from peers")
+            servers.log(victim).contains("repaired the log from peers")
         });
         (0..3).for_each(|node| servers.await_owner(node, "alice"));
     }
@@ -187,7 +187,7 @@ fn follower_with_a_rolled_back_disk_is_repaired_and_rejoins_the_quorum() {
         servers.put_back(victim, &copy);
         servers.start(victim);
         wait_until("it is repaired", || {
-            servers.log(victim).contains("the log was repaired from peers")
+            servers.log(victim).contains("repaired the log from peers")
         });
         let log = servers.log(victim);
         assert!(log.contains("older than what this node has acknowledged"), "{log}");
@@ -271,7 +271,7 @@ fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {
     servers.start(victim);
     wait_until("it has written checkpoints", || {
         servers.put(leader, "large", &"v".repeat(70_000));
-        servers.log(victim).matches("wrote a checkpoint").count() >= 2
+        servers.log(victim).matches("wrote checkpoint").count() >= 2
     });
     assert!(!doctor(&servers).contains("damaged checkpoint"));
     servers.stop(victim, Signal::TERM);

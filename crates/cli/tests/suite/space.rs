@@ -183,7 +183,7 @@ fn a_follower_says_that_a_copy_does_not_fit_and_catches_up_on_the_disk_of_the_gu
     wait_until("it says so", || disks.status_of("n3").contains("has no room to catch up"));
     let readiness =
         http::page(&disks.cluster.node("n3").endpoint, "/readyz?verbose&exclude=linearizable_read");
-    assert!(readiness.contains("[-]disk_space failed: the disk lacks"), "{readiness}");
+    assert!(readiness.contains("[-]disk_space failed: this member needs"), "{readiness}");
     assert!(disks.cli("doctor").out.contains("free up space on the disk, or enlarge it"));
     assert!(!disks.log("n3").contains("No space left"), "it has not begun the copy");
 
@@ -270,7 +270,7 @@ fn a_rebuild_that_does_not_fit_is_refused_with_figures() {
         assert_refused_with_figures(&disks.cli(&format!("{line} --dry-run")), "disk");
         assert_refused_with_figures(&disks.cli(&format!("{line} --yes")), "disk");
     }
-    assert!(!disks.log("n1").contains("the disk is full"));
+    assert!(!disks.log("n1").contains("disk is full"));
 
     disks.resize("n1", 200 * MIB);
     wait_until("it fits", || disks.cli("keyspace set o --shards 4 --dry-run").code == Some(0));
@@ -423,7 +423,9 @@ fn a_node_without_space_to_keep_up_is_not_ready_and_can_be_drained() {
     }
     assert!(disks.put("o", 0..350));
     wait_until("it is not ready", || disks.page(LONE, "/readyz").contains("[-]disk_space failed"));
-    wait_until("it says why", || disks.page(LONE, "/health").contains("no disk space to keep up"));
+    wait_until("it says why", || {
+        disks.page(LONE, "/health").contains("enough disk space to keep up")
+    });
     let lone = disks.cluster.node(LONE).endpoint;
     SmallDisks::cli_at(&lone, "--keyspace o put k v").ok();
 

@@ -69,7 +69,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     });
     assert!(output.contains(&format!("  {}: {silent}", one.name)), "{output}");
     let ready = page(&one.endpoint, "/readyz");
-    assert!(ready.contains(&format!("[-]disk_stall failed: {silent}")), "{ready}");
+    assert!(ready.contains("[-]disk_stall failed: the disk has been unresponsive for "), "{ready}");
     assert!(page(&one.endpoint, "/livez").ends_with("\r\n\r\nok\n"), "nobody should restart it");
     wait_until("the others are ready", || page(&two.endpoint, "/readyz").ends_with("\r\n\r\nok\n"));
 
@@ -90,7 +90,10 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     let found = ask(&cluster, &["doctor"]).out;
     assert!(found.contains(&format!("critical {}: {silent}", two.name)), "{found}");
     let ready = page(&cluster.node(&leader).endpoint, "/readyz");
-    assert!(ready.contains("[-]disk_stall failed: the disks of "), "{ready}");
+    assert!(
+        ready.contains("[-]disk_stall failed: writes may be delayed by unresponsive disks on "),
+        "{ready}"
+    );
 
     disks.iter().for_each(|disk| disk.delay(Duration::ZERO));
     // The leader hears of it with the next heartbeats.
@@ -99,7 +102,7 @@ fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     });
     for node in [one, two] {
         let log = cluster.dir.join(format!("{}.log", node.name));
-        let told = ["the disk does not answer", "the disk answers again"].map(|it| lines(&log, it));
+        let told = ["disk is unresponsive", "disk is responding again"].map(|it| lines(&log, it));
         // The real disk may have hung, too.
         assert!(told[0] > 0 && told[0] == told[1], "{}: {told:?}", node.name);
     }

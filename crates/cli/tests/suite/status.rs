@@ -161,7 +161,7 @@ fn a_member_that_reaches_no_other_names_them_and_does_not_declare_the_cluster_do
     wait_until("n1 has no leader", || cluster.call(&["status"]).out.contains("n1: etcdserver"));
     wait_until("the log names them for both groups", || {
         let log = std::fs::read_to_string(cluster.home.join("n1.log")).expect("it has a log");
-        let lines = log.lines().filter(|line| line.contains("waits for these voters"));
+        let lines = log.lines().filter(|line| line.contains("waiting for voters"));
         lines.filter(|line| line.contains("n2") && line.contains("n3")).count() >= 2
     });
     cluster.never_alarms(&["status"], "unknown: n1 is cut off, so");

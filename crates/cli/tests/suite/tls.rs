@@ -274,7 +274,7 @@ fn peer_port_accepts_only_a_certificate_for_a_member_address() {
     let (_n1, log) = start("n1", (&client1, &peer1), "member");
     for impostor in ["app", "other"] {
         let _n2 = start("n2", (&client2, &peer2), impostor);
-        logged(&log, &format!(r#"its certificate was issued to \"{impostor}\""#));
+        logged(&log, &format!(r#"the certificate was issued to \"{impostor}\""#));
     }
     let _n2 = start("n2", (&client2, &peer2), "member");
     logged(&log, "ready to serve client requests");

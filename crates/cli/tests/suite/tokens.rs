@@ -70,9 +70,9 @@ fn public_empty_or_mismatched_jwt_keys_fail_startup() {
     fs::write(dir.join("empty"), "\n").expect("room for a file");
     for (options, part) in [
         ("pub-key=a.pub,sign-method=HS256", "not a public key"),
-        ("priv-key=a.pub,sign-method=HS256", "is empty or public"),
-        ("priv-key=empty,sign-method=HS512", "is empty or public"),
-        ("priv-key=a.key,pub-key=b.pub,sign-method=ES256", "does not belong to priv-key"),
+        ("priv-key=a.pub,sign-method=HS256", "is empty or contains a public key"),
+        ("priv-key=empty,sign-method=HS512", "is empty or contains a public key"),
+        ("priv-key=a.key,pub-key=b.pub,sign-method=ES256", "does not match priv-key"),
         ("priv-key=a.key,sign-method=ES384", "ec_paramgen_curve:P-384"),
         ("priv-key=a.key,sign-method=RS256", "openssl genpkey -algorithm RSA"),
         ("priv-key=a.key,sign-method=ES512", "ES512 is not supported; use one of"),

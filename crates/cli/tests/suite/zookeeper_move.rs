@@ -11,7 +11,7 @@ const EXPORT: &str = "snapshot export --zookeeper-config zoo.cfg";
 const LOG: &str = "logs/version-2/log.16";
 const FENCE: &str = "logs/version-2/log.7fffffffffffffff";
 const NOTES: [&str; 2] = ["data/version-2/log.README", "logs/version-2/log.README"];
-const APPEARED: &str = "has appeared since this node took its place";
+const APPEARED: &str = "has appeared since this member replaced ZooKeeper";
 
 /// A machine with the golden files and a `zoo.cfg`.
 struct Machine {
@@ -179,7 +179,7 @@ fn a_rehearsal_fences_zookeeper_and_is_neither_resumed_nor_overwritten_after_it_
         machine.rename(&format!("{home}/before-trimaran-1"), &format!("{home}/version-2"));
     }
     machine.write(LOG, golden("log.16"));
-    machine.refuses_start("move data/trimaran away on every member, and import again");
+    machine.refuses_start("move data/trimaran away on every member and import again");
     machine.refuses(EXPORT, "may be newer than the source");
     machine.refuses(IMPORT, "after a trial run");
     fs::rename(machine.dir.join("data/trimaran"), machine.dir.join("rehearsal")).unwrap();
@@ -234,7 +234,7 @@ fn an_export_replaces_the_old_files_and_can_be_imported_again() {
 
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
     machine.run("recover cluster --bump-revision=0 backup.snap --zookeeper-config zoo.cfg");
-    machine.refuses_start("which this node has not imported");
+    machine.refuses_start("that this member has not imported");
     fs::remove_dir_all(machine.dir.join("data/trimaran")).unwrap();
     machine.run(IMPORT);
     let (_node, mut client) = machine.start();

@@ -8,7 +8,8 @@ use node::lane::boot::BootError;
 use std::io;
 use std::path::PathBuf;
 
-/// Why a server failed to start or had to stop. In every case, acknowledged writes are durable on a majority.
+/// An error that prevented a server from starting or forced it to stop. In every case, acknowledged
+/// writes remain durable on a majority.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServerError {
@@ -18,55 +19,59 @@ pub enum ServerError {
     /// A key or a password cannot be used. Nothing was changed.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// The ZooKeeper whose place this node takes runs, or may hold newer data. Nothing was changed.
+    /// The ZooKeeper server that this node replaces is still running or may have newer data.
+    /// Nothing was changed.
     #[error("cannot start: {0}")]
     ZooKeeper(String),
-    /// The files of the node's agent cannot be used. Nothing was changed.
+    /// The files of the embedded Consul agent cannot be used. Nothing was changed.
     #[error("cannot start the agent: {0}")]
     Agent(String),
-    /// An address cannot be listened on. Nothing was changed.
+    /// A listen address cannot be bound. Nothing was changed.
     #[error("cannot listen on {address}: {why}")]
     Listen {
-        /// The address.
+        /// The listen address.
         address: String,
-        /// Its port, unless it is a Unix socket.
+        /// The port, or `None` for a Unix socket.
         port: Option<u16>,
         /// The OS error.
         why: io::Error,
     },
     /// Certificates or keys cannot be used. Nothing was changed.
-    #[error("TLS for {whom}: {why}")]
+    #[error("cannot set up TLS for {whom}: {why}")]
     Tls {
-        /// Which connections they are for: clients or peers.
+        /// The affected connections: clients or peers.
         whom: &'static str,
-        /// The cause.
+        /// The underlying TLS error.
         why: tls::Error,
     },
-    /// Tokens cannot be made or read. Nothing was changed.
+    /// The auth token configuration is invalid. Nothing was changed.
     #[error("cannot use --auth-token: {0}")]
     Token(String),
     /// The audit log cannot be written. Nothing was changed.
-    #[error("the audit log {}: {why}", path.display())]
+    #[error("cannot open the audit log {}: {why}", path.display())]
     Audit {
-        /// Its file.
+        /// The path of the audit log.
         path: PathBuf,
         /// The OS error.
         why: io::Error,
     },
-    /// The node can neither join nor found a cluster.
+    /// The node can neither join nor bootstrap a cluster.
     #[error("{0}")]
     NoCluster(String),
-    /// The data directory is a copy of a member's, and never votes again. Its data is unchanged.
+    /// The data directory is a copy of a member's directory, and must never vote again. Its data is
+    /// unchanged.
     #[error(
-        "the data directory {0} is a copy of a member's, or older than that: {why}\n  try: start the member on its own \
-         directory; if that is lost, remove the member, and let a node with an empty directory join\n  or, for a separate \
-         cluster with this data: trimaran recover quorum {0} --in-place",
+        "the data directory {0} is a copy or an outdated version of a member's directory: \
+         {why}\n  \
+         try: start the member with its original directory; if that directory is lost, remove \
+         the member and add a new one with an empty directory\n  \
+         or, to create a separate cluster from this data: trimaran recover quorum {0} --in-place",
         path.display()
     )]
     Copy {
-        /// The path.
+        /// The path of the data directory.
         path: PathBuf,
-        /// What shows it.
+        /// The evidence that the directory is a copy.
         why: String,
     },
     /// A thread cannot be spawned.
@@ -76,69 +81,84 @@ pub enum ServerError {
     #[error("cannot start: {0}")]
     Boot(BootError),
     /// The disk failed while the node was serving. The operation is never retried.
-    #[error("the disk failed, nothing more is acknowledged: {0}")]
+    #[error("stopped acknowledging writes because the disk failed: {0}")]
     Disk(DiskError),
-    /// The log holds a command of a newer version.
+    /// The log contains a command that was written by a newer version.
     #[error(
-        "the log of {group} holds a command at {index} that this version does not know: \
-             start a newer version on this data directory"
+        "the log of group {} contains a command at index {} that this version does not \
+         support\n  \
+         try: start a newer version on this data directory",
+        group.0,
+        index.0
     )]
     UnknownCommand {
-        /// In which group.
+        /// The group whose log contains the command.
         group: base::GroupId,
-        /// Where.
+        /// The log index of the command.
         index: base::Index,
     },
-    /// The checkpoints of a shard are gone, and its log cannot replace them.
+    /// A shard's checkpoint files are missing, and its state cannot be rebuilt from the log.
     #[error(
-        "the checkpoint files of the shard {0} (state-{number}-*) are missing, so this node must not vote\n  \
-         try: put all those files back; or, if the other members have a quorum, replace this one (docs/guides/replacing.md); \
-         or restore a backup; if no file was lost and this is an upgrade from 0.1, see docs/reference/disk-failures.md",
+        "the checkpoint files of shard {0} (state-{number}-*) are missing, so this member \
+         cannot safely vote\n  \
+         try: put the missing files back, replace this member if the others still have a quorum \
+         (docs/guides/replacing.md), or restore a backup; if no files were lost and you are \
+         upgrading from 0.1, see docs/reference/disk-failures.md",
         number = .0.0
     )]
     LostReplica(base::GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     #[error("{0}")]
     Version(Unsupported),
-    /// The start would shut out etcd's clients. The cluster is as open as before.
+    /// Starting this node would close the cluster and lock out its etcd clients. The cluster
+    /// remains open.
     #[error(
-        "this node's ZooKeeper or Consul settings would close the cluster, but etcd's API is in use there without users, and \
-         its clients would be locked out\n  \
-         try: enable users first, with --root-password-file or `trimaran auth enable`; or pass --open (TRIMARAN_OPEN=true, also \
-         for `consul agent`) if these settings should not close the cluster; or delete the unused etcd keys, leases and keyspaces"
+        "this member's ZooKeeper or Consul settings would close the cluster, which would lock \
+         out the clients that use the etcd API without authentication\n  \
+         try: enable authentication first, with --root-password-file or `trimaran auth enable`; \
+         or pass --open (TRIMARAN_OPEN=true, which also works for `consul agent`) to keep the \
+         cluster open; or delete the etcd keys, leases and keyspaces if they are no longer used"
     )]
     EtcdInUse,
     /// `--root-password-file` cannot take effect. The cluster is unchanged.
     #[error(
-        "--root-password-file cannot enable authentication, because it is disabled in a cluster whose users or roles were \
-         already changed\n  \
-         try: at a member that runs without this flag, review `trimaran auth user list`, create root if it is missing, and run \
-         `trimaran auth enable`; or remove the flag to run without authentication. Without the flag, a listener beyond \
-         loopback needs client certificates or --insecure"
+        "--root-password-file cannot enable authentication, because the cluster has \
+         authentication disabled and its users or roles have already been modified\n  \
+         try: on a member that runs without this flag, review `trimaran auth user list`, create \
+         root if it is missing, and run `trimaran auth enable`; or remove the flag to run \
+         without authentication, in which case a non-loopback listener requires client \
+         certificates or --insecure"
     )]
     AuthDisabled,
-    /// This node was removed from the cluster. Start scripts for etcd match the words in parentheses.
+    /// This node was removed from the cluster. The text in parentheses is etcd's, because etcd
+    /// start scripts search for it.
     #[error(
-        "this node was removed from its cluster, or replaced after it had started on another disk (the member has been \
-         permanently removed from the cluster): its data directory is obsolete; to rejoin, add it again unless `member list` \
-         shows it, and start it with an empty directory"
+        "this member was removed from its cluster, or was replaced after it started on another \
+         disk (the member has been permanently removed from the cluster), so its data directory \
+         is obsolete\n  \
+         try: to rejoin, add the member again unless `member list` still shows it, and start it \
+         with an empty directory"
     )]
     Removed,
-    /// The node began a cluster on an empty directory, while the cluster that it had bootstrapped before still runs.
+    /// The node bootstrapped a new cluster on an empty directory, but the cluster that it
+    /// bootstrapped earlier is still running.
     #[error(
-        "this node has bootstrapped a new, empty cluster, but a member of its earlier cluster still runs at {caller}\n  try: \
-         move the data directory away, and start with --join HOST:PORT, the client address of such a member\n  or, if that cluster has lost \
-         most of its voters: trimaran recover quorum, with the directories of its remaining members\n  or, to give \
-         up the earlier cluster: stop all its members, and delete {}",
+        "this member has bootstrapped a new, empty cluster, but a member of its previous \
+         cluster is still running at {caller}\n  \
+         try: move the data directory away and start with --join HOST:PORT, using the client \
+         address of a member of the previous cluster\n  \
+         or, if that cluster has lost its quorum: run trimaran recover quorum on the \
+         directories of its remaining members\n  \
+         or, to abandon the previous cluster: stop all its members and delete {}",
         marker.display()
     )]
     BootstrappedTwice {
-        /// The IP address of that member.
+        /// The IP address of the previous cluster's member.
         caller: String,
-        /// The file that keeps the directory from being started.
+        /// The marker file that prevents a node from starting on this directory.
         marker: std::path::PathBuf,
     },
-    /// A thread panicked on a broken invariant; the message is in the log.
-    #[error("the {0} thread panicked; this is a bug, report it with the log")]
+    /// A thread panicked because an invariant was violated. The panic message is in the log.
+    #[error("the {0} thread panicked; this is a bug, please report it and include the log")]
     BrokeDown(&'static str),
 }

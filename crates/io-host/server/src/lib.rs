@@ -1,8 +1,13 @@
-//! Runs a node on a real machine: sockets, disk, clock and threads.
+//! Runs a node on a real machine, with real sockets, disks, clocks and threads.
 //!
-//! This crate makes no decisions. Every event goes to the lane and every action comes from it; the same lane runs in
-//! the deterministic simulator. The lane, the log and background jobs each have an OS thread; tokio serves the
-//! sockets.
+//! This crate only performs I/O. The node's logic is in the *lane*, a deterministic state machine
+//! that drives several consensus groups with a shared log. The server feeds events to the lane and
+//! executes the actions that it returns, so the same lane can also run in the simulator. One
+//! iteration of this event loop is called a *turn*: all events that arrived together are written,
+//! synced and sent together.
+//!
+//! The lane, the log and background jobs each run on their own OS thread. Sockets are served by
+//! tokio.
 
 mod auth;
 mod bounds;

@@ -1,5 +1,6 @@
-//! Selects the program's allocator, and exports its count of live bytes. Unlike the resident size, that count tells a
-//! leak from memory that is kept for reuse.
+//! Selects the binary's allocator, and exports the number of allocated bytes as a metric. Unlike
+//! the resident set size, this distinguishes a leak from memory that the allocator retains for
+//! reuse.
 
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
@@ -8,15 +9,16 @@ pub use std::alloc::System as Allocator;
 #[cfg(feature = "jemalloc")]
 pub use tikv_jemallocator::Jemalloc as Allocator;
 
-/// Whether [`Allocator`] is jemalloc.
+/// True if [`Allocator`] is jemalloc.
 pub const IS_JEMALLOC: bool = cfg!(feature = "jemalloc");
 
-/// Adds the present count to the metrics of one scrape. The system's allocator has none.
+/// Adds the number of allocated bytes to a scrape. Does nothing with the system allocator, which
+/// has no such statistic.
 pub fn register(to: &mut Registry) {
     if let Some(bytes) = allocated_bytes() {
         to.register(
             "allocated_bytes",
-            "Memory that is allocated and not freed",
+            "Number of bytes currently allocated on the heap",
             ConstGauge::new(bytes as u64),
         );
     }
@@ -24,7 +26,7 @@ pub fn register(to: &mut Registry) {
 
 #[cfg(feature = "jemalloc")]
 fn allocated_bytes() -> Option<usize> {
-    // The counts are those of the last epoch.
+    // jemalloc only refreshes its statistics when the epoch is advanced.
     tikv_jemalloc_ctl::epoch::advance().ok()?;
     tikv_jemalloc_ctl::stats::allocated::read().ok()
 }

@@ -1,12 +1,16 @@
-//! Overwrites an `:authority` that is not a valid host before the HTTP/2 library reads it.
+//! Overwrites invalid `:authority` values before the HTTP/2 library reads them.
 //!
-//! The library resets such a call. etcd ignores the value, so its clients send anything: a URL, an endpoint with a
-//! trailing slash, a list of addresses. It is overwritten in place with filler bytes, so that no length changes and
-//! nothing is copied. An empty value must grow by a byte, and with it its frame, so a frame with headers is held back
-//! until it is whole. A valid host stays, because `--host-whitelist` and the dashboard check it.
+//! The library resets a call whose `:authority` is not a valid host. etcd ignores the value, so its
+//! clients send all kinds of things: a URL, an endpoint with a trailing slash, or a list of
+//! addresses.
 //!
-//! Every header block is scanned, because a client resends the value once it has been evicted from the dynamic table
-//! (RFC 7541 section 2.3).
+//! An invalid value is overwritten in place with filler bytes, so that no length changes and
+//! nothing is copied. An empty value has to grow by one byte, and so does its frame, which is why a
+//! header frame is held back until it is complete. Valid hosts are preserved, because
+//! `--host-whitelist` and the dashboard check them.
+//!
+//! Every header block is scanned, because a client resends the value once it has been evicted from
+//! the dynamic table (RFC 7541 section 2.3).
 
 use bytes::Bytes;
 use http::uri::Authority;
@@ -27,46 +31,51 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
 
-/// The largest frame that a client may send: the smallest limit that HTTP/2 allows, so that one large message does not
-/// hold up the others.
+/// The largest frame that a client may send. This is the smallest limit that HTTP/2 allows, so that
+/// one large message does not delay the others.
 pub const FRAME_BYTES_MAX: u32 = 16 << 10;
 
-/// The header name as a static table index, as text and Huffman-coded (RFC 7541 appendices A and B).
+/// The header name as a static table index, as plain text, and Huffman-coded (RFC 7541 appendices A
+/// and B).
 const NUMBER: u8 = 1;
 const NAME: &[u8] = b":authority";
 const NAME_CODED: &[u8] = b"\xb8\x3b\x53\x39\xec\x32\x7d\x7f";
 
-/// The replacement for each byte: `X` also has eight bits in the Huffman code. A client uses that code only where it
-/// saves bytes, so the new value is no longer than the old one, and the library's table can hold everything that the
-/// client's holds.
+/// The replacement for each byte of the value. `X` is eight bits long in the Huffman code too. A
+/// client only uses Huffman coding where it saves bytes, so the decoded replacement is no longer
+/// than the original, and the library's dynamic table can hold everything that the client's table
+/// holds.
 const FILLER: u8 = b'X';
 const FILLER_CODED: u8 = 0xfc;
 
-/// The first field of the static table is an empty `:authority`. It is replaced by a literal that is not indexed.
+/// The first entry of the static table is an empty `:authority`. A reference to it is replaced with
+/// a non-indexed literal.
 const EMPTY_FIELD: u8 = 0x80 | NUMBER;
 const FILLED_FIELD: &[u8] = &[NUMBER, 1, FILLER];
 
-/// The replacement for an empty literal value. If the client indexes it, the library's table is a byte fuller than the
-/// client's and may evict an entry early; a reference to that entry closes the connection. Encoders use
-/// [`EMPTY_FIELD`], which is shorter.
+/// The replacement for an empty literal value.
+///
+/// If the client indexes the value, the library's table ends up one byte fuller than the client's
+/// and may evict an entry early. A reference to that entry would close the connection. In practice,
+/// encoders use [`EMPTY_FIELD`] instead, because it is shorter.
 const FILLED_VALUE: &[u8] = &[1, FILLER];
 
-/// A longer value is no host name with a port (RFC 1035 section 2.3.4).
+/// The maximum length of a host name with a port (RFC 1035 section 2.3.4).
 const HOST_BYTES_MAX: usize = 262;
 
 thread_local! {
-    /// It takes microseconds to build.
+    /// Cached per thread, because building a decoder takes microseconds.
     static HUFFMAN: RefCell<HuffmanDecoder> = RefCell::new(HuffmanDecoder::new());
 }
 
 /// Scans the bytes of one connection for `:authority` values, and counts calls and pings.
 #[derive(Debug)]
 pub struct AuthorityRewriter {
-    /// Bytes of the preface or a frame still to skip.
+    /// The number of bytes of the preface or the current frame that remain to be skipped.
     unread: usize,
     /// The start of a frame that cannot be scanned yet.
     held: Vec<u8>,
-    /// Scanned bytes that the library has not read.
+    /// Scanned bytes that the library has not read yet.
     ready: Bytes,
     next: HpackState,
     seen: Seen,
@@ -75,19 +84,19 @@ pub struct AuthorityRewriter {
 /// Counts of received frames.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Seen {
-    /// Frames that begin a call.
+    /// The number of frames that start a call.
     pub calls: usize,
-    /// Without acknowledgements.
+    /// The number of pings, excluding acknowledgements.
     pub pings: usize,
 }
 
-/// An empty value.
+/// The location of an empty `:authority` value.
 struct Empty {
-    /// The offset of its frame.
+    /// The offset of the frame that contains the value.
     frame: usize,
     /// The offset of the byte to replace.
     at: usize,
-    /// The replacement.
+    /// The replacement bytes.
     filled: &'static [u8],
 }
 
@@ -104,13 +113,13 @@ impl Default for AuthorityRewriter {
 }
 
 impl AuthorityRewriter {
-    /// The frames since the last call.
+    /// Returns the frame counts since the last call, and resets them.
     pub fn take_seen(&mut self) -> Seen {
         std::mem::take(&mut self.seen)
     }
 
-    /// Moves bytes that [`Self::rewrite`] kept into `buffer`. Returns false if none are ready; only then may more be
-    /// rewritten.
+    /// Moves bytes that [`Self::rewrite`] held back into `buffer`. Returns false if none are ready.
+    /// More bytes may only be rewritten after this has returned false.
     pub fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         if self.ready.is_empty() {
             return false;
@@ -120,7 +129,7 @@ impl AuthorityRewriter {
         true
     }
 
-    /// Rewrites the next bytes received. Returns how many of them are ready in place, and keeps the others.
+    /// Rewrites newly received bytes. Returns how many are ready in place, and holds back the rest.
     pub fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
         let mut empty = Vec::new();
         let (mut kept, scanned) = if self.held.is_empty() {
@@ -153,7 +162,8 @@ impl AuthorityRewriter {
         0
     }
 
-    /// Overwrites the values and lists the empty ones. Returns the offset of the first frame that must be held back.
+    /// Overwrites invalid values and collects the empty ones in `empty`. Returns the offset of the
+    /// first frame that must be held back.
     fn scan(&mut self, bytes: &mut [u8], empty: &mut Vec<Empty>) -> usize {
         let mut frame = 0;
         loop {
@@ -164,7 +174,7 @@ impl AuthorityRewriter {
                 return frame;
             };
             let length = u32::from_be_bytes([0, a, b, c]) as usize;
-            // The library closes the connection at a frame that is too long.
+            // Skip oversized frames, because the library closes the connection when it sees one.
             if matches!(kind, HEADERS | CONTINUATION) && length <= FRAME_BYTES_MAX as usize {
                 let start = frame + HEAD_BYTES;
                 let Some(payload) = bytes.get_mut(start..start + length) else { return frame };
@@ -177,7 +187,8 @@ impl AuthorityRewriter {
         }
     }
 
-    /// Scans the payload of one frame. Returns its first empty value: a second one makes the request malformed anyway.
+    /// Scans the payload of one frame, and returns the first empty value. A second one would make
+    /// the request malformed anyway.
     fn scan_block(
         &mut self,
         kind: u8,
@@ -194,7 +205,7 @@ impl AuthorityRewriter {
         let mut found = None;
         let mut is_first = true;
         for at in skipped..payload.len() {
-            // Only one value of a frame is decoded, and only one that began in it.
+            // Decode at most one value per frame, and only if it starts in this frame.
             if let HpackState::Text { text: Text::Value(true), coded, left } = self.next
                 && at > skipped
                 && std::mem::take(&mut is_first)
@@ -217,7 +228,7 @@ impl AuthorityRewriter {
     }
 }
 
-/// Whether the library accepts this value, which may be Huffman-coded.
+/// Returns true if the library accepts this value as an authority. The value may be Huffman-coded.
 fn is_host(value: &[u8], coded: bool) -> bool {
     let is_valid = |text: &[u8]| Authority::try_from(text).is_ok();
     let decoded = || HUFFMAN.with_borrow_mut(|it| it.decode(value));
@@ -225,7 +236,8 @@ fn is_host(value: &[u8], coded: bool) -> bool {
         && if coded { decoded().is_ok_and(|text| is_valid(&text)) } else { is_valid(value) }
 }
 
-/// The host that a request names, without its port and brackets; empty if it names none.
+/// Returns the host of a request without its port and brackets, or an empty string if there is
+/// none.
 pub fn host_of(parts: &http::request::Parts) -> String {
     let header = parts.headers.get(http::header::HOST);
     let named = header.and_then(|it| Authority::try_from(it.as_bytes()).ok());
@@ -233,12 +245,12 @@ pub fn host_of(parts: &http::request::Parts) -> String {
     host.trim_matches(['[', ']']).into()
 }
 
-/// What the next byte of a header block is.
+/// The HPACK parser state, which describes the next byte of a header block.
 #[derive(Clone, Copy, Debug)]
 enum HpackState {
     /// The first byte of a field.
     Field,
-    /// A continuation byte of an integer: a whole field, or the index of a name.
+    /// A continuation byte of an integer, which is either a whole field or the index of a name.
     Number { name: bool },
     /// The first byte of a string length.
     Length(Text),
@@ -250,14 +262,15 @@ enum HpackState {
 
 #[derive(Clone, Copy, Debug)]
 enum Text {
-    /// A name; whether it can still match `:authority`.
+    /// A header name. The flag is true while it can still match `:authority`.
     Name(bool),
-    /// A value; whether it is to be overwritten.
+    /// A header value. The flag is true if it must be overwritten.
     Value(bool),
 }
 
 impl HpackState {
-    /// Consumes a byte and overwrites it if it belongs to the value. The library rejects malformed input.
+    /// Consumes a byte, and overwrites it if it belongs to an invalid value. Malformed input is
+    /// left for the library to reject.
     fn step(self, byte: &mut u8) -> Self {
         match self {
             Self::Field => Self::field(*byte),
@@ -315,7 +328,7 @@ impl HpackState {
         }
     }
 
-    /// The state at the start of a string.
+    /// Returns the state at the start of a string.
     fn text(text: Text, coded: bool, length: usize) -> Self {
         let name = if coded { NAME_CODED } else { NAME };
         let text = match text {
@@ -342,7 +355,8 @@ mod tests {
         [&[0, 0, u8::try_from(body.len()).unwrap(), kind, flags, 0, 0, 0, 1], body].concat()
     }
 
-    /// A connection that brings these headers twice, by each kind of frame that can hold some.
+    /// Builds a connection that repeats these headers in every kind of frame that can carry
+    /// headers.
     fn connection(headers: &[u8]) -> Vec<u8> {
         let (first, rest) = headers.split_at(7);
         let priority = [b"01234", headers].concat();
@@ -382,7 +396,8 @@ mod tests {
             (&long, &long_after),
         ];
         for (before, after) in table {
-            // A known field, a new size of the table, a long number, and names of all lengths.
+            // Surround the value with an indexed field, a table size update, a multi-byte integer,
+            // and names of various lengths.
             let all = |it: &[u8]| {
                 let others = b"\x83\x3f\x01\xff\x07\x04\x01/\x0f\x10\x01a\x00\x01x\x00";
                 connection(&[&others[..], it, b"\x42\x00\x86"].concat())

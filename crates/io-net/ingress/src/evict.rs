@@ -1,5 +1,6 @@
-//! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections cannot lock out new
-//! ones. One address gets three quarters of the places, and then evicts only its own tasks.
+//! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections
+//! cannot lock out new ones. One address may use up to three quarters of the slots, after which it
+//! only evicts its own tasks.
 
 use crate::network::{Network, Tally};
 use parking_lot::Mutex;
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 #[derive(Debug)]
 pub struct EvictOldest {
     max: usize,
-    /// Tasks younger than this are not evicted; the new task waits instead.
+    /// Tasks younger than this are not evicted. The new task waits instead.
     grace: Duration,
     waiting_max: usize,
     running: Mutex<Running>,
@@ -25,9 +26,9 @@ pub struct EvictOldest {
 struct Running {
     last: u64,
     waiting: Tally,
-    /// Oldest first. Dropping an entry cancels its task.
+    /// The running tasks, oldest first. Dropping an entry cancels its task.
     all: BTreeMap<u64, Task>,
-    /// Counts `all`.
+    /// The number of tasks in `all`, by address.
     tasks: Tally,
 }
 
@@ -38,13 +39,13 @@ struct Task {
     _stays: oneshot::Sender<()>,
 }
 
-/// How many of so many places one address may take.
+/// Returns how many of `places` slots one address may use.
 const fn share_of(places: usize) -> usize {
     places - places / 4
 }
 
 impl EvictOldest {
-    /// Evicts at once.
+    /// Creates a limiter without a grace period, which evicts tasks immediately.
     #[must_use]
     pub fn new(max: usize) -> Self {
         let grace = Duration::ZERO;
@@ -52,18 +53,20 @@ impl EvictOldest {
         Self { max, grace, waiting_max, running: Mutex::default(), left: Notify::new() }
     }
 
-    /// Protects each task from eviction for `grace`, while up to `waiting_max` others wait. A burst is then served,
-    /// and idle tasks are still evicted.
+    /// Protects each task from eviction for `grace`, while up to `waiting_max` new tasks wait. This
+    /// lets a burst be served, while idle tasks are still evicted eventually.
     pub fn with_grace(self, grace: Duration, waiting_max: usize) -> Self {
         Self { grace, waiting_max, ..self }
     }
 
-    /// Runs `work` for a connection from this address. `None` if it was evicted or too many were waiting.
+    /// Runs `work` for a connection from this address. Returns `None` if it was evicted or too many
+    /// tasks were waiting.
     pub async fn run<T>(&self, from: IpAddr, work: impl Future<Output = T>) -> Option<T> {
         self.run_from(Some(from.into()), async |_| work.await).await
     }
 
-    /// Like [`Self::run`] without a limit for an address, and passes `work` an increasing sequence number.
+    /// Like [`Self::run`], but without a per-address limit. `work` receives an increasing sequence
+    /// number.
     pub async fn run_numbered<T>(&self, work: impl AsyncFnOnce(u64) -> T) -> Option<T> {
         self.run_from(None, work).await
     }
@@ -81,7 +84,7 @@ impl EvictOldest {
         }
     }
 
-    /// Cancels all tasks with lower numbers.
+    /// Cancels all tasks whose sequence number is lower than `number`.
     pub fn evict_before(&self, number: u64) {
         let mut running = self.running.lock();
         while let Some((&older, _)) = running.all.range(..number).next() {
@@ -89,7 +92,7 @@ impl EvictOldest {
         }
     }
 
-    /// Acquires a slot, waiting if necessary. `None` if too many are waiting.
+    /// Acquires a slot, waiting if necessary. Returns `None` if too many tasks are already waiting.
     async fn enter(&self, from: Option<Network>) -> Option<(u64, oneshot::Receiver<()>)> {
         let mut waits = None;
         loop {
@@ -188,7 +191,10 @@ mod tests {
         assert_eq!(bound.run(HERE, ready(7)).now_or_never(), Some(Some(7)));
         assert!(is_over(&mut all[0]) && !is_over(&mut all[1]));
         let mut third = Box::pin(bound.run(HERE, pending::<()>()));
-        assert!(!is_over(&mut third) && !is_over(&mut all[1]), "the one that is done has left");
+        assert!(
+            !is_over(&mut third) && !is_over(&mut all[1]),
+            "the finished task has freed its slot"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -196,18 +202,22 @@ mod tests {
         let bound = EvictOldest::new(1).with_grace(Duration::from_secs(1), 1);
         let mut idle = Box::pin(bound.run(HERE, pending::<()>()));
         let mut next = Box::pin(bound.run(HERE, ready(7)));
-        assert!(!is_over(&mut idle) && !is_over(&mut next), "the first one has its time");
+        assert!(
+            !is_over(&mut idle) && !is_over(&mut next),
+            "the first task is in its grace period"
+        );
         assert_eq!(bound.run(HERE, ready(8)).await, None, "only one may wait");
         assert_eq!(next.await, Some(7));
         assert!(is_over(&mut idle));
         assert_eq!(
             bound.run(HERE, ready(9)).now_or_never(),
             Some(Some(9)),
-            "nobody waits any more"
+            "no task is waiting any more"
         );
     }
 
-    /// One machine that opened silent connections kept all new clients and peers out.
+    /// Regression test: one machine that opened idle connections could lock out all new clients and
+    /// peers.
     #[tokio::test(start_paused = true)]
     async fn one_address_cannot_fill_all_slots_or_the_wait_queue() {
         let bound = EvictOldest::new(4).with_grace(Duration::from_secs(1), 4);

@@ -1,11 +1,13 @@
-//! The metadata keys by which a proxy tells a server whose call it forwards.
+//! The metadata keys with which a proxy identifies the original caller of a forwarded call.
 
-/// Marks a forwarded call; the value is a random id of the proxy. The certificate of the connection then names no user.
+/// Marks a forwarded call. The value is the proxy's random ID. With this key, the connection's
+/// certificate does not identify a user.
 pub const VIA: &str = "trimaran-via";
 
-/// The common name in the certificate of the proxy's client, in base 64. A server believes it only from a proxy whose
-/// own common name is in `--trusted-proxy`.
+/// The Base64-encoded common name of the original caller's certificate. A server only trusts it
+/// from a proxy whose own common name is listed in `--trusted-proxy`.
 pub const CALLER_NAME: &str = "trimaran-caller-name";
 
-/// The IP address of the proxy's client. A server believes it only from a proxy in `--trusted-proxy`.
+/// The original caller's IP address. A server only trusts it from a proxy that is listed in
+/// `--trusted-proxy`.
 pub const CALLER_ADDRESS: &str = "trimaran-caller-address";

@@ -1,19 +1,20 @@
-//! Encodes and decodes gRPC frames: a flag and a length before each message, which may be compressed.
+//! Encodes and decodes gRPC frames. Each frame has a compression flag and a length, followed by the
+//! message.
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::bufread::GzDecoder;
 use prost::Message;
 use std::io::Read;
 
-/// A flag and a length.
+/// The size of a frame header, which consists of the compression flag and the length.
 pub const HEAD_BYTES: usize = 5;
 
-/// What is wrong with a frame, in the words of gRPC.
+/// A framing error. The messages match those of the gRPC implementation that etcd uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FrameError {
-    /// Its message exceeds the limit.
+    /// The message exceeds the size limit.
     TooLarge(String),
-    /// It violates the protocol.
+    /// The frame violates the protocol.
     Malformed(String),
 }
 
@@ -26,17 +27,18 @@ impl From<FrameError> for tonic::Status {
     }
 }
 
-/// What the messages in one direction of a call may be.
+/// The size limit and compression of the messages in one direction of a call.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// Applies before and after decompression.
+    /// Maximum message size, both before and after decompression.
     pub bytes_max: usize,
-    /// Whether a message may be compressed.
+    /// True if messages may be compressed with gzip.
     pub gzip: bool,
 }
 
 impl Rules {
-    /// Where the frame at the start of `bytes` ends, as soon as that is known.
+    /// Returns the end offset of the frame at the start of `bytes`, or `None` if its header is
+    /// incomplete.
     pub fn end(self, bytes: &[u8]) -> Result<Option<usize>, FrameError> {
         let &[flag, a, b, c, d, ..] = bytes else { return Ok(None) };
         let length = u32::from_be_bytes([a, b, c, d]) as usize;
@@ -49,7 +51,7 @@ impl Rules {
         Err(FrameError::Malformed(violation))
     }
 
-    /// The message in a whole frame that [`Self::end`] has accepted.
+    /// Extracts and decompresses the message of a complete frame that [`Self::end`] has accepted.
     pub fn message(self, mut frame: Bytes) -> Result<Bytes, FrameError> {
         let is_compressed = frame.first() == Some(&1);
         frame.advance(HEAD_BYTES.min(frame.len()));
@@ -85,7 +87,8 @@ pub struct Reassembler {
 }
 
 impl Reassembler {
-    /// Takes bytes from `piece` until a frame is whole. One that is in a single piece is not copied.
+    /// Consumes bytes from `piece` until a frame is complete, and returns that frame. A frame that
+    /// lies within a single piece is not copied.
     pub fn take(&mut self, piece: &mut Bytes, rules: Rules) -> Result<Option<Bytes>, FrameError> {
         if self.partial.is_empty()
             && let Some(end) = rules.end(piece)?.filter(|end| *end <= piece.len())
@@ -94,7 +97,8 @@ impl Reassembler {
         }
         while !piece.is_empty() {
             let missing = rules.end(&self.partial)?.unwrap_or(HEAD_BYTES) - self.partial.len();
-            // Room for the whole piece, so that the head and the rest need one allocation.
+            // Reserve space for the whole piece, so that the header and the body need only one
+            // allocation.
             self.partial.reserve(if self.partial.is_empty() { piece.len() } else { 0 });
             self.partial.extend_from_slice(&piece.split_to(missing.min(piece.len())));
             if rules.end(&self.partial)? == Some(self.partial.len()) {
@@ -104,21 +108,22 @@ impl Reassembler {
         Ok(None)
     }
 
-    /// The bytes of the frame that is not whole yet.
+    /// Returns the number of buffered bytes of the incomplete frame.
     #[must_use]
     pub fn partial_bytes(&self) -> usize {
         self.partial.len()
     }
 }
 
-/// The head of a frame for a message of this length; `None` beyond gRPC's limit of 4 GiB.
+/// Returns the frame header for a message of this length, or `None` if it exceeds the gRPC limit of
+/// 4 GiB.
 #[must_use]
 pub fn head(bytes: usize) -> Option<[u8; HEAD_BYTES]> {
     let [a, b, c, d] = u32::try_from(bytes).ok()?.to_be_bytes();
     Some([0, a, b, c, d])
 }
 
-/// The frame of a message. `None` as for [`head`].
+/// Encodes a message as a frame. Returns `None` if it exceeds the gRPC limit of 4 GiB.
 #[must_use]
 pub fn try_encode(message: &impl Message) -> Option<Bytes> {
     let bytes = message.encoded_len();
@@ -129,7 +134,7 @@ pub fn try_encode(message: &impl Message) -> Option<Bytes> {
     Some(frame.into())
 }
 
-/// The frame of a message that is known to be within gRPC's limit.
+/// Encodes a message that is known to be within the gRPC size limit as a frame.
 #[must_use]
 pub fn encode(message: &impl Message) -> Bytes {
     try_encode(message).unwrap_or_default()

@@ -1,9 +1,12 @@
-//! Keeps the pages of other sites from calling an HTTP listener through a browser. Every listener asks before it routes.
+//! Prevents web pages on other sites from calling an HTTP listener through a browser. Every
+//! listener runs this check before routing a request.
 //!
-//! - **Cross-site requests.** A browser sends `Origin` with every request that can change something, and with every one
-//!   whose response another site may read. Such a request is refused unless the operator has listed the origin.
-//! - **DNS rebinding.** A page whose name now resolves to this machine reads without `Origin`. So without TLS, a browser
-//!   must call by an IP address, `localhost`, or a name that the operator has given. Other clients may use any name.
+//! - **Cross-site requests.** A browser sends `Origin` with every request that can modify data, and
+//!   with every request whose response another site can read. Such requests are rejected unless the
+//!   operator has allowed the origin.
+//! - **DNS rebinding.** A page whose host name has been rebound to this machine can read without
+//!   sending `Origin`. Without TLS, a browser must therefore use an IP address, `localhost`, or a
+//!   name that the operator has configured. Other clients may use any name.
 
 use crate::authority::host_of;
 use crate::gateway::{self, ResponseBody};
@@ -16,35 +19,37 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use std::net::IpAddr;
 use tonic::Status;
 
-/// Who may call an HTTP listener.
+/// The origins and host names that are allowed to use an HTTP listener.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Guard {
-    /// The origins of the pages that may call it, such as `https://example.com`; `*` stands for all.
+    /// The allowed origins, such as `https://example.com`. `*` allows all origins.
     pub origins: Vec<String>,
-    /// Further host names for browsers. Unless it is empty or has `*`, all other clients of the APIs are restricted to
-    /// the same names as browsers.
+    /// Additional host names that browsers may use. Unless the list is empty or contains `*`, all
+    /// other API clients are restricted to the same names as browsers.
     pub hosts: Vec<String>,
-    /// The further names by which browsers may call: those that the node advertises.
+    /// The host names that the node advertises, which browsers may also use.
     pub own_names: Vec<String>,
 }
 
-/// What a request asks for.
+/// The kind of resource that a request targets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// The JSON gateway or Consul's API.
+    /// The JSON gateway or the Consul API.
     Api,
-    /// Health, metrics and the like, which monitors call by any name.
+    /// Health checks, metrics and similar pages, which monitoring systems may request under any
+    /// host name.
     Page,
-    /// The dashboard, which only browsers call. It checks by itself that a call comes from its own page.
+    /// The dashboard, which is only used by browsers. It verifies separately that a call comes from
+    /// its own page.
     Dashboard,
 }
 
 impl Guard {
-    /// Returns the headers that let a browser show the response to its page. `is_secure`: the request came over TLS, so
-    /// a browser has verified the host name.
+    /// Checks a request, and returns the CORS headers to add to its response. `is_secure` is true
+    /// if the request arrived over TLS, in which case the browser has verified the host name.
     ///
     /// # Errors
-    /// The response to a request that is refused, or that only asks whether it would be.
+    /// Returns the response to send if the request is rejected or is a CORS preflight.
     pub fn check(
         &self,
         parts: &Parts,
@@ -63,24 +68,27 @@ impl Guard {
         {
             return refuse(
                 StatusCode::MISDIRECTED_REQUEST,
-                "this host name is not in --host-whitelist",
+                "the requested host name is not listed in --host-whitelist",
             );
         }
         if !is_secure
             && (target == Target::Dashboard || is_from_browser(&parts.headers))
             && !self.knows(&host_of(parts))
         {
-            let why = "a browser cannot use this host name; use an IP address, or list in the server's --host-whitelist all names that clients use";
+            let why = "browsers are not allowed to use this host name; use an IP address, or add all \
+                 host names that clients use to the server's --host-whitelist";
             return refuse(StatusCode::MISDIRECTED_REQUEST, why);
         }
         let Some(origin) = parts.headers.get(ORIGIN).filter(|_| target != Target::Dashboard) else {
             return Ok(HeaderMap::new());
         };
-        // Other paths include those of gRPC, which must pass no preflight.
+        // Only allow the HTTP APIs. The other paths include gRPC, for which a preflight must never
+        // succeed.
         if target != Target::Api || !is_listed(&self.origins, origin.as_bytes()) {
             return refuse(
                 StatusCode::FORBIDDEN,
-                "web pages may call only the HTTP APIs of a server that has their origin in --cors",
+                "cross-origin request rejected: web pages can only call the HTTP APIs, and only \
+                 from an origin listed in --cors",
             );
         }
         let shared = HeaderMap::from_iter([
@@ -104,7 +112,7 @@ impl Guard {
         Err(preflight.into())
     }
 
-    /// Whether no other site can have this host name.
+    /// Returns true if this host name is trusted, meaning that another site cannot control it.
     fn knows(&self, host: &str) -> bool {
         let mut names =
             self.hosts.iter().chain(&self.own_names).map(String::as_str).chain(["localhost"]);
@@ -112,8 +120,11 @@ impl Guard {
     }
 }
 
-/// A page can change `User-Agent`, but cannot remove `Accept-Language` nor add a header that begins with `Sec-`. Node's
-/// `fetch` sends `Accept-Language` too, but with `Sec-Fetch-Mode` alone, which no browser does.
+/// Returns true if the request appears to come from a browser.
+///
+/// A page can change `User-Agent`, but it can neither remove `Accept-Language` nor add a header
+/// that starts with `Sec-`. Node.js's `fetch` also sends `Accept-Language`, but with
+/// `Sec-Fetch-Mode` as its only `Sec-` header, which no browser does.
 #[must_use]
 pub fn is_from_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT).and_then(|it| it.to_str().ok()).unwrap_or_default();

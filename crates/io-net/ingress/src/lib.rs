@@ -1,6 +1,8 @@
-//! What the client ports of the server and of the proxy have in common: they detect a connection's protocol, accept any
-//! `:authority`, refuse the pages of other sites, frame gRPC messages, translate JSON calls to gRPC, divide budgets among
-//! clients, and agree on how a proxy names its callers.
+//! Client port functionality that is shared by the server and the proxy.
+//!
+//! This crate detects a connection's protocol, tolerates any `:authority`, blocks cross-site
+//! browser requests, frames gRPC messages, translates JSON calls to gRPC, divides budgets among
+//! clients, and defines how a proxy identifies its callers.
 
 pub mod allocator;
 pub mod authority;

@@ -1,12 +1,13 @@
-//! Says which addresses count as one caller in every limit, and which are those of this host.
+//! Groups IP addresses for per-client limits, and detects the addresses of the local host.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
-/// Whether a TCP connection from this address comes from this host.
+/// Returns true if a TCP connection from this address originates on this host.
 ///
-/// The kernel reaches only its own addresses from themselves, and to connect a datagram socket sends nothing. A bind
-/// would be no proof: `ip_nonlocal_bind` allows every address.
+/// This connects a UDP socket to the address, which sends no packets. The kernel picks the
+/// destination as the source address only if it is local. Binding to the address would not prove
+/// that, because `ip_nonlocal_bind` allows binding to any address.
 pub fn is_own_address(address: IpAddr) -> bool {
     const DISCARD_PORT: u16 = 9;
     let address = address.to_canonical();
@@ -21,7 +22,8 @@ pub fn is_own_address(address: IpAddr) -> bool {
     address.is_loopback() || source().is_ok_and(|it| it.ip() == address)
 }
 
-/// An IPv4 address, or a /64 of IPv6, because one machine can usually choose any address in it.
+/// An IPv4 address or an IPv6 /64 prefix. A single machine can usually choose any address within
+/// its /64.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Network(IpAddr);
 
@@ -34,16 +36,17 @@ impl From<IpAddr> for Network {
     }
 }
 
-/// A count of connections or tasks, in all and by address. One without an address counts only in all.
+/// Counts connections or tasks, in total and by address. Entries without an address only count
+/// towards the total.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The sum.
+    /// The total count.
     pub all: usize,
     pub(crate) by_address: HashMap<Network, usize>,
 }
 
 impl Tally {
-    /// Counts one more.
+    /// Increments the total and the count for `from`.
     pub fn add(&mut self, from: Option<Network>) {
         self.all += 1;
         if let Some(from) = from {
@@ -61,7 +64,7 @@ impl Tally {
         }
     }
 
-    /// The count of one address.
+    /// Returns the count for one address.
     pub fn of(&self, from: Option<Network>) -> usize {
         from.and_then(|from| self.by_address.get(&from)).copied().unwrap_or(0)
     }
@@ -72,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tally_forgets_an_address_that_has_nothing() {
+    fn tally_removes_an_address_whose_count_reaches_zero() {
         let from = Some(IpAddr::from([10, 0, 0, 1]).into());
         let mut tally = Tally::default();
         tally.add(from);

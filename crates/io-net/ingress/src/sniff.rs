@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 /// The HTTP/2 connection preface (RFC 9113 section 3.4). No HTTP/1 request starts with it.
 const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The type of the record with which a handshake of TLS begins.
+/// The record type that starts a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The protocols detected on the client port.
@@ -20,7 +20,7 @@ pub enum WireProtocol {
     Tls,
 }
 
-/// The bytes read to detect the protocol, to be replayed to its server.
+/// The bytes that were read to detect the protocol. They are replayed to the protocol's server.
 #[derive(Clone, Default, Debug)]
 pub struct SniffedPrefix {
     bytes: [u8; PREFACE.len()],

@@ -1,4 +1,4 @@
-//! Starts the tasks of the server, the proxy and the command line.
+//! Helpers for spawning tasks in the server, the proxy and the CLI.
 
 use futures_util::FutureExt;
 use std::any::Any;
@@ -7,26 +7,28 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-/// Like [`tokio::spawn`], which compiles four copies of its task machinery for every type of future. Boxed futures
-/// share theirs.
+/// Like [`tokio::spawn`], but boxes the future. Tokio compiles four copies of its task machinery
+/// for every future type, whereas boxed futures share them.
 ///
 /// # Panics
-/// Outside of a runtime.
+/// Panics if called outside of a runtime.
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(task.boxed())
 }
 
-/// The result of a task. All tasks have this type, so that they share their machinery whatever they return.
+/// A type-erased task result, so that all tasks share the same machinery regardless of their return
+/// type.
 type AnyOutput = Box<dyn Any + Send>;
 
-/// Runs a future to its end, also if its caller is cancelled. `None` after a panic, or if the runtime stops.
+/// Runs a future to completion, even if the caller is cancelled. Returns `None` if it panics or the
+/// runtime shuts down.
 pub fn uncancelled<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = Option<T>> {
     output_of(spawn(async { Box::new(task.await) as AnyOutput }))
 }
 
-/// The same for work that blocks its thread. It starts at once.
+/// Like [`uncancelled`], for blocking work. The work starts immediately.
 pub fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Option<T>> {
@@ -44,7 +46,7 @@ async fn output_of<T: 'static>(task: JoinHandle<AnyOutput>) -> Option<T> {
     Some(*task.await.ok()?.downcast().ok()?)
 }
 
-/// Runs computations on further threads of a runtime, a bounded number at a time.
+/// Runs computations on a runtime's blocking threads, with bounded concurrency.
 #[derive(Debug)]
 pub struct Workers {
     runtime: Handle,
@@ -52,14 +54,15 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Runs at most `count` computations at a time.
+    /// Creates a pool that runs at most `count` computations at a time.
     #[must_use]
     pub fn new(runtime: Handle, count: usize) -> Self {
         Self { runtime, permits: Arc::new(Semaphore::new(count)) }
     }
 
-    /// Waits for its turn, in FIFO order. Work that has begun goes on if the caller is cancelled. `None` if the node stops,
-    /// which it also does after a panic.
+    /// Runs `work` once a worker is free, in FIFO order. Work that has started continues even if
+    /// the caller is cancelled. Returns `None` if the node is stopping, which it also does after a
+    /// panic.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -123,7 +123,7 @@ fn a_member_that_waits_with_a_valid_certificate_reports_one_problem_and_its_fix_
     assert_serves(&fleet);
     trimaran::call(&fleet, 3, "status --wait");
     let log = fleet.log(3);
-    assert!(!log.contains("does not accept its own peer certificate"), "{log}");
+    assert!(!log.contains("own peer certificate"), "{log}");
 }
 
 /// The two ways that docs/guides/addresses.md describes. The other members keep running with their old flags.
@@ -158,7 +158,7 @@ fn a_moved_member_whose_certificate_the_others_reject_reports_their_reason() {
     certs(&fleet.dir, &["node", &ip.replace('.', "-"), &ip]).ok();
     fleet.start_with(2, etcd::with_identity(etcd::own_server(&fleet, 2), &fleet, 2));
     let doctor = wait_for_doctor(&fleet, 2, "this member has moved");
-    assert!(doctor.contains("n1 rejects it because its certificate was issued to"), "{doctor}");
+    assert!(doctor.contains("n1 rejects it because the certificate was issued to"), "{doctor}");
 }
 
 /// The guide said to revoke the certificate of a removed server, but the symlink could not load a revocation list.

@@ -90,7 +90,7 @@ fn a_stale_copy_is_refused_at_every_start_and_its_member_can_still_move() {
 
     // The printed command makes it a cluster of its own, also a second time.
     let log = copies.log(3);
-    let (_, advice) = log.rsplit_once("with this data: trimaran ").unwrap();
+    let (_, advice) = log.rsplit_once("from this data: trimaran ").unwrap();
     for _ in 0..2 {
         let recovery = perform(command(), advice.lines().next().unwrap());
         assert!(!recovery.err.contains("very old"), "{recovery:?}");

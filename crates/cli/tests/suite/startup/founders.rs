@@ -64,7 +64,7 @@ fn first_member_of_a_grown_cluster_repairs_its_damaged_log() {
     let Location { segment, offset } = find_in_log(&fleet, VALUE).expect("the value is in the log");
     File::options().write(true).open(segment).unwrap().write_all_at(b"XXX", offset).unwrap();
     start_founder(&mut fleet);
-    wait_until_logged(&fleet, 1, "the log was repaired from peers");
+    wait_until_logged(&fleet, 1, "repaired the log from peers");
     assert_first_response_has_the_value(&fleet);
     fleet.destroy(2);
     assert_serves(&fleet);

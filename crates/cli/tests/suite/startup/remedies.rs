@@ -251,7 +251,7 @@ fn the_first_member_of_a_grown_cluster_says_that_it_is_cut_off() {
     crate::lifecycle::fleet::join(&mut fleet);
     stop_all(&mut fleet);
     fleet.start_with(1, first_command);
-    wait_until_logged(&fleet, 1, "waits for these voters");
+    wait_until_logged(&fleet, 1, "waiting for voters");
     // A node gives advice of its own after it has had no leader for ten seconds.
     let started = Instant::now();
     loop {

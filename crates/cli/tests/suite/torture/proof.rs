@@ -41,8 +41,8 @@ impl Proof {
         };
         let seen = world.notes.with(|history| seen(history));
         Self {
-            checkpoints: nodes.output("wrote a checkpoint"),
-            taken_over: nodes.output("installed a checkpoint"),
+            checkpoints: nodes.output("wrote checkpoint"),
+            taken_over: nodes.output("installed checkpoint"),
             compactions: count(&world.compactions),
             resumed: count(&world.resumed_watches),
             compacted: count(&world.compacted_watches),

@@ -1,4 +1,5 @@
-//! Says who calls, about which keyspace and until when. Every [`Request`] for the lane is built here.
+//! The context of a client call: its caller, keyspace and deadline. Every [`Request`] for the lane
+//! is built here.
 
 use crate::os::clock;
 use crate::transport::identity::Origin;
@@ -15,37 +16,41 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-// A lookup by a string would check and copy the name for every call.
+// Looking up a header by string would validate and copy the name on every call.
 const GROUP: HeaderName = HeaderName::from_static(proto::metadata::GROUP);
 const KEYSPACE: HeaderName = HeaderName::from_static(proto::metadata::KEYSPACE);
 const NUMBER: HeaderName = HeaderName::from_static(proto::metadata::NUMBER);
 
-/// An authenticated call. Only this folder can make one or choose its caller.
+/// An authenticated call. Only the `auth` module can create one or set its caller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Call {
     caller: Caller,
-    /// The one that the call names, or else that of its listener. The lane checks that it exists.
+    /// The keyspace named by the call, or the listener's keyspace by default. The lane checks that
+    /// it exists.
     pub(crate) keyspace: KeyspaceId,
-    /// The shard of that keyspace to which the call is restricted.
+    /// The shard that the call is restricted to, if any.
     shard: Option<GroupId>,
-    /// When the caller stops waiting.
+    /// The caller's deadline, if it set one.
     pub(crate) deadline: Option<Instant>,
-    /// The source address and the listener's keyspace; `None` for the node's own calls.
+    /// The source address and the listener's keyspace, or `None` for the node's internal calls.
     origin: Option<(IpAddr, KeyspaceId)>,
-    /// A write that is retried with the same number takes effect once.
+    /// The client ID and sequence number of an idempotent write. Retries with the same number take
+    /// effect only once.
     number: Option<Number>,
     /// See [`Request::is_permitted_by_api`].
     is_permitted_by_api: bool,
-    /// The call has both the header of a keyspace and that of a proxy.
+    /// True if the call has both a keyspace header and a proxy header.
     is_proxied: bool,
 }
 
-/// A request or a watch that a [`Call`] has built. The dispatcher takes no other.
+/// A request or watch that was built by a [`Call`]. The dispatcher only accepts values of this
+/// type.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticated<T>(T);
 
 impl Call {
-    /// A call of the caller that the authenticator has found. The listener of a keyspace serves no other one.
+    /// Creates a call for a caller that the authenticator has identified. Fails if the listener is
+    /// dedicated to one keyspace and the call names a different one.
     pub(super) fn new(
         caller: Caller,
         origin: &Origin,
@@ -61,7 +66,7 @@ impl Call {
         Ok(Self { caller, origin, is_proxied, ..Self::of_node(keyspace) })
     }
 
-    /// A call of the node itself, which has every right.
+    /// Creates an internal call that is made by the node itself and has all permissions.
     pub(super) const fn of_node(keyspace: KeyspaceId) -> Self {
         Self {
             caller: Caller::Node,
@@ -83,32 +88,33 @@ impl Call {
         self.origin.map(|(address, _)| address)
     }
 
-    /// The same call by a user who has logged in.
+    /// Returns a copy of this call with a different caller, such as a user who has just logged in.
     pub(super) fn by(&self, caller: Caller) -> Self {
         Self { caller, ..self.clone() }
     }
 
-    /// The same call, for administration that a data model's own ACL has permitted to its caller.
+    /// Marks the call as an administrative operation that the data model's own ACLs have already
+    /// authorized.
     pub(super) fn permitted_by_acl(self) -> Self {
         Self { is_permitted_by_api: true, ..self }
     }
 
-    /// The same call about another keyspace.
+    /// Returns a copy of this call that targets another keyspace.
     pub(crate) fn about(&self, keyspace: KeyspaceId) -> Self {
         Self { keyspace, ..self.clone() }
     }
 
-    /// The keyspace of its listener.
+    /// Returns the keyspace of the listener that received the call.
     pub(crate) fn listener(&self) -> KeyspaceId {
         self.origin.map_or(self.keyspace, |(_, keyspace)| keyspace)
     }
 
-    /// The keyspace of the port that its client has dialled, which may be that of a proxy.
+    /// Returns the keyspace of the port that the client connected to, which may be a proxy's port.
     pub(crate) fn port_keyspace(&self) -> KeyspaceId {
         if self.is_proxied { self.keyspace } else { self.listener() }
     }
 
-    /// Reads the shard that a call on keys or a watch stream names.
+    /// Restricts a key-value call or watch stream to the shard named in its headers, if any.
     pub(crate) fn in_shard(self, headers: &HeaderMap) -> Result<Self, Status> {
         let read = |text: &HeaderValue| text.to_str().ok()?.parse().ok().map(GroupId);
         let shard = headers.get(GROUP).map(|text| read(text).ok_or(Status::SHARD_NOT_FOUND));
@@ -120,14 +126,15 @@ impl Call {
         Self { deadline, ..self }
     }
 
-    /// Reads the request number, for a call that is a single request.
+    /// Parses the idempotency header (client ID and sequence number). Only for calls that consist
+    /// of a single request.
     pub(crate) fn numbered(self, headers: &HeaderMap) -> Result<Self, Status> {
         let read = |text: &HeaderValue| text.to_str().ok().and_then(Number::read);
         let number = headers.get(NUMBER).map(|text| read(text).ok_or(Status::BAD_NUMBER));
         Ok(Self { number: number.transpose()?, ..self })
     }
 
-    /// Echoes the request number in the response, to confirm that it was honoured.
+    /// Echoes the idempotency header in the response, to confirm that it was honoured.
     pub(crate) fn echo_number(&self, headers: &mut HeaderMap) {
         if let Some(Ok(number)) = self.number.map(|it| HeaderValue::from_str(&it.to_string())) {
             headers.insert(NUMBER, number);
@@ -157,7 +164,7 @@ impl Call {
         self.request(Body::Read(query.into()))
     }
 
-    /// Builds a request from a parsed request of etcd's API.
+    /// Builds a request for the lane from a parsed etcd API request.
     pub(crate) fn kv(&self, request: KvRequest) -> Authenticated<Request> {
         match request {
             KvRequest::Write(command) => self.request(Body::Write(command.into())),
@@ -178,8 +185,8 @@ impl Call {
         Authenticated(WatchOpen { caller, keyspace, shard, filter, from, credit })
     }
 
-    /// The header of a response without its own revision. Only the revision of `default` is cached, so other
-    /// keyspaces report zero.
+    /// Adjusts the header for a response that has no revision of its own. Only the revision of
+    /// `default` is cached, so other keyspaces report zero.
     pub(crate) fn header(&self, header: Header) -> Header {
         if self.keyspace == KeyspaceId::DEFAULT { header } else { header.at(Revision::ZERO) }
     }
@@ -197,12 +204,12 @@ impl Authenticated<Request> {
         Self(self.0.with(level))
     }
 
-    /// Makes it fail unless this group is a shard of its keyspace.
+    /// Makes the request fail unless `group` is a shard of its keyspace.
     pub(super) fn in_group(self, group: GroupId) -> Self {
         Self(Request { shard: Some(group), ..self.0 })
     }
 
-    /// Makes it a request of a session that has seen these positions.
+    /// Attaches the positions that the client's session has already seen.
     pub(crate) fn in_session(self, seen: Arc<Positions>) -> Self {
         Self(Request { session: Some(seen), ..self.0 })
     }
@@ -221,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn write_number_header_is_optional_and_rejected_if_malformed() {
+    fn idempotency_header_is_optional_and_rejected_if_malformed() {
         let plain = Call::of_node(KeyspaceId::DEFAULT);
         let mut headers = HeaderMap::new();
         assert_eq!(plain.clone().numbered(&headers), Ok(plain.clone()));

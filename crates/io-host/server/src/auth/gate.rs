@@ -1,4 +1,5 @@
-//! The one entry of all listeners: it identifies a caller, gives it its share of the budgets, and audits refusals.
+//! The common entry point of all listeners. It identifies callers, assigns their share of the
+//! budgets, and audits rejected calls.
 
 use super::audit::{Audit, PendingAudit};
 use super::authenticator::Authenticator;
@@ -21,7 +22,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// What a node knows about its callers.
+/// The authentication, access control and audit state that all listeners share.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(super) authenticator: Arc<Authenticator>,
@@ -38,7 +39,7 @@ pub(super) const fn level_of(protection: Protection) -> Level {
 }
 
 impl Gate {
-    /// Opens the audit log, if there is one.
+    /// Creates the gate, and opens the audit log if one is configured.
     pub(crate) fn new(
         config: &ServerConfig,
         authenticator: Arc<Authenticator>,
@@ -56,7 +57,7 @@ impl Gate {
         })
     }
 
-    /// Identifies the caller of a request with these headers.
+    /// Identifies the caller from the request's origin and headers.
     pub(crate) fn authenticate(
         &self,
         origin: &Origin,
@@ -65,32 +66,34 @@ impl Gate {
         self.authenticator.authenticate(origin, headers)
     }
 
-    /// Whether this node knows that callers need a user.
+    /// Returns true if this node has seen that authentication is enabled.
     pub(crate) fn requires_users(&self) -> bool {
         self.authenticator.is_enabled()
     }
 
-    /// The level that this node enforces without users. It is not open while the node cannot know.
+    /// Returns the protection level that this node enforces while authentication is disabled. An
+    /// unknown level is treated as closed.
     pub(crate) fn protection(&self) -> Protection {
         self.known_protection().unwrap_or(Protection::Closed)
     }
 
-    /// The same, or `None` while the node cannot know. The lane holds requests back or refuses them until then.
+    /// Returns the protection level, or `None` if it is not known yet. Until it is known, the lane
+    /// delays or rejects requests.
     pub(crate) fn known_protection(&self) -> Option<Protection> {
         *self.authenticator.protection.borrow()
     }
 
-    /// Follows [`Self::known_protection`].
+    /// Subscribes to changes of [`Self::known_protection`].
     pub(crate) fn protection_changes(&self) -> watch::Receiver<Option<Protection>> {
         self.authenticator.protection.subscribe()
     }
 
-    /// Whether the caller has no user although it needs one.
+    /// Returns true if authentication is enabled and the caller is anonymous.
     pub(crate) fn is_unauthenticated(&self, call: &Call) -> bool {
         matches!(call.caller(), Caller::Anonymous) && self.requires_users()
     }
 
-    /// The share of the budgets that a call is charged to.
+    /// Returns the budget share that the call is charged to.
     pub(crate) fn share_of(&self, call: &Call, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
         let from = call.address().unwrap_or(origin.from);
         match call.caller() {
@@ -103,8 +106,11 @@ impl Gate {
         }
     }
 
-    /// The level that restricts this call. None restricts an administrator, or any caller in a cluster with users. While the node
-    /// cannot know its level, the lane holds requests back, and the clients of an open cluster must not be refused.
+    /// Returns the protection level that applies to this call. Levels restrict neither
+    /// administrators nor clusters with authentication enabled.
+    ///
+    /// An unknown level is treated as open here, so that the clients of an open cluster are not
+    /// rejected. This is safe because the lane delays requests until the level is known.
     pub(crate) fn level_for(&self, call: &Call) -> Level {
         match self.known_protection() {
             Some(level) if level != Protection::Open && self.is_without_users(call) => {
@@ -114,7 +120,8 @@ impl Gate {
         }
     }
 
-    /// Whether the cluster is closed to this call of an HTTP route. The lane may not check again, so an unknown level refuses.
+    /// Returns true if the protection level denies this call access to an HTTP route. An unknown
+    /// level is treated as closed, because the request may never reach the lane's own check.
     pub(crate) fn refuses_route(&self, call: &Call, class: RouteClass) -> bool {
         !class.is_served_at(level_of(self.protection())) && self.is_without_users(call)
     }
@@ -123,8 +130,9 @@ impl Gate {
         matches!(call.caller(), Caller::Anonymous) && !self.requires_users()
     }
 
-    /// The share of a call of etcd's API or the dashboard, at its [level](Self::level_for). A caller that gets no keys must not
-    /// use up what the clients of the other APIs need.
+    /// Returns the budget share for an etcd API or dashboard call at the given
+    /// [level](Self::level_for). A caller without access to keys is charged as unauthenticated, so
+    /// that it cannot exhaust the budget that ZooKeeper and Consul clients need.
     pub(crate) fn share_at(
         &self,
         level: Level,
@@ -139,7 +147,8 @@ impl Gate {
         }
     }
 
-    /// Audits a call that the cluster is closed to, and returns its error.
+    /// Audits a call that was rejected because the cluster is closed, and returns the error for the
+    /// caller.
     pub(crate) fn refuse_closed(&self, call: &Call, path: &str) -> Status {
         if let Some(audit) = self.audit()
             && let Some(from) = call.address()
@@ -149,17 +158,17 @@ impl Gate {
         Status::CLOSED
     }
 
-    /// The audit log, if enabled.
+    /// Returns the audit log, if it is enabled.
     pub(crate) const fn audit(&self) -> Option<&Arc<Audit>> {
         self.audit.as_ref()
     }
 
-    /// The record of a request, if the audit log may need one.
+    /// Starts an audit record for the request, if it may have to be logged.
     pub(crate) fn begin_audit(&self, request: &Request) -> Option<PendingAudit> {
         self.audit()?.record(request)
     }
 
-    /// Audits a call that was refused for its token, or for the lack of one, before it became a request.
+    /// Audits a call that was rejected for an invalid or missing token before it reached the lane.
     pub(crate) fn audit_unauthenticated(&self, path: &str, from: IpAddr, why: &Status) {
         if let Some(audit) = self.audit()
             && matches!(why.cause, Cause::InvalidToken | Cause::NoUser)
@@ -168,7 +177,8 @@ impl Gate {
         }
     }
 
-    /// Audits a call that was refused before it became a request, whether or not its caller is known.
+    /// Audits a call that was rejected before it reached the lane, whether or not its caller was
+    /// identified.
     pub(super) fn audit_refusal(&self, call: &Call, operation: &str, why: &Status) {
         if why.cause != Cause::PermissionDenied {
             if let Some(from) = call.address() {
@@ -183,10 +193,10 @@ impl Gate {
         }
     }
 
-    /// Logs and audits certificate errors, but not closed connections.
+    /// Logs and audits a failed TLS handshake. Connections that were simply closed are ignored.
     pub(crate) fn log_tls_failure(&self, from: SocketAddr, why: &std::io::Error) {
         if let Some(why) = tls::TlsFailure::of(why) {
-            tracing::warn!(%from, %why, "refused a client");
+            tracing::warn!(%from, %why, "rejected client connection");
             if let Some(audit) = self.audit() {
                 audit.unauthenticated("TLS handshake", from.ip(), &why.to_string());
             }

@@ -1,8 +1,10 @@
-//! The only way from a front end to the lane. Uses `lane` and the folders that it uses.
+//! Authentication and auditing. This module is the only path from a front end to the lane. Uses
+//! `lane` and the folders that it uses.
 //!
-//! The `gate` and its `authenticator` turn credentials into a `call`, a call builds requests, and the `dispatcher` submits no
-//! others. Only this folder can act as the node or issue a token: it does so for the fixed questions of a `probe`, for
-//! the logins in `users`, and to list a lease's keys for the `audit` log.
+//! The `gate` and its `authenticator` turn credentials into a `call`, which builds requests. The
+//! `dispatcher` only submits requests that were built this way. No other module can act with the
+//! node's own permissions or issue a token. This module does so for the fixed queries in `probe`,
+//! for logins in `users`, and to list a lease's keys for the `audit` log.
 
 pub(crate) mod audit;
 pub(crate) mod authenticator;

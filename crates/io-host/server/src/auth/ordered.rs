@@ -1,4 +1,5 @@
-//! The lane's side of an ordered connection. Its requests are audited like all others.
+//! Connects an ordered client connection to the lane. Its requests are audited like any other
+//! request.
 
 use super::audit::PendingAudit;
 use super::call::{Authenticated, Call};
@@ -9,21 +10,22 @@ use node::event::{ClientInput, ClientOutput, ConnectionId, Event, Request, Respo
 use std::collections::VecDeque;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-/// Credit is returned in steps of this size, which is well below the lane's window.
+/// Flow control credit is returned to the lane in increments of this size, which is well below the
+/// lane's window.
 const CREDIT_BYTES: u64 = 64 << 10;
 
-/// An ordered connection. Dropping it closes it.
+/// A client connection whose requests are processed in order. It is closed when dropped.
 #[derive(Debug)]
 pub(crate) struct OrderedConnection {
     dispatcher: Dispatcher,
     id: ConnectionId,
     outputs: UnboundedReceiver<ClientOutput>,
-    /// The inputs since the last flush, and the bytes of their requests.
+    /// The inputs buffered since the last flush. `bytes` is the total size of their requests.
     inputs: Vec<ClientInput>,
     bytes: usize,
-    /// One for each request without a response.
+    /// The audit records of the outstanding requests, in order.
     audits: VecDeque<Option<PendingAudit>>,
-    /// The bytes of the outputs that were taken and not credited.
+    /// Bytes of output that have been received from the lane but not yet credited back.
     taken: u64,
 }
 
@@ -48,14 +50,14 @@ impl OrderedConnection {
         self.inputs.push(ClientInput::Ping);
     }
 
-    /// All outputs that were taken have been written to the socket.
+    /// Records that all outputs received so far have been written to the socket.
     pub(crate) fn on_sent(&mut self) {
         if self.taken >= CREDIT_BYTES {
             self.inputs.push(ClientInput::Credit(std::mem::take(&mut self.taken)));
         }
     }
 
-    /// Submits the inputs together, so that the lane wakes once.
+    /// Submits the buffered inputs as one batch, so that the lane is woken only once.
     pub(crate) fn flush(&mut self) {
         if !self.inputs.is_empty() {
             let id = self.id;
@@ -65,13 +67,14 @@ impl OrderedConnection {
         }
     }
 
-    /// The next output; `None` if the lane has stopped. Safe to cancel.
+    /// Waits for the next output. Returns `None` if the lane has stopped. This method is cancel
+    /// safe.
     pub(crate) async fn next(&mut self) -> Option<ClientOutput> {
         let output = self.outputs.recv().await?;
         Some(self.take(output))
     }
 
-    /// The next output, if it is there.
+    /// Returns the next output if one is available, without waiting.
     pub(crate) fn try_next(&mut self) -> Option<ClientOutput> {
         let output = self.outputs.try_recv().ok()?;
         Some(self.take(output))

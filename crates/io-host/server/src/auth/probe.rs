@@ -1,5 +1,6 @@
-//! What health checks, metrics, joining nodes and the dashboard ask as the node, because they have no single
-//! user. No response contains a key, a value or the name of a user.
+//! Fixed queries that run with the node's own permissions, on behalf of health checks, metrics,
+//! joining nodes and the dashboard, which are not tied to a user. The responses never contain keys,
+//! values or user names.
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
@@ -19,16 +20,18 @@ use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
 use startup::{AclProof, StartProblem, admission_remedy};
 
-/// Why a health check fails at a member that serves clients already.
+/// The health check error of a member that already serves clients but cannot vote yet.
 pub(crate) const LACKS_VOTE: &str =
-    "this member does not vote yet: it is still joining, catching up or being repaired";
+    "this member cannot vote yet: it is still joining, catching up or being repaired";
 
-pub(crate) const LACKS_SPACE: &str = "this member has no disk space to keep up with the others";
+pub(crate) const LACKS_SPACE: &str =
+    "this member does not have enough disk space to keep up with the cluster";
 
-/// A new server offers its initial management token and its agent token. Each costs a linearizable read.
+/// Maximum number of Consul tokens checked for a joining server, which presents its initial
+/// management token and its agent token. Each check costs a linearizable read.
 const ACL_TOKENS_MAX: usize = 2;
 
-/// The probes of one listener.
+/// Runs probes against the keyspace of one listener.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {
     pub(crate) dispatcher: Dispatcher,
@@ -36,28 +39,29 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
-    /// The status of this node, whatever the state of the listener's keyspace.
+    /// Returns the status of this node, regardless of the state of the listener's keyspace.
     pub(crate) async fn node_status(&self) -> Result<Status, String> {
         self.status_of(KeyspaceId::DEFAULT).await
     }
 
-    /// The identity of the cluster, if this node knows it. A busy lane does not delay it.
+    /// Returns the cluster identity, if known. This does not wait for the lane.
     pub(crate) fn identity(&self) -> Option<ClusterIdentity> {
         self.dispatcher.node_view().starter.machine().record().identity
     }
 
-    /// The status of this node's replica of the keyspace.
+    /// Returns the status of the local replica of the keyspace.
     pub(crate) async fn status(&self) -> Result<Status, String> {
         self.status_of(self.keyspace).await
     }
 
-    /// The health of the keyspace, as this node knows it.
+    /// Returns this node's view of the keyspace's health.
     pub(crate) async fn keyspace_status(&self) -> Result<KeyspaceStatus, String> {
         let status = self.dispatcher.keyspace_status(self.keyspace).await;
         status.map_err(|why| Failure::from(why).text.into())
     }
 
-    /// The protocol and the members, as this node knows them. The cluster may need the new member for its quorum.
+    /// Returns the protocol and the members from local state. This must work without a quorum,
+    /// because the cluster may need the joining member to form one.
     pub(crate) async fn members(&self) -> Result<(ProtocolKind, Vec<Member>), String> {
         match self.read_locally(StateQuery::Members).await? {
             Response::Members(members) => Ok((self.node_status().await?.protocol, members)),
@@ -65,25 +69,26 @@ impl Probe {
         }
     }
 
-    /// Whether a quorum says that this node is a member which is not leaving.
+    /// Returns true if a linearizable read confirms that this node is a member and is not leaving.
     pub(crate) async fn is_confirmed(&self) -> bool {
         let me = self.dispatcher.header().member_id;
         let members = super::service::members(&self.dispatcher, Consistency::LINEARIZABLE).await;
         members.is_ok_and(|all| all.iter().any(|it| it.id == me && !it.is_vacating()))
     }
 
-    /// The list of servers, as this node knows it.
+    /// Returns the server list from local state.
     pub(crate) async fn servers(&self) -> Result<ServerList, String> {
         let list = servers(&self.dispatcher, Consistency::EVENTUAL).await;
         list.map_err(|why| Failure::from(why).text.into())
     }
 
-    /// Changes the members as the node.
+    /// Submits a membership change with the node's own permissions.
     pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
         self.change_members_as(Caller::Node, change).await
     }
 
-    /// Checks the Consul tokens that a new server offers. A token that cannot be looked up proves nothing.
+    /// Verifies the Consul tokens presented by a joining server. A token that cannot be looked up
+    /// is treated as invalid.
     pub(crate) async fn verify_acl_tokens(&self, secrets: &[String]) -> AclProof {
         for secret in secrets.iter().take(ACL_TOKENS_MAX) {
             if super::service::consul::may_add_server(&self.dispatcher, secret).await {
@@ -93,31 +98,35 @@ impl Probe {
         AclProof::Missing
     }
 
-    /// Changes the members for a peer that asks to join. The error is the refusal for that peer.
+    /// Submits a membership change on behalf of a peer that is trying to join. On failure, returns
+    /// the rejection to send to that peer.
     pub(crate) async fn change_for_peer(&self, change: MemberChange) -> Result<(), StartProblem> {
         let mut outcome = self.change_members(change.clone()).await;
-        // A peer that has not left by itself comes back only if the cluster lets anybody add members.
+        // A peer that did not leave voluntarily may rejoin only if the cluster allows anonymous
+        // callers to add members.
         if outcome == Err(Failure::MEMBER_NOT_FOUND)
             && matches!(change, MemberChange::Readmit { .. })
         {
             outcome = self.change_members_as(Caller::Anonymous, change.clone()).await;
         }
         match (outcome, change) {
-            // Another member was faster.
+            // Another member has already added this peer.
             (Err(why), _) if why == Failure::PEER_URLS_TAKEN => Ok(()),
             (Err(why), MemberChange::Admit(Server { number, peer_url, .. }))
                 if why == Failure::MEMBER_ID_TAKEN =>
             {
                 let what = format!(
-                    "the server at {peer_url} was removed, or server.{number} has another address, and a file changes neither"
+                    "the server at {peer_url} was removed, or server.{number} has a different \
+                     address; editing a configuration file cannot change either"
                 );
                 let remedy = format!(
-                    "`reconfig -add`; or `member update`; or, {}",
+                    "run `reconfig -add` or `member update`; or, {}",
                     admission_remedy(&[peer_url])
                 );
                 Err(StartProblem { what, remedy })
             }
-            // The answer already says which member is in the way, and how to remove it.
+            // The response to the peer already names the conflicting member and explains how to
+            // remove it.
             (Err(_), MemberChange::Evict(_)) => Ok(()),
             (Err(why), MemberChange::Readmit { peer_urls, .. }) => {
                 Err(StartProblem { what: why.text.into(), remedy: admission_remedy(&peer_urls) })
@@ -135,7 +144,7 @@ impl Probe {
         super::status::failure(&response).map_or(Ok(()), Err)
     }
 
-    /// The keyspaces and the drained members, as this node knows them.
+    /// Returns the keyspaces and the drained members from local state.
     pub(crate) async fn placement(&self) -> Result<(Vec<Keyspace>, Vec<NodeId>), String> {
         match (
             self.read_locally(StateQuery::Keyspaces).await?,
@@ -146,7 +155,7 @@ impl Probe {
         }
     }
 
-    /// Whether this node knows that the keyspace has only one shard.
+    /// Returns true if local state shows that the keyspace has exactly one shard.
     pub(crate) async fn has_one_shard(&self) -> bool {
         let Ok(Response::Keyspaces(all)) = self.read_locally(StateQuery::Keyspaces).await else {
             return false;
@@ -154,7 +163,7 @@ impl Probe {
         all.iter().any(|it| it.id == self.keyspace && it.shards.len() == 1)
     }
 
-    /// The replicas of this node; none if it cannot tell.
+    /// Returns the status of this node's replicas, or an empty list if it is unavailable.
     pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
         match self.ask(Body::Shards { scans_sessions: false }).await {
             Ok(Response::Shards(all)) => all,
@@ -162,13 +171,14 @@ impl Probe {
         }
     }
 
-    /// The response to `HashKV` about `default`.
+    /// Runs `HashKV` on the `default` keyspace.
     pub(crate) async fn hash(&self, revision: Revision) -> Option<etcd::Response> {
         let hash = Call::of_node(KeyspaceId::DEFAULT).read(Query::HashKv(Some(revision)));
         Some(self.dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await.ok()?.0)
     }
 
-    /// This node's metrics in Prometheus's text format, with these of ZooKeeper's, unless it is stopping.
+    /// Returns this node's metrics and the given ZooKeeper metrics in the Prometheus text format,
+    /// or `None` if the node is stopping.
     pub(crate) async fn metrics(&self, zookeeper: &[Figure]) -> Option<String> {
         let status = self.node_status().await.ok()?;
         let load = match self.ask(Body::Load).await {
@@ -195,7 +205,7 @@ impl Probe {
         status.map(|(status, _)| *status).map_err(|why| why.text.into_owned())
     }
 
-    /// Performs a linearizable read of a range that every shard of the keyspace may hold.
+    /// Performs a linearizable range read that touches every shard of the keyspace.
     pub(crate) async fn read(&self) -> Result<(), String> {
         let key = "health".into();
         let range_end = "healti".into();

@@ -1,4 +1,4 @@
-//! The settings and the permits that all calls of a node share.
+//! Settings and concurrency limits that are shared by all client calls.
 
 use api::consul::AclSetup;
 use api::etcd::kv::RequestLimits;
@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Backups that are streamed at one time.
+/// Maximum number of backups that can be streamed concurrently.
 const BACKUPS_MAX: usize = 4;
 
-/// What the front ends need of the node's configuration.
+/// The parts of the node's configuration that the front ends use.
 #[derive(Debug)]
 pub(crate) struct CallSettings {
     /// The interval between watch progress notifications.
@@ -20,13 +20,13 @@ pub(crate) struct CallSettings {
     pub(crate) strict_reconfig_check: bool,
     /// [`ServerConfig::published_urls`].
     pub(crate) published_urls: Arc<[String]>,
-    /// What it asks of Consul's ACLs.
+    /// The configured requirements for Consul ACLs.
     pub(crate) acls: AclSetup,
-    /// The path of the administrators' socket, as errors show it.
+    /// The absolute path of the admin socket, for use in error messages.
     pub(crate) admin_socket: String,
     /// Limits concurrent backups.
     pub(crate) backups: Arc<Semaphore>,
-    /// Held during a search for a lease in all keyspaces.
+    /// Limits concurrent searches for a lease across all keyspaces to one.
     pub(crate) searches: Semaphore,
 }
 

@@ -6,10 +6,10 @@ use metadata::users::UsersError;
 use node::event::ShardName;
 use node::event::{MemberError, RequestError, Response, ServiceResponse};
 
-/// The most shards that an error names.
+/// Maximum number of shards listed in an error message.
 const NAMED_SHARDS_MAX: usize = 32;
 
-/// The error in a response, wherever it stands.
+/// Extracts the error from a response of any kind, or returns `None` if the request succeeded.
 pub(crate) fn failure(response: &Response) -> Option<Status> {
     match response {
         Response::Error(why) => Some((*why).into()),
@@ -51,7 +51,8 @@ pub(crate) fn failure(response: &Response) -> Option<Status> {
     }
 }
 
-/// For the audit log, which always has a line for a denied request.
+/// Converts a ZooKeeper error code for the audit log. `NoAuth` maps to a permission error, because
+/// denied requests are always logged.
 pub(super) fn zookeeper_status(code: zookeeper::Code) -> Status {
     match code {
         zookeeper::Code::NoAuth => RequestError::from(model::Forbidden::Denied).into(),
@@ -89,10 +90,10 @@ pub(crate) const fn member_status(why: MemberError) -> Status {
     }
 }
 
-/// The error of a membership change that waits for a particular member.
+/// Returns the error for a membership change that is blocked by a specific member.
 ///
-/// Released clients recognize the error by its first words, so those stay. The rest of the usual text is advice to
-/// repeat the call, which would not help.
+/// Released clients recognize the error by its prefix, so the prefix must not change. The rest of
+/// the standard message is replaced, because it suggests a retry, which would not help here.
 pub(crate) fn blocked_status(blocked: &node::event::BlockedChange) -> Status {
     let status = member_status(blocked.why);
     let text = match blocked.why {
@@ -128,7 +129,7 @@ pub(crate) const fn users_status(why: UsersError) -> Status {
     }
 }
 
-/// The error of a revocation that is recorded, and that these shards have not confirmed.
+/// Returns the error for a revocation that has been recorded, but not yet confirmed by `shards`.
 pub(super) fn pending_status(shards: &[ShardName]) -> Status {
     let first: Vec<String> = shards
         .iter()
@@ -138,7 +139,9 @@ pub(super) fn pending_status(shards: &[ShardName]) -> Status {
     let more = shards.len() - first.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let text = format!(
-        "trimaran: the revocation is recorded, and pending in shards without a leader: {}{more}. It is in effect everywhere else, and reaches them when they have a quorum again or are recovered",
+        "trimaran: the revocation has been recorded, but is still pending in shards without a \
+         leader: {}{more}. It is in effect everywhere else, and will apply to these shards when \
+         they regain a quorum or are recovered",
         first.join(", ")
     );
     Status::new(error::Code::FailedPrecondition, text)

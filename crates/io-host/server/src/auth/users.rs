@@ -1,4 +1,5 @@
-//! What the node does with its own rights for users: it creates `root`, checks passwords and issues tokens.
+//! User operations that run with the node's own permissions: creating `root`, checking passwords
+//! and issuing tokens.
 
 use super::authenticator::logins::{Attempt, LoginError, Memory};
 use super::call::Call;
@@ -15,12 +16,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-/// The pause between retries.
+/// The delay between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSES_MAX: u32 = 30;
 
-/// Returns once authentication is enabled. In a cluster that never had users or roles, it creates `root` with this
-/// password and enables it. In any other cluster without authentication it never returns, and the lane stops the node.
+/// Waits until authentication is enabled.
+///
+/// If the cluster has never had users or roles, this creates `root` with the given password and
+/// enables authentication. In any other cluster with authentication disabled it never returns, and
+/// the lane stops the node.
 pub(crate) async fn enable_authentication(dispatcher: &Dispatcher, password: String) {
     let status = |level| {
         request_as_node(dispatcher, Body::Read(StateQuery::Users(UsersQuery::Status)), level)
@@ -40,23 +44,25 @@ pub(crate) async fn enable_authentication(dispatcher: &Dispatcher, password: Str
             }
             if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
                 let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
-                // The change also succeeds, without an effect, if another one has come first.
+                // The change succeeds as a no-op if another change was committed first, so check
+                // the result.
                 if request_as_node(dispatcher, change, Consistency::LINEARIZABLE).await.is_some()
                     && status(Consistency::LINEARIZABLE).await.as_ref().is_some_and(is_enabled)
                 {
-                    info!("authentication is enabled and the user root exists");
+                    info!("authentication is enabled and the root user exists");
                     return;
                 }
             }
         }
         if !core::mem::replace(&mut waited, true) {
-            info!("waiting for a quorum and for the user root before serving clients");
+            info!("waiting for a quorum and for the root user before serving clients");
         }
         sleep(PAUSE).await;
     }
 }
 
-/// Logs a warning whenever authentication is found to be disabled on a node that verifies no client certificates.
+/// Logs a warning whenever authentication is found to be disabled. Used on nodes that do not verify
+/// client certificates.
 pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
@@ -69,20 +75,21 @@ pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
             && dispatcher.gate.known_protection() == Some(Protection::Open)
         {
             warn!(
-                "authentication is disabled: anyone who reaches the client port can read and change everything"
+                "authentication is disabled: anyone who can reach the client port can read and \
+                 modify all data"
             );
         }
         dispatcher.gate.authenticator.changed().await;
     }
 }
 
-/// Logs a warning if this node has `--open`, and finds its cluster closed.
+/// Logs a warning if this node was started with `--open` but the cluster is closed.
 pub(crate) async fn warn_when_closed(dispatcher: Dispatcher) {
     let mut changes = dispatcher.gate.protection_changes();
     let is_closed = |level: &Option<Protection>| *level > Some(Protection::Open);
     if dispatcher.gate.access.is_open && changes.wait_for(is_closed).await.is_ok() {
         warn!(
-            "--open does not open a cluster that is closed; run `trimaran auth open` on a member's machine"
+            "--open does not reopen a closed cluster; run `trimaran auth open` on a member's host"
         );
     }
 }
@@ -96,7 +103,8 @@ async fn request_as_node(
     dispatcher.users(request).await.ok().map(|(response, _)| response)
 }
 
-/// Whether authentication is enabled, which anybody may ask: every other call shows it too.
+/// Returns whether authentication is enabled. This requires no permission, because any other call
+/// reveals it too.
 pub(crate) async fn status(dispatcher: &Dispatcher) -> Result<(UsersResponse, Header), Status> {
     dispatcher
         .users(Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Users(UsersQuery::Status)))
@@ -118,7 +126,8 @@ pub(crate) async fn login(
     with_password(dispatcher, call, attempt, token).await.map_err(Status::from)
 }
 
-/// Checks a user's password and passes the auth revision to `grant`. The audit log gets the result.
+/// Checks a user's password, passes the auth revision to `grant`, and records the result in the
+/// audit log.
 pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -141,7 +150,8 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     };
     let granted = async {
         let (hash, revision) = user?;
-        // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
+        // An empty password is never valid. bcrypt cannot distinguish it from a password that
+        // consists of NUL bytes, so reject both.
         let hash = hash.filter(|_| attempt.password.bytes().any(|byte| byte != 0));
         dispatcher.gate.logins.check(attempt, from, hash).await?;
         Ok(grant(revision).await?)
@@ -168,7 +178,7 @@ async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
     Ok(())
 }
 
-/// A new secret for signing tokens.
+/// Generates a random secret for signing tokens.
 pub(crate) fn secret() -> Result<Bytes, Status> {
     let mut secret = vec![0; 32];
     getrandom::fill(&mut secret).map_err(|why| Status::new(Code::Internal, why.to_string()))?;

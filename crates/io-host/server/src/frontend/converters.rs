@@ -1,5 +1,5 @@
-//! Converts large messages on threads of low priority. The threads of the sockets also carry small requests, and the
-//! heartbeats between nodes.
+//! Converts large messages on low-priority threads. Doing this on the socket threads would delay
+//! small requests and the heartbeats between nodes.
 
 use crate::metrics::LiveMetrics;
 use ingress::task::Workers;
@@ -9,16 +9,17 @@ use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 use tokio::runtime::Handle;
 
-/// Each thread may be building a reply of the largest size.
+/// Maximum number of converter threads. Each one may hold a reply of the maximum size in memory.
 const WORKERS_MAX: usize = 4;
 
-/// The threads of one API, or of one transport of DNS.
+/// Creates the worker pool for one API or one DNS transport.
 pub(super) fn workers(low_priority: &Handle) -> Workers {
     let cores = available_parallelism().map_or(1, NonZeroUsize::get);
     Workers::new(low_priority.clone(), cores.min(WORKERS_MAX))
 }
 
-/// The converters of one API. Whatever waits for them holds a part of its caller's budget, which bounds the queue.
+/// The converter pool of one API. Every queued conversion holds part of its caller's budget, which
+/// bounds the queue.
 #[derive(Debug)]
 pub(super) struct Converters {
     workers: Workers,
@@ -26,7 +27,7 @@ pub(super) struct Converters {
     pending: Gauge,
 }
 
-/// Ends the count of a conversion, also of a cancelled one.
+/// Decrements the gauge of pending conversions when a conversion finishes or is cancelled.
 struct Pending<'a>(&'a Gauge);
 
 impl Drop for Pending<'_> {
@@ -44,7 +45,7 @@ impl Converters {
         }
     }
 
-    /// See [`Workers::run`]. What `work` owns is freed on its thread.
+    /// See [`Workers::run`]. Values owned by `work` are dropped on the worker thread.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -1,4 +1,4 @@
-//! Says what one listener for clients serves.
+//! Describes which APIs a client listener serves.
 
 use super::consul::LoneServer;
 use super::dashboard::Dashboard;
@@ -6,28 +6,31 @@ use base::KeyspaceId;
 use std::sync::Arc;
 use tls::Security;
 
-/// The settings of one listening address.
+/// The settings of one listen address.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
-    /// The TLS settings; `None` for plain text.
+    /// The TLS settings, or `None` for plaintext.
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) keyspace: KeyspaceId,
-    /// Without these three it serves only health, metrics and versions.
+    /// If this flag and the next two are all false, the listener only serves health checks, metrics
+    /// and version information.
     pub(crate) serves_grpc: bool,
     pub(crate) serves_consul: bool,
     pub(crate) has_gateway: bool,
-    /// Whether it is only for Consul's clients, and so gives requests without a token the agent's default one.
+    /// True if the listener is dedicated to Consul clients. Requests without a token then use the
+    /// agent's default token.
     pub(crate) is_of_agent: bool,
-    /// Only the listeners of that agent have it. Other agents must get the members from a server that knows them.
+    /// Only set on the embedded agent's listeners. Other agents must get the member list from a
+    /// server that has joined the cluster.
     pub(crate) lone_server: Option<Arc<LoneServer>>,
-    /// Whether it is the administration socket.
+    /// True for the admin socket.
     pub(crate) is_administrative: bool,
-    /// It makes its calls through the gateway.
+    /// The dashboard, which makes its calls through the gateway.
     pub(crate) dashboard: Option<Arc<Dashboard>>,
 }
 
 impl Endpoint {
-    /// A metrics port without TLS. Every other listener serves more.
+    /// A metrics port without TLS. This is the minimal endpoint that all others extend.
     pub(crate) const PROBES: Self = Self {
         security: None,
         keyspace: KeyspaceId::DEFAULT,
@@ -40,7 +43,7 @@ impl Endpoint {
         dashboard: None,
     };
 
-    /// The administration socket.
+    /// Returns the endpoint for the admin socket.
     pub(super) fn socket() -> Self {
         Self { serves_grpc: true, serves_consul: true, is_administrative: true, ..Self::PROBES }
     }

@@ -1,5 +1,5 @@
-//! The APIs that clients call, one folder for each. They reach the lane only through `auth`, and may use `transport`,
-//! `lane`, `metrics`, `bounds` and `os`.
+//! The client-facing APIs, each in its own folder. They reach the lane only through `auth`, and may
+//! use `transport`, `lane`, `metrics`, `bounds` and `os`.
 
 mod admin;
 mod consul;

@@ -1,5 +1,5 @@
-//! Serves clients: one port for HTTP/1 and HTTP/2, with every limit set here, and a task for each
-//! connection.
+//! Accepts client connections and serves each on its own task. HTTP/1 and HTTP/2 share one port.
+//! All HTTP/2 limits are set here.
 
 use super::consul;
 use super::converters::Converters;
@@ -43,56 +43,60 @@ use tokio::time::timeout;
 use tokio_util::either::Either;
 use tracing::{debug, warn};
 
-/// Some small requests fit in a stream's window, and a few of the largest in a
-/// connection's. The library closes a connection whose small unread frames
-/// overrun half of the latter, so it is generous.
+/// HTTP/2 flow control windows. A stream window holds several small requests, and a connection
+/// window holds a few of the largest. The connection window is generous because the `h2` library
+/// closes a connection whose small unread frames exceed half of it.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// Requests and watch streams at once on one connection.
+/// Maximum number of concurrent requests and watch streams per connection.
 const STREAMS_MAX: u32 = 16_384;
 
-/// Twice the longest token.
+/// Maximum size of a request's headers, which is twice the maximum token size.
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 
-/// A client may give up many requests at once; only a flood closes the connection.
+/// Maximum number of pending stream resets. A client may legitimately cancel many requests at once,
+/// so only a flood closes the connection.
 const RESETS_PENDING_MAX: usize = 4096;
 
-/// The limit on streams reset because of client errors, and on reset streams that are remembered so that their late
-/// frames are not errors.
+/// Maximum number of streams reset because of client errors. It also limits how many reset streams
+/// are tracked so that their late frames can be ignored.
 const RESETS_OURS_MAX: usize = 1024;
 
-/// The time limit for a new connection's handshake and protocol detection.
+/// Timeout for the handshake and protocol detection on a new connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Settings for serving clients.
 #[derive(Debug)]
 pub(crate) struct ServeOptions {
-    /// The runtime for connections with watches.
+    /// The runtime that serves connections with watches.
     pub(crate) watch_runtime: Handle,
     pub(crate) keepalive: Keepalive,
-    /// Who may call the HTTP listeners.
+    /// Restricts which hosts and origins may use the HTTP listeners.
     pub(crate) guard: Arc<Guard>,
-    /// The password of `root` for a cluster without users. No client is served until authentication is enabled.
+    /// The initial `root` password for a cluster without users. If set, no client is served until
+    /// authentication is enabled.
     pub(crate) root_password: Option<String>,
-    /// The common names and addresses of the proxies that may name their callers.
+    /// The common names and addresses of proxies that are trusted to forward their callers'
+    /// identities.
     pub(crate) trusted_proxies: Arc<[String]>,
     pub(crate) zookeeper: ZooKeeperSettings,
     pub(crate) consul: ConsulConfig,
-    /// The node's agent, if it serves Consul's clients.
+    /// The embedded Consul agent, if this node serves the Consul API.
     pub(crate) agent: Option<Arc<agent_runtime::Runtime>>,
 }
 
 /// The sockets on which clients are served.
 #[derive(Debug)]
 pub(crate) struct ClientListeners {
-    /// For gRPC and plain HTTP.
+    /// The listeners for gRPC and plain HTTP.
     pub(crate) http: Vec<(Listener, Endpoint)>,
     pub(crate) zookeeper: Vec<(Listener, zookeeper::Port)>,
     pub(crate) dns: Vec<DnsSockets>,
 }
 
-/// Serves clients on all sockets until the dispatcher closes and the last one has gone.
+/// Serves clients on all listeners. Returns once the dispatcher has closed and the last client has
+/// disconnected.
 pub(crate) async fn serve(
     listeners: ClientListeners,
     administrators: mpsc::Receiver<AdminConnection>,
@@ -102,7 +106,10 @@ pub(crate) async fn serve(
     let counted = &dispatcher.metrics().counted;
     let (slots, mut closed) = ConnectionSlots::new(files_max(), counted);
     if dispatcher.exposure.has_unverified_peers {
-        warn!("the peer port verifies no certificates: anyone who reaches it can act as a node");
+        warn!(
+            "the peer port does not verify certificates: anyone who can reach it can \
+             impersonate a member"
+        );
     }
     let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
     if let Some(password) = options.root_password {
@@ -184,7 +191,7 @@ async fn serve_administrators(
     }
 }
 
-/// Serves one connection until it closes. Its errors affect no other connection.
+/// Serves one connection until it closes. Errors do not affect other connections.
 async fn serve_connection(
     socket: TcpStream,
     from: SocketAddr,
@@ -202,10 +209,10 @@ async fn serve_connection(
         sniffed = sniffed => match sniffed {
             Some(Ok(Ok(sniffed))) => sniffed,
             Some(Ok(Err(why))) => return shared.dispatcher.gate.log_tls_failure(from, &why),
-            // Silent for too long.
+            // The handshake timed out.
             Some(Err(_)) => return,
             None => {
-                debug!(%from, "too many pending handshakes: closed one connection");
+                debug!(%from, "closed a connection because there are too many pending handshakes");
                 return slots.refuse();
             }
         },
@@ -232,9 +239,10 @@ async fn serve_connection(
         if stream.slot.is_some() {
             return http2(stream, from, client, shared).await;
         }
-        warn!(%from, "too many connections: refused a client; raise the limit of open files");
+        warn!(%from, "rejected client connection: too many connections; raise the open file limit");
     }
-    // With TLS, health checks negotiate HTTP/2 too. They must pass when gRPC clients have used up their slots.
+    // With TLS, health checks also negotiate HTTP/2. They must still pass when gRPC clients have
+    // taken all connection slots.
     if endpoint.is_for_probes() || is_secure {
         let client = HttpClient { gateway: None, ..client };
         slots.probes.run(from.ip(), http2(stream, from, client, shared)).await;
@@ -259,7 +267,8 @@ fn client_socket(
     }
 }
 
-/// The JSON gateway of a connection. Its calls arrive over a connection in memory, as gRPC calls of the same client.
+/// Creates the JSON gateway for a connection. The gateway makes gRPC calls on behalf of the same
+/// client, over an in-memory connection.
 fn gateway(from: SocketAddr, origin: &Origin, shared: &ServiceContext) -> Arc<Gateway> {
     let origin = origin.clone();
     let shared = ServiceContext { serves_grpc: true, ..shared.clone() };
@@ -281,7 +290,8 @@ async fn accept_and_sniff(
     Ok((socket, start, protocol))
 }
 
-/// Serves HTTP/2. A connection from the network gets only probes unless it has a slot.
+/// Serves an HTTP/2 connection. A network connection without a slot can only make health and
+/// metrics requests.
 async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, shared: ServiceContext) {
     let calls = stream.pings.calls();
     let traffic = Arc::clone(&stream.traffic);
@@ -292,12 +302,13 @@ async fn http2(stream: ClientSocket, from: SocketAddr, client: HttpClient, share
                 Connection::new(shared.clone(), client, stream, calls, traffic, probes_only);
             if let Some(watching) = connection.serve(shared.dispatcher.closing()).await {
                 let closing = shared.dispatcher.closing();
-                // At its first watch the connection moves, and keeps its slot until it ends.
+                // A connection moves to the watch runtime when it opens its first watch. It keeps
+                // its slot until it closes.
                 shared.watch_runtime.spawn(watching.serve(closing).map(drop).boxed());
             }
         }
-        Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),
-        Err(_) => debug!(%from, "the client sent no HTTP/2 settings"),
+        Ok(Err(why)) => debug!(%from, %why, "HTTP/2 handshake failed"),
+        Err(_) => debug!(%from, "timed out waiting for the client's HTTP/2 settings"),
     }
 }
 

@@ -1,22 +1,23 @@
-//! Shares a batch of changes among the watches that receive it. The first connection that needs it encodes it.
+//! Shares a batch of changes among the watches that receive it. The batch is encoded once, by the
+//! first connection that needs it.
 
 use api::etcd::watch::encoded_events::EncodedEvents;
 use etcd::{Change, Changes};
 use std::sync::{Arc, OnceLock};
 
-/// Changes and their lazily computed encoding.
+/// A batch of changes and its lazily computed encoding.
 #[derive(Debug)]
 pub(crate) struct EventBatch {
     batches: Arc<[Changes]>,
     encoded: OnceLock<Arc<EncodedEvents>>,
-    /// The memory of `batches` that the history does not share.
+    /// The memory used by `batches`, excluding data that is shared with the history.
     pub(crate) own_bytes: usize,
 }
 
 impl EventBatch {
     fn new(batches: Arc<[Changes]>) -> Self {
         let own = batches.iter().filter(|it| Arc::strong_count(&it.changes) == 1);
-        // No history has the pairs of a relayed watch.
+        // The pairs of a relayed watch are not part of any local history, so count them.
         let change_bytes = |change: &Change| {
             let pairs = std::iter::once(&change.kv).chain(&change.previous);
             size_of::<Change>() + pairs.map(|pair| pair.unshared_bytes()).sum::<usize>()
@@ -30,7 +31,7 @@ impl EventBatch {
         Arc::clone(&self.batches)
     }
 
-    /// The encoded events, computed on first use.
+    /// Returns the encoded events, computing them on first use.
     pub(crate) fn encoded(&self) -> Arc<EncodedEvents> {
         let make = || Arc::new(EncodedEvents::new(&self.batches));
         Arc::clone(self.encoded.get_or_init(make))
@@ -42,7 +43,7 @@ impl EventBatch {
 pub(crate) struct LastBatch(Option<Arc<EventBatch>>);
 
 impl LastBatch {
-    /// The shared batch for these changes.
+    /// Returns the shared batch for these changes.
     pub(crate) fn of(&mut self, batches: Arc<[Changes]>) -> Arc<EventBatch> {
         match &self.0 {
             Some(event_batch) if Arc::ptr_eq(&event_batch.batches, &batches) => {
@@ -96,8 +97,14 @@ mod tests {
         let mut newest = LastBatch::default();
         let pages = [&one, &one, &other].map(|it| newest.of(Arc::clone(it)));
         assert!(Arc::ptr_eq(&pages[0], &pages[1]));
-        assert!(!Arc::ptr_eq(&pages[1], &pages[2]), "equal is not the same");
-        assert!(Arc::ptr_eq(&pages[0].encoded(), &pages[1].encoded()), "made once");
+        assert!(
+            !Arc::ptr_eq(&pages[1], &pages[2]),
+            "equal changes in different allocations are not shared"
+        );
+        assert!(
+            Arc::ptr_eq(&pages[0].encoded(), &pages[1].encoded()),
+            "a batch is encoded only once"
+        );
         assert_eq!(pages[2].batches[0].revision, Revision(7));
     }
 }

@@ -6,42 +6,46 @@ use base::Time;
 use std::collections::VecDeque;
 use std::fmt;
 
-/// A lane and its driver, as seen by the thread that runs them.
+/// The interface of a lane and its driver, used by whichever thread runs them.
 pub(crate) trait EventLoop: Send {
-    /// Runs one turn with all items in `batch` and performs its actions. An inline turn does no costly work.
+    /// Runs one turn with all items in `batch`, and performs the resulting actions. An inline turn
+    /// defers expensive work.
     fn turn(
         &mut self,
         execution: Execution,
         batch: &mut VecDeque<InboxItem>,
     ) -> Result<LoopControl, ServerError>;
 
-    /// The latest time at which the next turn must run.
+    /// Returns the time by which the next turn must run.
     fn deadline(&self) -> Option<Time>;
 
-    /// Whether enough is in flight that further items can be expected to batch.
+    /// Returns true if enough work is in flight that more items are likely to arrive and form a
+    /// batch.
     fn is_under_load(&self) -> bool;
 }
 
-// With `Debug` as a supertrait, this crate would compile the formatting of a node's whole state.
+// Implemented manually, because a `Debug` supertrait would compile the formatting code for the
+// entire node state into this crate.
 impl fmt::Debug for dyn EventLoop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("EventLoop")
     }
 }
 
-/// Whether the event loop continues.
+/// Indicates whether the event loop should continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LoopControl {
     Turn,
     Stop,
 }
 
-/// Whether the thread that submits work may also run it if the event loop is idle. That saves waking the lane's
-/// thread, but costs the caller the time of a turn.
+/// Controls whether the thread that submits work may run the turn itself when the event loop is
+/// idle. This avoids waking the lane thread, but blocks the caller for the duration of the turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Execution {
-    /// The calling thread has nothing more urgent to do.
+    /// The turn may run on the calling thread, which has nothing more urgent to do.
     Inline,
-    /// The calling thread holds a lock, has a lower priority than the lane, or is busy.
+    /// The turn must run on the lane thread, because the calling thread holds a lock, has a lower
+    /// priority, or is busy.
     Deferred,
 }

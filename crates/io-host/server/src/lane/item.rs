@@ -8,7 +8,8 @@ use node::event::{ClientOutput, ConnectionId, Event, Request, WatchOpen};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// A map by ids that the dispatcher has issued. No client chooses them, so a cheap hash function is safe.
+/// A map keyed by IDs that the dispatcher has issued. Clients cannot choose these IDs, so a fast,
+/// non-cryptographic hash function is safe.
 pub(crate) type IdMap<K, V> = fnv::FnvHashMap<K, V>;
 
 /// An input for the lane.
@@ -16,7 +17,7 @@ pub(crate) type IdMap<K, V> = fnv::FnvHashMap<K, V>;
 pub(crate) enum InboxItem {
     /// An event that needs no response.
     Event(Event),
-    /// A client request, and when it was queued.
+    /// A client request and the time at which it was queued.
     Request {
         id: RequestId,
         request: Box<Request>,
@@ -24,16 +25,17 @@ pub(crate) enum InboxItem {
         responder: Responder,
         queued: Time,
     },
-    /// A list or a backup needs large values. Each of those has one such item at a time.
+    /// A request to load large values for a range scan or a backup. Each scan or backup has at most
+    /// one of these in flight.
     Values { id: RequestId, needs: Box<ValueNeeds>, responder: Responder },
-    /// The client no longer waits for this request.
+    /// Discards a request whose client is no longer waiting.
     Forget(RequestId),
-    /// A stream opens a watch.
+    /// Opens a watch.
     Watch { key: WatchKey, open: WatchOpen, events: Arc<WatchQueue> },
-    /// A stream closes a watch.
+    /// Closes a watch.
     Unwatch(WatchKey),
-    /// An ordered connection begins. Its credit bounds `outputs`.
+    /// Opens an ordered connection. The connection's credit bounds `outputs`.
     Client { id: ConnectionId, keyspace: KeyspaceId, outputs: UnboundedSender<ClientOutput> },
-    /// The process ends.
+    /// Stops the lane because the process is exiting.
     Stop,
 }

@@ -1,4 +1,5 @@
-//! Tells calls which keyspaces have no leader, and when they have waited for one long enough.
+//! Lets calls check whether a keyspace has a leader, and wait until one is elected or has been
+//! missing for too long.
 
 use super::node_view::{Leaderless, NodeView};
 use base::KeyspaceId;
@@ -6,10 +7,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
+/// The number of election timeouts after which a stream that requires a leader fails if there is
+/// none. This matches etcd.
 const ELECTIONS_WITHOUT_LEADER: u32 = 3;
 
-/// The keyspaces without a leader, and how long calls that require one tolerate that.
+/// Tracks which keyspaces have no leader, and how long calls wait for one.
 #[derive(Clone, Debug)]
 pub(crate) struct Leaders {
     leaderless: watch::Receiver<Leaderless>,
@@ -24,19 +26,20 @@ impl Leaders {
         }
     }
 
-    /// False while a keyspace is known to have no leader.
+    /// Returns false if the keyspace is known to have no leader.
     pub(crate) fn has_leader(&self, keyspace: KeyspaceId) -> bool {
         !self.leaderless.borrow().contains_key(&keyspace)
     }
 
-    /// Completes once [`Self::has_leader`] holds.
+    /// Waits until [`Self::has_leader`] returns true.
     pub(crate) async fn leader_known(&self, keyspace: KeyspaceId) {
         // A closed channel means shutdown, which is reported elsewhere.
         _ = self.leaderless.clone().wait_for(|all| !all.contains_key(&keyspace)).await;
     }
 
-    /// Completes once a keyspace has had no leader for the leaderless timeout. With `begun`, the timeout starts no
-    /// earlier than that, so that a new watch waits as long as existing ones did.
+    /// Waits until the keyspace has had no leader for the leaderless timeout. If `begun` is set,
+    /// the timeout starts no earlier than that time, so that a new watch gets the same grace period
+    /// as existing ones.
     pub(crate) async fn leader_lost(&self, keyspace: KeyspaceId, begun: Option<Instant>) {
         let mut leaderless = self.leaderless.clone();
         let is_lost = move |all: &Leaderless| all.contains_key(&keyspace);

@@ -1,5 +1,5 @@
-//! The queues into and out of the lane, and what it publishes for other threads. Uses `os`, `bounds`, `metrics` and the
-//! budgets of `transport`.
+//! The lane's input and output queues, and the state that it publishes to other threads. Uses `os`,
+//! `bounds`, `metrics` and the budgets of `transport`.
 
 pub(crate) mod event_batch;
 pub(crate) mod event_loop;

@@ -1,4 +1,5 @@
-//! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
+//! Publishes node state to other threads, including the fields of response headers: the cluster and
+//! member IDs, and the latest term and revision.
 
 use super::starter::Starter;
 use crate::metrics::events::{Events, Failovers};
@@ -12,11 +13,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The keyspaces that are known to have no leader, and since when.
+/// The keyspaces that are known to have no leader, with the time at which each lost its leader.
 pub(crate) type Leaderless = FnvHashMap<KeyspaceId, Instant>;
 
-/// This node as clients see it. Term and revision increase independently. Both are those of `default`; a
-/// response with its own revision overrides it.
+/// The node state that is visible to clients. The term and revision are those of the `default`
+/// keyspace, and increase independently. A response that has its own revision overrides the one
+/// stored here.
 #[derive(Debug)]
 pub(crate) struct NodeView {
     cluster: ClusterId,
@@ -25,9 +27,9 @@ pub(crate) struct NodeView {
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
     pub(crate) starter: Arc<Starter>,
-    /// It has a receiver for each request to stop that was not refused.
+    /// Has one receiver for each stop request that is pending or was accepted.
     pub(crate) stop_requests: watch::Sender<()>,
-    /// Whether all its groups have removed it.
+    /// True once this node has been removed from all of its groups.
     pub(crate) is_removed: watch::Sender<bool>,
     pub(crate) encryption: watch::Sender<EncryptionStatus>,
     /// Recent events on this node.
@@ -37,7 +39,7 @@ pub(crate) struct NodeView {
 
 impl NodeView {
     pub(crate) fn new(cluster: ClusterId, me: NodeId, starter: Arc<Starter>) -> Self {
-        // Clients take term 0 to mean an uninitialized member.
+        // Start at 1, because clients interpret term 0 as an uninitialized member.
         let term = AtomicU64::new(1);
         let leaderless = Leaderless::from_iter([(KeyspaceId::DEFAULT, Instant::now())]);
         Self {
@@ -55,7 +57,8 @@ impl NodeView {
         }
     }
 
-    /// Whether another member must not count on this one to stay.
+    /// Returns true if this node may be about to stop, so other members must not rely on it for
+    /// their quorum.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stop_requests.receiver_count() > 0
     }
@@ -73,27 +76,28 @@ impl NodeView {
         });
     }
 
-    /// Subscribes to the keyspaces without a leader.
+    /// Subscribes to changes in the set of leaderless keyspaces.
     pub(crate) fn leaderless(&self) -> watch::Receiver<Leaderless> {
         self.leaderless.subscribe()
     }
 
-    /// Records a term of `default`.
+    /// Records a term of the `default` keyspace.
     pub(crate) fn observe_term(&self, term: u64) {
         self.term.fetch_max(term, Ordering::Relaxed);
     }
 
-    /// Records the local revision of the keyspace `default`.
+    /// Records the local revision of the `default` keyspace.
     pub(crate) fn observe_revision(&self, revision: Revision) {
         self.revision.fetch_max(revision.0, Ordering::Relaxed);
     }
 
-    /// A header with the latest known term.
+    /// Returns a response header with the latest known term.
     pub(crate) fn header(&self) -> Header {
         self.header_in(0)
     }
 
-    /// A header with the given term, or the latest known one if that is higher.
+    /// Returns a response header with the given term, or with the latest known term if that is
+    /// higher.
     pub(crate) fn header_in(&self, term: u64) -> Header {
         Header {
             cluster_id: self.cluster,

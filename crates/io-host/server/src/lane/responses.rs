@@ -19,14 +19,15 @@ pub(crate) struct LaneResponse {
 }
 
 impl LaneResponse {
-    /// What a request gets that the lane has dropped.
+    /// The response to a request that the lane dropped because it stopped.
     pub(crate) const STOPPED: Self = Self {
         served: None,
         response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
     };
 
-    /// The term of the shard that has served it. That of the metadata group is not shown: clients compare the terms of
-    /// all responses, and take a member with a lower one for stale.
+    /// Returns the term of the shard that served the request. The metadata group's term is never
+    /// reported, because clients compare terms across responses and consider a member with a lower
+    /// term to be stale.
     pub(crate) fn term(&self) -> u64 {
         self.served
             .as_ref()
@@ -35,12 +36,13 @@ impl LaneResponse {
     }
 }
 
-/// Responses queued for a connection. Each belongs to one of its requests, so its stream limit bounds the queue.
+/// The responses queued for a connection. There is at most one per request, so the connection's
+/// stream limit bounds the queue.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseQueue {
     queue: Mutex<Vec<(RequestId, LaneResponse)>>,
     waker: AtomicWaker,
-    /// The total length of all such queues.
+    /// The gauge that tracks the total length of all response queues.
     count: Gauge,
 }
 
@@ -59,7 +61,8 @@ impl ResponseQueue {
         }
     }
 
-    /// Returns true if the queue was empty, in which case the caller must wake the connection.
+    /// Appends a response. Returns true if the queue was empty, in which case the caller must wake
+    /// the connection.
     fn add(&self, id: RequestId, response: LaneResponse) -> bool {
         let mut queue = self.queue.lock();
         queue.push((id, response));
@@ -85,9 +88,9 @@ fn length(queue: &[(RequestId, LaneResponse)]) -> i64 {
 /// The destination of one response.
 #[derive(Debug)]
 pub(crate) enum Responder {
-    /// A task that awaits only this response.
+    /// A task that is waiting for this response only.
     Caller(oneshot::Sender<LaneResponse>),
-    /// Into the queue of a connection.
+    /// A connection's response queue.
     Connection(ResponseSlot),
 }
 
@@ -105,7 +108,8 @@ impl Responder {
     }
 }
 
-/// The right to add one response to a connection's queue. If dropped unused, it responds that the lane has stopped.
+/// A reserved place for one response in a connection's queue. If it is dropped unused, the request
+/// fails with [`LaneResponse::STOPPED`].
 #[derive(Debug)]
 pub(crate) struct ResponseSlot {
     id: RequestId,

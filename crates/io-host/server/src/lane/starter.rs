@@ -1,4 +1,5 @@
-//! Shares the node's [`Startup`] between the lane, the sockets and the task that performs its actions.
+//! Shares the node's [`Startup`] state machine between the lane, the sockets and the task that
+//! performs its actions.
 
 use crate::error::ServerError;
 use crate::os::clock;
@@ -11,20 +12,20 @@ use std::path::PathBuf;
 use tokio::sync::Notify;
 use tracing::warn;
 
-/// The machine, and where its record is.
+/// The startup state machine and the location of its persistent record.
 #[derive(Debug)]
 pub(crate) struct Starter {
     machine: Mutex<Startup>,
     /// Notified after each input.
     pub(crate) changed: Notify,
-    /// For [`startup::Question::acl_tokens`].
+    /// The tokens to send in [`startup::Question::acl_tokens`].
     pub(crate) acl_tokens: Vec<String>,
-    /// Locked during a write.
+    /// The data directory. The lock is held while the record is being written.
     data_dir: Mutex<PathBuf>,
 }
 
 impl Starter {
-    /// Reads the directory, and changes nothing.
+    /// Loads the startup state from the data directory, without modifying it.
     pub(crate) fn new(config: &ServerConfig) -> Result<Self, ServerError> {
         data_dir::check(&config.data_dir)?;
         let directory = record::load(&config.data_dir, config.former_member())?;
@@ -42,20 +43,21 @@ impl Starter {
         self.machine.lock()
     }
 
-    /// Gives the machine an input, with the time.
+    /// Passes an input and the current time to the state machine.
     pub(crate) fn input<T>(&self, input: impl FnOnce(&mut Startup, Time) -> T) -> T {
         let result = input(&mut self.machine(), clock::now());
         self.changed.notify_one();
         result
     }
 
-    /// Writes the record as it is now, so that no write undoes a later one, and returns whether it is durable. It blocks.
+    /// Persists the startup record, and returns true if it is durable. This always writes the
+    /// latest record, so an older write can never overwrite a newer one. This function blocks.
     pub(crate) fn store(&self) -> bool {
         let data_dir = self.data_dir.lock();
         let newest = self.machine().record().clone();
         let stored = record::store(&data_dir, &newest);
         stored
-            .inspect_err(|why| warn!(%why, "cannot store the addresses of the members; retrying"))
+            .inspect_err(|why| warn!(%why, "failed to save the member addresses; retrying"))
             .is_ok()
     }
 }

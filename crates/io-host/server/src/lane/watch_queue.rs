@@ -1,7 +1,8 @@
-//! The queue from the lane to one client's stream of watches.
+//! The queue from the lane to one client's watch stream.
 //!
-//! Credit limits each watch to a few batches, but a stream may have a hundred thousand watches. Queued batches therefore
-//! count towards the client's budget. If one does not fit, the stream ends before it, and the client resumes from there.
+//! Credit limits each watch to a few batches, but a stream may have 100,000 watches. Queued batches
+//! are therefore charged to the client's budget. If a batch does not fit, the stream ends just
+//! before it, and the client resumes from that point.
 
 use crate::lane::event_batch::EventBatch;
 use crate::transport::budget::pool::{Charge, Pool};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::mpsc;
 
-/// A batch up to this size is not charged: the charge of its watch covers it.
+/// Batches up to this size are not charged, because the watch's own charge covers them.
 const UNCHARGED_BYTES: usize = 256;
 
 /// An update from the lane to a watch, with the term in which it was sent.
@@ -26,21 +27,23 @@ pub(crate) struct WatchUpdate {
 /// The content of a watch update.
 #[derive(Debug)]
 pub(crate) enum WatchPayload {
-    /// Changes, when the keyspace was at this revision.
+    /// A batch of changes, and the keyspace's revision when it was sent.
     Changes(Revision, Arc<EventBatch>),
-    /// Changes did not fit the budget. The watch gets nothing more.
+    /// The changes did not fit in the budget. The watch receives no further updates.
     Overflow,
-    /// Anything else.
+    /// Any other watch event.
     Event(WatchEvent),
 }
 
-/// The sending side.
+/// The sending side of a watch stream's queue.
 #[derive(Debug)]
 pub(crate) struct WatchQueue {
     updates: mpsc::UnboundedSender<WatchUpdate>,
-    /// `None` for the few watches of a lock or an election.
+    /// The budget that queued batches are charged to. `None` for locks and elections, which only
+    /// have a few watches.
     pool: Option<Arc<Pool>>,
-    /// The address of the last batch. Watches that share a batch get it consecutively, and pay for it once.
+    /// The address of the last batch. Watches that share a batch receive it consecutively, so it is
+    /// only charged once.
     last_batch: AtomicUsize,
 }
 
@@ -52,7 +55,7 @@ impl WatchQueue {
         (Arc::new(Self { updates, pool, last_batch: AtomicUsize::new(0) }), receiver)
     }
 
-    /// Queues an update. Returns whether the watch may get more.
+    /// Queues an update. Returns false if this was the watch's final update.
     pub(crate) fn send(&self, key: WatchKey, term: u64, payload: WatchPayload) -> bool {
         let (payload, charge) = match self.charge(&payload).transpose() {
             Ok(charge) => (payload, charge),

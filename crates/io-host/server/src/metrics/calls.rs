@@ -1,5 +1,5 @@
-//! Counts and times gRPC calls by method and status code. All labels are constants: they are kept for ever, so they
-//! must not come from a client's path.
+//! Counts and times gRPC calls by method and status code. All labels are constants, because series
+//! are kept forever and must not be created from client-supplied paths.
 
 use super::recent::RecentLoad;
 use prometheus_client::metrics::counter::Counter;
@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-/// What identifies a gRPC method in the metrics.
+/// The labels that identify a gRPC method.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct CallName {
     service: &'static str,
@@ -21,7 +21,7 @@ struct CallName {
 
 const UNKNOWN: CallName = CallName { service: "unknown", method: "unknown", kind: "unary" };
 
-/// The names of the status codes, by number.
+/// The names of the gRPC status codes, indexed by code.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -45,8 +45,8 @@ const OK: i32 = 0;
 const CANCELED: i32 = 1;
 const FAILED_PRECONDITION: i32 = 9;
 
-/// The codes that alerts take for failures of the server. Their series exist from the start, because Prometheus sees no
-/// increase in a series that begins at 1.
+/// The status codes that alerts treat as server failures. Their series are created up front,
+/// because Prometheus does not detect an increase in a series that starts at 1.
 const FAILURES: [i32; 7] = [2, 4, 8, 9, 13, 14, 15];
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
@@ -73,18 +73,18 @@ pub(crate) struct CallMeter {
     families: Arc<Families>,
     started: Counter,
     succeeded: Counter,
-    /// Set for the calls on keys and leases.
+    /// The dashboard's load statistics. Only set for KV and Lease calls.
     recent: Option<Arc<RecentLoad>>,
-    /// Made at the first call, because it has many series.
+    /// The latency histogram. It has many series, so it is only created on the first call.
     seconds: OnceLock<Histogram>,
 }
 
-/// A call that is under way. It counts as handled when this is dropped, also with its connection.
+/// A call in progress. It is counted as handled when dropped, including when its connection closes.
 #[derive(Debug)]
 pub(crate) struct CountedCall {
     meter: Arc<CallMeter>,
     began: Instant,
-    /// Its gRPC code; `Canceled` until it has another.
+    /// The call's gRPC status code, which is `Canceled` until it is set.
     pub(crate) code: i32,
 }
 
@@ -119,12 +119,24 @@ impl CallMeters {
 
     pub(super) fn register(&self, to: &mut Registry) {
         let Families { started, handled, seconds } = &*self.families;
-        to.register("grpc_server_started", "Calls that began", started.clone());
-        to.register("grpc_server_handled", "Calls that ended", handled.clone());
-        to.register("grpc_server_handling_seconds", "Time of unary calls", seconds.clone());
+        to.register(
+            "grpc_server_started",
+            "Total number of RPCs started on the server",
+            started.clone(),
+        );
+        to.register(
+            "grpc_server_handled",
+            "Total number of RPCs completed on the server, regardless of success or failure",
+            handled.clone(),
+        );
+        to.register(
+            "grpc_server_handling_seconds",
+            "Latency of unary RPCs handled by the server, in seconds",
+            seconds.clone(),
+        );
     }
 
-    /// The metrics of the call with this path.
+    /// Returns the metrics for the method with this path.
     pub(crate) fn of(&self, path: &str) -> &Arc<CallMeter> {
         let Some((service, method)) = path.strip_prefix('/').and_then(|it| it.split_once('/'))
         else {
@@ -157,7 +169,7 @@ impl CallMeter {
 }
 
 impl CountedCall {
-    /// `unary`, `server_stream` or `bidi_stream`; `None` if there is no such call.
+    /// Returns `unary`, `server_stream` or `bidi_stream`, or `None` for an unknown method.
     pub(crate) fn kind(&self) -> Option<&'static str> {
         (self.meter.name != UNKNOWN).then_some(self.meter.name.kind)
     }

@@ -1,4 +1,4 @@
-//! Tracks which peers are connected, for etcd's metrics of them.
+//! Tracks which peers are connected, for the etcd-compatible peer metrics.
 
 use base::NodeId;
 use parking_lot::Mutex;
@@ -30,7 +30,8 @@ impl Links {
         self.0.lock().remove(&peer);
     }
 
-    /// Ignores an unknown node: its id is untrusted and must not become a label.
+    /// Records the state of a link. Unknown nodes are ignored, because their IDs are untrusted and
+    /// must not become labels.
     pub(crate) fn set(&self, peer: NodeId, is_up: bool) {
         if let Some(link) = self.0.lock().get_mut(&peer) {
             link.disconnections += u64::from(link.is_up && !is_up);
@@ -38,12 +39,12 @@ impl Links {
         }
     }
 
-    /// The peers whose link is up.
+    /// Returns the peers that are currently connected.
     pub(crate) fn connected(&self) -> Vec<NodeId> {
         self.0.lock().iter().filter(|(_, link)| link.is_up).map(|(peer, _)| *peer).collect()
     }
 
-    /// Adds the present values to one scrape.
+    /// Adds the current values to a scrape.
     pub(super) fn register(&self, me: NodeId, to: &mut Registry) {
         let labels = |peer: NodeId| [("Local", me.to_string()), ("Remote", peer.to_string())];
         let known = Family::<Labels, Gauge>::default();
@@ -55,8 +56,20 @@ impl Links {
             active.get_or_create(&labels(*peer)).set(link.is_up.into());
             lost.get_or_create(&labels(*peer)).inc_by(link.disconnections);
         }
-        to.register("etcd_network_known_peers", "This member and its peers: 1", known);
-        to.register("etcd_network_active_peers", "Whether a peer is connected", active);
-        to.register("etcd_network_disconnected_peers", "Links to a peer that were lost", lost);
+        to.register(
+            "etcd_network_known_peers",
+            "Set to 1 for this member and for each of its known peers",
+            known,
+        );
+        to.register(
+            "etcd_network_active_peers",
+            "Whether the peer is connected (1) or not (0)",
+            active,
+        );
+        to.register(
+            "etcd_network_disconnected_peers",
+            "Total number of times the connection to the peer was lost",
+            lost,
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Prometheus metrics. They use etcd's names where the meaning matches, so that its dashboards work. Also the recent
-//! events. Uses `os` and `bounds`.
+//! Prometheus metrics and recent events. Metrics use etcd's names where the meaning matches, so
+//! that etcd dashboards keep working. Uses `os` and `bounds`.
 
 pub(crate) mod calls;
 
@@ -37,7 +37,7 @@ pub(crate) struct Metrics {
     disk: DiskSampler,
     certificates: Vec<(&'static str, Arc<Security>)>,
     registry: Registry,
-    /// `None`: until it is compacted explicitly.
+    /// How long history is retained. If `None`, it is kept until it is compacted explicitly.
     keep_history: Option<Duration>,
     memory_limit: Option<u64>,
     leader: Mutex<Option<NodeId>>,
@@ -48,12 +48,13 @@ pub(crate) struct Metrics {
     /// Metrics that queues and connections update directly.
     pub(crate) counted: LiveMetrics,
     pub(crate) zookeeper: ZooKeeperMeters,
-    /// Whether the node has a listener for Consul's HTTP API.
+    /// True if the node has a listener for the Consul HTTP API.
     pub(crate) serves_consul: bool,
 }
 
 impl Metrics {
-    /// `certificates` are those that this node presents, each with its label.
+    /// Creates the metrics. `certificates` lists the certificates that this node presents, each
+    /// with its label.
     pub(crate) fn new(
         me: NodeId,
         config: &ServerConfig,
@@ -68,7 +69,7 @@ impl Metrics {
             keep_history: config.keep_history,
             memory_limit: config.memory_limit,
             leader: Mutex::default(),
-            // etcd's buckets: 1 ms, doubled 13 times.
+            // The same buckets as etcd: 1 ms, doubled 13 times.
             appends: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
             checkpoint_files: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
             calls: CallMeters::new(&recent),
@@ -78,9 +79,9 @@ impl Metrics {
             serves_consul: !config.consul.listen.is_empty(),
         };
         let to = &mut metrics.registry;
-        let help = "Time of one write to the log with its sync";
+        let help = "Latency of writing and syncing one append to the write-ahead log, in seconds";
         to.register("etcd_disk_wal_fsync_duration_seconds", help, metrics.appends.clone());
-        let help = "Time of writing one file of a checkpoint with its sync";
+        let help = "Latency of writing and syncing one checkpoint file, in seconds";
         to.register(
             "etcd_disk_backend_commit_duration_seconds",
             help,
@@ -106,7 +107,7 @@ impl Metrics {
         self.recent.syncs.observe(took);
     }
 
-    /// Records the duration of a write to a checkpoint.
+    /// Records the duration of a checkpoint file write.
     pub(crate) fn wrote_checkpoint_file(&self, took: Duration) {
         self.checkpoint_files.observe(took.as_secs_f64());
     }

@@ -1,4 +1,5 @@
-//! Remembers that a node of another cluster has dialled this one, so that `status` and `doctor` can name both clusters.
+//! Records connection attempts from a node of another cluster, so that `status` and `doctor` can
+//! report both cluster IDs.
 
 use base::ClusterId;
 use parking_lot::Mutex;
@@ -7,10 +8,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// For how long an attempt is reported. A node that keeps running dials more often.
+/// How long an attempt is reported. A node that is still running reconnects more often than this.
 const REPORTED_FOR: Duration = Duration::from_secs(10);
 
-/// The last handshake that named another cluster.
+/// The most recent handshake from another cluster.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct OtherCluster(Arc<Mutex<Option<(ClusterId, IpAddr, Instant)>>>);
 
@@ -19,10 +20,11 @@ impl OtherCluster {
         *self.0.lock() = Some((cluster, from, Instant::now()));
     }
 
-    /// The entry for the errors of the member's status, if there was an attempt lately.
+    /// Returns the error to include in this member's status, if there was a recent attempt.
     pub(crate) fn report(&self) -> Option<String> {
         let (ClusterId(cluster), from, at) = (*self.0.lock())?;
-        (at.elapsed() < REPORTED_FOR)
-            .then(|| format!("{OTHER_CLUSTER}, {cluster:x}, dials this member from {from}"))
+        (at.elapsed() < REPORTED_FOR).then(|| {
+            format!("{OTHER_CLUSTER}, {cluster:x}, is connecting to this member from {from}")
+        })
     }
 }

@@ -17,13 +17,13 @@ use std::time::Duration;
 
 type Number = Gauge<u64, AtomicU64>;
 
-/// Names and values of labels.
+/// Label names and values.
 pub(super) type Labels<const N: usize> = [(&'static str, String); N];
 
-/// Names of [`Class::ALL`].
+/// The names of the traffic classes, in the order of [`Class::ALL`].
 const CLASSES: [&str; Class::COUNT] = ["urgent", "bulk", "freight"];
 
-/// The name of a class in metrics and logs.
+/// Returns the name of a traffic class, as used in metrics and logs.
 pub(crate) fn class_name(class: Class) -> &'static str {
     CLASSES.get(class as usize).copied().unwrap_or_default()
 }
@@ -33,12 +33,13 @@ pub(crate) fn class_name(class: Class) -> &'static str {
 pub(crate) struct InboxDepth {
     pub(crate) requests: usize,
     pub(crate) request_bytes: usize,
-    /// By [`Class`].
+    /// Queued bytes of peer frames, indexed by [`Class`].
     pub(crate) frame_bytes: [usize; Class::COUNT],
 }
 
-/// Defines [`LiveMetrics`]. An exported field has its name in Prometheus, and its comment is its help text. A counter is named
-/// without the `_total` that it ends in.
+/// Defines [`LiveMetrics`]. Each exported field is followed by its Prometheus name, and its doc
+/// comment, which must be a single line, becomes the help text. Counter names omit the `_total`
+/// suffix, which is added on export.
 macro_rules! live_metrics {
     (
         exported { $(#[doc = $help:literal] $vis:vis $field:ident: $kind:ty = $name:literal,)+ }
@@ -61,110 +62,112 @@ macro_rules! live_metrics {
 
 live_metrics! {
     exported {
-        /// Responses that wait for their connections.
+        /// Number of responses queued for client connections.
         pub(crate) responses: Gauge = "trimaran_responses_queued",
-        /// Large messages, or parts of them, that were given to threads of low priority.
+        /// Total number of large messages or message parts converted on low-priority threads.
         pub(crate) conversions: Counter = "trimaran_conversions",
-        /// Those of trimaran_conversions_total that wait or run.
+        /// Number of large message conversions that are queued or running.
         pub(crate) conversions_pending: Gauge = "trimaran_conversions_pending",
-        /// Watch streams that are open.
+        /// Number of open watch streams.
         pub(crate) streams: Gauge = "etcd_debugging_mvcc_watch_stream_total",
-        /// Connections of clients.
+        /// Number of open client connections.
         pub(crate) connections: Gauge = "trimaran_client_connections",
-        /// Bound of trimaran_client_connections.
+        /// Maximum number of client connections.
         pub(crate) connections_max: Number = "trimaran_client_connections_max",
-        /// Connections of clients that found no free slot.
+        /// Total number of client connections rejected because of the connection limit.
         pub(crate) connections_refused: Counter = "trimaran_client_connections_refused",
-        /// Lines of the audit log that could not be written.
+        /// Total number of audit log lines that were dropped or could not be written.
         pub(crate) audit_lost: Counter = "trimaran_audit_lines_lost",
-        /// Blocking queries that are held.
+        /// Number of Consul blocking queries currently waiting.
         pub(crate) consul_blocking: Gauge = "trimaran_consul_blocking_queries",
-        /// Writes that ended without a result.
+        /// Total number of writes that failed due to unavailability or had an unknown outcome.
         pub(crate) proposals_failed: Counter = "etcd_server_proposals_failed",
-        /// Turns longer than --warning-apply-duration.
+        /// Total number of event loop iterations slower than --warning-apply-duration.
         pub(crate) slow_applies: Counter = "etcd_server_slow_apply",
-        /// Time that the event loop has worked.
+        /// Total time the event loop has been busy, in seconds.
         pub(crate) loop_busy: Counter<f64, AtomicU64> = "trimaran_event_loop_busy_seconds",
-        /// CPU time of the event loop's own thread.
+        /// Total CPU time used by the event loop thread, in seconds.
         pub(crate) loop_cpu: Counter<f64, AtomicU64> = "trimaran_event_loop_cpu_seconds",
-        /// Checkpoints that were found damaged.
+        /// Total number of damaged checkpoints detected.
         pub(crate) damaged_checkpoints: Counter = "trimaran_damaged_checkpoints",
-        /// 1 if no file with data has plaintext.
+        /// Whether all data files are encrypted (1) or not (0).
         pub(crate) encrypted: Gauge = "trimaran_encrypted",
-        /// 1 while files are written again under a new data key.
+        /// Whether files are being re-encrypted with a new data key (1) or not (0).
         pub(crate) key_rotation: Gauge = "trimaran_key_rotation",
-        /// Bytes of the files that are not under that key yet.
+        /// Size of the files that remain to be re-encrypted with the new data key, in bytes.
         pub(crate) key_rotation_left: Gauge = "trimaran_key_rotation_left_bytes",
-        /// Ranges that this member has served.
+        /// Total number of range operations served by this member.
         pub(crate) ranges: Counter = "etcd_mvcc_range",
-        /// Puts that this member has served.
+        /// Total number of put operations served by this member.
         pub(crate) puts: Counter = "etcd_mvcc_put",
-        /// Deletions that this member has served.
+        /// Total number of delete operations served by this member.
         pub(crate) deletes: Counter = "etcd_mvcc_delete",
-        /// Transactions that this member has served.
+        /// Total number of transactions served by this member.
         pub(crate) txns: Counter = "etcd_mvcc_txn",
-        /// Leases that it has granted.
+        /// Total number of leases granted by this member.
         pub(crate) leases_granted: Counter = "etcd_debugging_lease_granted",
-        /// Renewals that it has served.
+        /// Total number of lease renewals served by this member.
         pub(crate) leases_renewed: Counter = "etcd_debugging_lease_renewed",
-        /// Unix time of the last complete backup that this process knows of; 0: none.
+        /// Unix time of the last complete backup seen since this member started, or 0 if none.
         pub(crate) last_backup: Number = "trimaran_last_backup_seconds",
-        /// Whether this node would refuse its own peer certificate.
+        /// Whether this member's own peer certificate fails verification (1) or not (0).
         pub(crate) peer_certificate_refused: Number = "trimaran_peer_certificate_refused",
-        /// What clients have reserved of a budget.
+        /// Amount of each resource budget currently reserved by clients.
         budget_used: Family<Labels<2>, Number> = "trimaran_client_budget_used",
-        /// Bound of trimaran_client_budget_used.
+        /// Capacity of each client resource budget.
         budget_max: Family<Labels<2>, Number> = "trimaran_client_budget_max",
-        /// Calls that were refused or aborted because of a budget.
+        /// Total number of calls rejected or aborted because a resource budget was exhausted.
         budget_refused: Family<Labels<2>, Counter> = "trimaran_client_budget_refused",
-        /// Reads that named their consistency, by the level that was served.
+        /// Total number of reads that requested a consistency level, by the level served.
         served: Family<[(&'static str, &'static str); 1], Counter> = "trimaran_reads_served",
-        /// Frames and messages that were dropped.
+        /// Total number of peer frames and messages dropped, by reason.
         dropped: Family<Labels<1>, Counter> = "trimaran_messages_dropped",
-        /// Requests that the node refused.
+        /// Total number of requests rejected by this member, by reason.
         refused: Family<Labels<1>, Counter> = "trimaran_requests_refused",
-        /// Bytes that wait for a connection to a peer.
+        /// Number of bytes queued for sending to a peer.
         peer_queue: Family<Labels<2>, Gauge> = "trimaran_peer_queue_bytes",
-        /// Frames dropped because the queue was full or there was no connection.
+        /// Total number of frames dropped because a peer's queue was full or it was disconnected.
         peer_lost: Family<Labels<2>, Counter> = "trimaran_peer_frames_lost",
-        /// Frames that were not sent.
+        /// Total number of frames that could not be sent to a peer.
         peer_failures: Family<Labels<1>, Counter> = "etcd_network_peer_sent_failures",
-        /// Bytes to peers.
+        /// Total number of bytes sent to peers.
         peer_sent: Family<Labels<1>, Counter> = "etcd_network_peer_sent_bytes",
-        /// Bytes from peers.
+        /// Total number of bytes received from peers.
         peer_received: Family<Labels<1>, Counter> = "etcd_network_peer_received_bytes",
-        /// Whether a peer cannot be dialled and the DNS lookup of its name fails.
+        /// Whether a peer is unreachable and its DNS lookup is failing (1) or not (0).
         peer_unresolved: Family<Labels<1>, Gauge> = "trimaran_peer_unresolved",
-        /// How long a peer may be silent before it is suspected to have failed.
+        /// Time without a message after which a peer is suspected to have failed, in seconds.
         failure_timeouts: Family<Labels<1>, Gauge<f64, AtomicU64>> = "trimaran_peer_failure_timeout_seconds",
-        /// Suspicions of a peer that was heard again within the election timeout.
+        /// Total number of times a suspected peer responded within the election timeout.
         false_alarms: Family<Labels<1>, Counter> = "trimaran_peer_false_alarms",
-        /// Bytes from clients.
+        /// Total number of bytes received from clients.
         pub(crate) received: Counter = "etcd_network_client_grpc_received_bytes",
-        /// Bytes to clients.
+        /// Total number of bytes sent to clients.
         pub(crate) sent: Counter = "etcd_network_client_grpc_sent_bytes",
-        /// Changes of the leader.
+        /// Total number of leader changes seen.
         pub(super) leader_changes: Counter = "etcd_server_leader_changes_seen",
-        /// Bytes written to the log.
+        /// Total number of bytes written to the write-ahead log.
         pub(super) appended_bytes: Counter = "etcd_disk_wal_write_bytes",
-        /// Whether a check of /livez or /readyz passed the last time.
+        /// Whether the last run of each /livez or /readyz check passed (1) or failed (0).
         check_results: Family<Labels<2>, Gauge> = "etcd_server_healthcheck",
-        /// Runs of those checks.
+        /// Total number of /livez and /readyz checks run, by result.
         check_counts: Family<Labels<3>, Counter> = "etcd_server_healthchecks",
-        // These two are counters in etcd, but their names lack the `_total` that a counter must have.
-        /// Health checks that were passed.
+        // These two are counters in etcd. They are gauges here, because a counter's name must end
+        // in `_total`.
+        /// Total number of successful health checks.
         health_passed: Number = "etcd_server_health_success",
-        /// Health checks that were failed.
+        /// Total number of failed health checks.
         health_failed: Number = "etcd_server_health_failures",
     }
     others {
-        /// The socket reads and disk operations that have fetched or installed checkpoints of other nodes.
+        /// The number of socket reads and disk operations spent on fetching or installing
+        /// checkpoints from other nodes.
         pub(crate) copy_steps: Counter,
-        /// `Lane::copied_entries`, until the node is ready.
+        /// The value of `Lane::copied_entries`, updated until the node is ready.
         pub(crate) copied_entries: Number,
         pub(crate) agent: agent_runtime::Metrics,
         pub(crate) dns: agent_runtime::dns::Metrics,
-        /// Which other cluster has dialled the peer port.
+        /// The last other cluster whose node connected to the peer port.
         pub(crate) other_cluster: crate::metrics::other_cluster::OtherCluster,
         pub(crate) links: crate::metrics::links::Links,
         round_trips: RoundTripHistograms,
@@ -178,29 +181,30 @@ struct RoundTripHistograms(Family<Labels<1>, Histogram>);
 
 impl Default for RoundTripHistograms {
     fn default() -> Self {
-        // etcd's buckets: 0.1 ms, doubled 15 times.
+        // The same buckets as etcd: 0.1 ms, doubled 15 times.
         let new = || Histogram::new(exponential_buckets(0.0001, 2.0, 16));
         Self(Family::new_with_constructor(new))
     }
 }
 
 impl LiveMetrics {
-    /// Adds all that Prometheus sees of them.
+    /// Registers all exported metrics.
     pub(super) fn register(&self, to: &mut Registry) {
         self.register_exported(to);
         self.dns.register(to);
         self.agent.register(to);
-        let help = "Time of a message to a peer and back, with the wait for both event loops";
+        let help =
+            "Round-trip time to a peer, including event loop delays on both sides, in seconds";
         to.register("etcd_network_peer_round_trip_time_seconds", help, self.round_trips.0.clone());
     }
 
-    /// Counts the result of `/health`.
+    /// Counts the result of a `/health` request.
     pub(crate) fn checked(&self, healthy: bool) {
         let counter = if healthy { &self.health_passed } else { &self.health_failed };
         counter.inc();
     }
 
-    /// Records the result of one check; `kind` is `livez` or `readyz`.
+    /// Records the result of one check. `kind` is `livez` or `readyz`.
     pub(crate) fn ran_check(&self, kind: &str, name: &str, passed: bool) {
         let status = if passed { "success" } else { "error" };
         let labels = [("name", name.into()), ("type", kind.into())];
@@ -209,12 +213,12 @@ impl LiveMetrics {
         self.check_counts.get_or_create(&[name, ("status", status.into()), kind]).inc();
     }
 
-    /// Counts a read that named its consistency.
+    /// Counts a read that requested a consistency level.
     pub(crate) fn served(&self, level: Level) {
         self.served.get_or_create(&[("level", level.name())]).inc();
     }
 
-    /// The metrics of a budget of size `total`, for one kind of callers.
+    /// Returns the meter for a budget of size `total` and one kind of caller.
     pub(crate) fn budget(&self, name: &str, callers: &str, total: usize) -> Meter {
         let labels = [("budget", name.to_owned()), ("callers", callers.to_owned())];
         self.budget_max.get_or_create(&labels).set(total as u64);
@@ -224,7 +228,7 @@ impl LiveMetrics {
         }
     }
 
-    /// A frame or message was dropped.
+    /// Counts a dropped frame or message.
     pub(crate) fn dropped(&self, why: &str) {
         self.dropped.get_or_create(&[("reason", why.to_owned())]).inc();
     }
@@ -234,7 +238,7 @@ impl LiveMetrics {
         self.refused.get_or_create(&[("reason", format!("{why:?}"))]).inc();
     }
 
-    /// The metrics of one peer connection.
+    /// Returns the metrics for one peer connection.
     pub(crate) fn peer(&self, to: NodeId, class: Class) -> PeerMeter {
         self.links.add(to);
         let name = class_name(class).to_owned();
@@ -274,30 +278,30 @@ impl LiveMetrics {
         self.last_round_trips().insert(peer, took);
     }
 
-    /// Records what the failure detector has learned of a peer.
+    /// Records the failure timeout that the failure detector has learned for a peer.
     pub(crate) fn failure_timeout(&self, peer: NodeId, timeout: Duration) {
         let to = [("To", peer.to_string())];
         self.failure_timeouts.get_or_create(&to).set(timeout.as_secs_f64());
-        // The counter starts at zero, so that a rate shows the first false alarm too.
+        // Create the counter at zero, so that a rate query also shows the first false alarm.
         self.false_alarms.get_or_create(&to).inc_by(0);
     }
 
-    /// Counts a suspicion that was wrong.
+    /// Counts a peer that was wrongly suspected to have failed.
     pub(crate) fn false_alarm(&self, peer: NodeId) {
         self.false_alarms.get_or_create(&[("To", peer.to_string())]).inc();
     }
 
-    /// The newest round-trip time of each peer.
+    /// Returns the latest round-trip time for each peer.
     pub(crate) fn last_round_trips(&self) -> MutexGuard<'_, BTreeMap<NodeId, Duration>> {
         self.last_round_trips.lock()
     }
 
-    /// The gauge that says whether DNS keeps this node from dialling a peer.
+    /// Returns the gauge that shows whether DNS failures prevent connecting to a peer.
     pub(crate) fn unresolved(&self, peer: NodeId) -> Gauge {
         self.peer_unresolved.get_or_create(&[("To", peer.to_string())]).clone()
     }
 
-    /// The counter of bytes received from a peer.
+    /// Returns the counter of bytes received from a peer.
     pub(crate) fn received_from(&self, from: NodeId) -> Counter {
         self.peer_received.get_or_create(&[("From", from.to_string())]).clone()
     }
@@ -318,7 +322,7 @@ impl PeerMeter {
         self.queued.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
-    /// Frames were lost.
+    /// Counts lost frames.
     pub(crate) fn lost(&self, frames: u64) {
         self.lost.inc_by(frames);
         self.failures.inc_by(frames);

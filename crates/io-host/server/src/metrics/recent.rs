@@ -1,11 +1,11 @@
-//! Remembers what the node served in each of the last seconds, for the dashboard's charts.
+//! Keeps per-second samples of the node's recent load, for the dashboard's charts.
 
 use dashboard::series::{LiveHistogram, SECONDS_KEPT, Sample};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The counts of the present second, and the samples of those before.
+/// The counters for the current second, and the samples for previous seconds.
 #[derive(Debug, Default)]
 pub(crate) struct RecentLoad {
     pub(super) requests: LiveHistogram,
@@ -15,7 +15,8 @@ pub(crate) struct RecentLoad {
 }
 
 impl RecentLoad {
-    /// Ends the present second. `bytes` is the size of the node's replicas.
+    /// Records a sample for the second that just ended. `bytes` is the total size of the node's
+    /// replicas.
     pub(crate) fn end_second(&self, second: u64, bytes: u64) {
         let requests = self.requests.take();
         let syncs = self.syncs.take();
@@ -27,7 +28,7 @@ impl RecentLoad {
         samples.push_back(Sample { second, requests, errors, syncs, bytes });
     }
 
-    /// The samples, the oldest first.
+    /// Returns the samples, oldest first.
     pub(crate) fn samples(&self) -> Vec<Sample> {
         self.samples.lock().iter().cloned().collect()
     }

@@ -1,4 +1,5 @@
-//! Keeps the counters of ZooKeeper's clients. Each connection has its own, so that threads do not contend for them.
+//! Traffic counters for ZooKeeper clients. Each connection has its own counters, to avoid
+//! contention between threads.
 
 use crate::os::clock;
 use api::zookeeper::{ClientStats, Report, Traffic};
@@ -11,10 +12,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The counters of all connections.
+/// The counters of all ZooKeeper connections.
 #[derive(Debug)]
 pub(crate) struct ZooKeeperMeters {
-    /// Whether the node listens for ZooKeeper's clients.
+    /// True if the node has a ZooKeeper listener.
     pub(crate) is_served: bool,
     pub(crate) files: PathBuf,
     started: Time,
@@ -25,11 +26,11 @@ pub(crate) struct ZooKeeperMeters {
 struct Clients {
     open: BTreeMap<u64, Arc<Mutex<ClientStats>>>,
     last_number: u64,
-    /// The traffic of the closed connections.
+    /// The accumulated traffic of all closed connections.
     closed: Traffic,
 }
 
-/// The counters of one connection, which counts as open until this is dropped.
+/// The counters of one connection. The connection counts as open until this is dropped.
 #[derive(Debug)]
 pub(crate) struct ClientMeter<'a> {
     all: &'a ZooKeeperMeters,
@@ -61,7 +62,7 @@ impl ZooKeeperMeters {
         !self.clients.lock().open.is_empty()
     }
 
-    /// The counters, with those of the first `clients_max` connections.
+    /// Returns the totals, and the details of the first `clients_max` connections.
     pub(crate) fn report(&self, clients_max: usize) -> Report {
         let clients = self.clients.lock();
         let uptime = clock::now().since(self.started);
@@ -77,21 +78,21 @@ impl ZooKeeperMeters {
         report
     }
 
-    /// Resets the traffic of the node.
+    /// Resets the node-wide traffic counters.
     pub(crate) fn reset_node(&self) {
         let mut clients = self.clients.lock();
         clients.closed = Traffic::default();
         clients.open.values().for_each(|it| it.lock().contribution = Traffic::default());
     }
 
-    /// Resets that of each connection.
+    /// Resets the per-connection counters.
     pub(crate) fn reset_clients(&self) {
         self.clients.lock().open.values().for_each(|it| it.lock().reset());
     }
 }
 
 impl ClientMeter<'_> {
-    /// Counts a frame of the client, without its length.
+    /// Counts a frame received from the client. `frame` excludes the length prefix.
     pub(crate) fn on_frame(&self, frame: &[u8]) {
         self.stats.lock().on_frame(frame, clock::now());
     }

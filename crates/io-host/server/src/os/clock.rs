@@ -1,4 +1,4 @@
-//! The only clock and the only source of random numbers.
+//! The crate's source of time and of random numbers.
 
 use base::{NodeId, Time};
 use parking_lot::Mutex;
@@ -7,13 +7,14 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Keeps running while the machine is suspended. Otherwise a resumed leader would assume that it still leads.
+/// A monotonic clock that keeps running while the machine is suspended. Otherwise, a leader would
+/// assume after resuming that it is still the leader.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const CLOCK: ClockId = ClockId::Monotonic;
 
-/// The time since boot.
+/// Returns the time since boot.
 pub(crate) fn now() -> Time {
     let time = clock_gettime(CLOCK);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
@@ -21,23 +22,23 @@ pub(crate) fn now() -> Time {
     Time(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
 }
 
-/// The CPU time that the calling thread has used.
+/// Returns the CPU time used by the calling thread.
 pub(crate) fn thread_cpu() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-/// Milliseconds since 1970. Not monotonic.
+/// Returns the wall-clock time in milliseconds since the Unix epoch. It is not monotonic.
 pub(crate) fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// One moment on both clocks, in milliseconds.
+/// A point in time, as read from both the wall clock and the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
-    /// Since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(crate) wall_ms: u64,
-    /// Since boot. Setting the clock does not change it.
+    /// Milliseconds since boot. This is not affected by changes to the wall clock.
     pub(crate) uptime_ms: u64,
 }
 
@@ -47,11 +48,11 @@ impl Moment {
     }
 }
 
-/// The wall clocks of the other nodes, which they report every few seconds. A time that a peer has written down is
-/// compared with that peer's clock, so it does not matter whose clock is right.
+/// The wall clocks of the other nodes, which they report every few seconds. A timestamp from a peer
+/// is compared with that peer's own clock, so clock skew between nodes does not matter.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClocks {
-    /// Each peer's last report, with this node's uptime at its arrival.
+    /// Each peer's last reported time, with the local uptime at which the report arrived.
     reports: Mutex<HashMap<NodeId, Moment>>,
 }
 
@@ -64,14 +65,15 @@ impl PeerClocks {
         self.reports.lock().remove(&peer);
     }
 
-    /// What the peer's clock shows at `now`, if it has reported since this node started.
+    /// Estimates the peer's wall clock at `now`. Returns `None` if the peer has not reported since
+    /// this node started.
     pub(crate) fn wall_ms(&self, peer: NodeId, now: Moment) -> Option<u64> {
         let last = *self.reports.lock().get(&peer)?;
         Some(last.wall_ms.saturating_add(now.uptime_ms.saturating_sub(last.uptime_ms)))
     }
 }
 
-/// An unpredictable number, derived from the OS-provided seed of std's hash maps.
+/// Returns an unpredictable number, derived from the seed that the OS provides for std's hash maps.
 pub(crate) fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }

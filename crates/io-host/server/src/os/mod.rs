@@ -1,4 +1,5 @@
-//! The machine: clocks, threads, statistics and socket options. Uses no other folder.
+//! Operating system interfaces: clocks, threads, statistics and socket options. Uses no other
+//! folder.
 
 pub(crate) mod clock;
 pub(crate) mod process;

@@ -12,11 +12,11 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
-/// How long a scrape waits for the file system before it reports the previous sample.
+/// How long a scrape waits for the file system before falling back to the previous sample.
 const DISK_USAGE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Field positions: the processor times and the start time in `/proc/self/stat`, counted after the name, and the virtual and resident pages in
-/// `/proc/self/statm`.
+/// Field indexes of the CPU times and the start time in `/proc/self/stat` (counting from after the
+/// process name), and of the virtual and resident pages in `/proc/self/statm`.
 const USER_TIME: usize = 11;
 const SYSTEM_TIME: usize = 12;
 const STARTED: usize = 19;
@@ -43,8 +43,8 @@ pub(crate) struct DiskUsage {
     pub(crate) free: u64,
 }
 
-/// Samples the disk of the data directory. A hung file system can block `statvfs` for ever, so the call has a thread
-/// of its own, and only one runs at a time.
+/// Samples the disk usage of the data directory. A hung file system can block `statvfs` forever, so
+/// the call runs on its own thread, and only one call runs at a time.
 #[derive(Debug)]
 pub(crate) struct DiskSampler {
     data_dir: PathBuf,
@@ -61,7 +61,7 @@ impl DiskSampler {
         }
     }
 
-    /// The current usage, or the last one known if the file system does not answer.
+    /// Returns the current disk usage, or the last known usage if the file system does not respond.
     pub(crate) async fn sample(&self) -> DiskUsage {
         self.sample_with(disk_usage).await
     }
@@ -86,7 +86,7 @@ impl DiskSampler {
     }
 }
 
-/// Zeros if it is not known. It blocks.
+/// Returns the disk usage at `path`, or zeros on failure. This function blocks.
 fn disk_usage(path: &Path) -> DiskUsage {
     statvfs(path).map_or_else(
         |_| DiskUsage::default(),
@@ -97,7 +97,7 @@ fn disk_usage(path: &Path) -> DiskUsage {
     )
 }
 
-/// Collects the statistics.
+/// Collects the process statistics.
 pub(crate) fn process(memory_limit: Option<u64>) -> ProcessStats {
     ProcessStats {
         memory: memory_at(RESIDENT).unwrap_or(0),
@@ -111,39 +111,39 @@ pub(crate) fn process(memory_limit: Option<u64>) -> ProcessStats {
     }
 }
 
-/// How many files the process has open.
+/// Returns the number of open file descriptors.
 pub(crate) fn files_open() -> u64 {
     fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64)
 }
 
-/// How many files the process may have open.
+/// Returns the limit on open file descriptors.
 pub(crate) fn files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Raises the soft limit on open files to the hard limit. Each connection needs a descriptor, and the default is low
-/// for compatibility with old programs.
+/// Raises the soft limit on open files to the hard limit. Each connection needs a descriptor, and
+/// the default soft limit is kept low for compatibility with old programs.
 pub(crate) fn raise_file_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     // On failure the current limit remains.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
 }
 
-/// A size in `/proc/self/statm`.
+/// Reads a field of `/proc/self/statm` and converts it to bytes.
 fn memory_at(field: usize) -> Option<u64> {
     let pages = fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = pages.split(' ').nth(field)?.parse().ok()?;
     Some(pages.saturating_mul(page_size() as u64))
 }
 
-/// The process start time, in seconds since 1970.
+/// Returns the process start time, in seconds since the Unix epoch.
 fn started() -> Option<f64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     let booted: f64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
     Some(booted + seconds_at(STARTED)?)
 }
 
-/// A time in `/proc/self/stat`.
+/// Reads a field of `/proc/self/stat` and converts it to seconds.
 fn seconds_at(field: usize) -> Option<f64> {
     let own = fs::read_to_string("/proc/self/stat").ok()?;
     // The name is in parentheses and may contain any character.
@@ -157,7 +157,8 @@ mod tests {
     use super::*;
     use std::time::{SystemTime, UNIX_EPOCH};
 
-    /// Two scrapes blocked both socket threads in `statvfs`, and the node answered nothing any more.
+    /// Regression test: two scrapes blocked both socket threads in `statvfs`, and the node stopped
+    /// responding.
     #[tokio::test]
     async fn a_hung_file_system_blocks_one_thread_and_no_scrape() {
         let sampler = DiskSampler::new(".".as_ref());

@@ -6,26 +6,28 @@ use std::time::Duration;
 use tls::unix::is_tcp;
 use tokio::net::TcpStream;
 
-/// How long an unreachable client keeps its watches and streams. A client that stops reading is treated the same way.
+/// How long an unreachable client keeps its watches and streams. The same timeout applies to a
+/// client that stops reading.
 const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(120);
 
-/// The minimum time before a half-dead or very slow peer connection is closed. It exceeds the pauses of busy
-/// machines.
+/// The minimum time before a half-open or very slow peer connection is closed. It is longer than
+/// the pauses that occur on a busy machine.
 const PEER_SILENCE_MIN: Duration = Duration::from_secs(4);
 const PEER_SILENCE_ELECTIONS: u32 = 4;
 
-/// Keepalive probes before an idle connection is closed.
+/// The number of keepalive probes that are sent before an idle connection is closed.
 const PROBES: u32 = 4;
 
-/// Limit on unsent data in the kernel. The rest stays in our own queue, where it can be measured.
+/// Maximum unsent data in the kernel's socket buffer. The rest stays in the send queue, where it
+/// can be measured.
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-/// How long data on a peer connection may remain unacknowledged.
+/// Returns how long data on a peer connection may remain unacknowledged.
 pub(crate) fn peer_silence(election: Duration) -> Duration {
     PEER_SILENCE_MIN.max(election * PEER_SILENCE_ELECTIONS)
 }
 
-/// For a connection to or from a peer.
+/// Sets the socket options for an incoming or outgoing peer connection.
 pub(crate) fn tune_peer(socket: &TcpStream, silence: Duration) -> io::Result<()> {
     if !is_tcp(socket) {
         return Ok(());
@@ -35,7 +37,7 @@ pub(crate) fn tune_peer(socket: &TcpStream, silence: Duration) -> io::Result<()>
     SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)
 }
 
-/// For the connection of a client.
+/// Sets the socket options for a client connection.
 pub(crate) fn tune_client(socket: &TcpStream) -> io::Result<()> {
     if !is_tcp(socket) {
         return Ok(());
@@ -44,7 +46,7 @@ pub(crate) fn tune_client(socket: &TcpStream) -> io::Result<()> {
     give_up_after(socket, CLIENT_SILENCE_MAX)
 }
 
-/// Makes closing the socket discard unsent data.
+/// Configures the socket to discard unsent data when it is closed.
 pub(crate) fn abort(socket: &impl std::os::fd::AsFd) {
     // On failure the socket still closes, only more slowly.
     let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));

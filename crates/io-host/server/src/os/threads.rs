@@ -10,13 +10,13 @@ pub(crate) type Handle = JoinHandle<()>;
 /// The channel for fatal server errors.
 pub(crate) type Breakdown = UnboundedSender<ServerError>;
 
-/// Runs `work` on a thread of its own; a panic in it ends the server.
+/// Runs `work` on a new thread. If it panics, the server stops.
 pub(crate) fn spawn(
     name: &'static str,
     breakdown: Breakdown,
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<Handle> {
-    // The box lets all threads share the code that starts them.
+    // Box the closure, so that all threads share one copy of the spawn code.
     let work: Box<dyn FnOnce() + Send> = Box::new(move || {
         let _sentinel = Sentinel { name, breakdown };
         work();

@@ -1,5 +1,5 @@
-//! A low-priority runtime for connections with watches, limited to half of the cores. Ten thousand watchers can
-//! saturate a machine, and must not delay a put.
+//! A low-priority runtime for connections with watches, limited to half of the cores. Ten thousand
+//! watchers can saturate a machine, but they must not delay writes.
 
 use rustix::process::{getpid, getpriority_process, setpriority_process};
 use std::cell::Cell;
@@ -8,14 +8,15 @@ use std::num::NonZeroUsize;
 use std::thread::{self, available_parallelism};
 use tokio::runtime::{Builder, Runtime};
 
-/// The nice increment. Under contention other threads get nine times as much CPU; otherwise these are not limited.
+/// The nice increment for low-priority threads. Under contention, other threads get nine times as
+/// much CPU time. Without contention, it has no effect.
 const NICER: i32 = 10;
 
 thread_local! {
     static HERE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The runtime of connections with watches.
+/// Creates the runtime for connections with watches.
 pub(crate) fn watch_runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread()
         .thread_name("watches")
@@ -25,23 +26,27 @@ pub(crate) fn watch_runtime() -> io::Result<Runtime> {
         .build()
 }
 
-/// How many threads a pool of low priority may have.
+/// Returns the maximum number of threads in a low-priority pool.
 pub(crate) fn low_priority_threads() -> usize {
     (available_parallelism().map_or(1, NonZeroUsize::get) / 2).max(1)
 }
 
-/// Gives the calling thread the low priority.
+/// Lowers the priority of the calling thread.
 pub(crate) fn lower_priority() {
     HERE.set(true);
-    // The main thread is the base, because this one may have inherited the low priority. A second increment would starve it.
+    // Start from the main thread's priority. This thread may have inherited the low priority
+    // already, and lowering it twice would starve it.
     let nice = getpriority_process(Some(getpid()));
-    // On Linux this affects only the calling thread. A failure costs only fairness.
+    // On Linux, this affects only the calling thread. A failure only affects fairness, so ignore
+    // it.
     let _ = nice.and_then(|nice| setpriority_process(None, nice + NICER));
 }
 
-/// Yields the CPU if this is a thread of the watch runtime. The nice value is not enough: the kernel does not preempt
-/// at once when a higher-priority thread wakes, and a put passes through many threads. Called after each socket
-/// write, so a put waits for at most one.
+/// Yields the CPU if the calling thread has low priority.
+///
+/// The nice value alone is not enough, because the kernel does not preempt immediately when a
+/// higher-priority thread wakes, and a put passes through many threads. This is called after each
+/// socket write, so a put waits for at most one such write.
 pub(crate) fn yield_if_low_priority() {
     if HERE.get() {
         thread::yield_now();
@@ -52,10 +57,11 @@ pub(crate) fn yield_if_low_priority() {
 mod tests {
     use super::*;
 
-    /// A list on a connection with watches started a converter with the lowest priority of all.
+    /// Regression test: a range read on a connection with watches started a converter thread whose
+    /// priority was lowered twice.
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_thread_that_a_worker_starts_has_the_same_priority() {
+    fn thread_spawned_by_a_low_priority_worker_has_the_same_priority() {
         let nice = || getpriority_process(None).unwrap();
         let expected = (nice() + NICER).min(19);
         let runtime = watch_runtime().unwrap();

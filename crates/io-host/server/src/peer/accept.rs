@@ -28,36 +28,39 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-/// Limit on concurrent handshakes. An attacker may open thousands of idle connections per second, and a distant peer
-/// must finish before it becomes the oldest.
+/// Maximum number of concurrent handshakes. It is high because an attacker may open thousands of
+/// idle connections per second, and a distant peer must be able to finish its handshake before it
+/// is evicted as the oldest.
 const HANDSHAKES_MAX: usize = 4096;
 
-/// A handshake takes a few round trips and is not evicted during this time.
+/// How long a new handshake is protected from eviction. This allows for a few round trips.
 const HANDSHAKE_GRACE: Duration = Duration::from_secs(1);
 
-/// Connections per peer and class: one in use, and a few standbys while that one is silent.
+/// Maximum number of connections per peer and traffic class: one in use, and a few standby
+/// connections while that one is unresponsive.
 const OPEN_MAX: usize = 8;
 
 const READ_BUFFER_BYTES: usize = 64 << 10;
 
-/// All incoming connections of peers.
+/// Accepts and serves incoming peer connections.
 #[derive(Debug)]
 pub(crate) struct PeerAcceptor {
     peers: Arc<PeerConnections>,
-    /// These answer nodes that join and members that ask for a report.
+    /// The handlers for queries from joining nodes, and for report requests from members.
     answers: Option<(Answerer, Arc<dyn Reporter>)>,
-    /// Only tests of connections have none.
+    /// The admin socket tunnels. Only `None` in connection tests.
     pub(crate) tunnels: Option<Arc<Tunnels>>,
     handshakes: EvictOldest,
     streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
 }
 
-/// A peer's frames of one class, accepted from only one connection at a time.
+/// The incoming frames of one peer and traffic class. Frames are accepted from only one connection
+/// at a time.
 #[derive(Debug)]
 struct InboundStream {
     open: EvictOldest,
-    /// The newest connection that has delivered a frame. Frames left on older ones are discarded; the peer resends
-    /// them.
+    /// The number of the newest connection that has delivered a frame. Frames remaining on older
+    /// connections are discarded, and the peer resends them.
     used: tokio::sync::Mutex<u64>,
 }
 
@@ -72,25 +75,26 @@ impl PeerAcceptor {
         Self { peers, answers, tunnels: None, handshakes, streams: Mutex::default() }
     }
 
-    /// Serves one connection to its end.
+    /// Serves one connection until it closes.
     pub(crate) async fn serve(&self, socket: TcpStream, secure: bool, from: SocketAddr) {
         match self.handshake(socket, secure, from).await {
             Ok(Some((connection, hello, remote))) => self.listen(connection, hello, &remote).await,
             Ok(None) => {}
             // A peer that dials in parallel keeps only the first connection that succeeds.
             Err(HandshakeError::ClosedEarly) => {
-                debug!(%from, "a connection on the peer port was closed before its handshake")
+                debug!(%from, "peer connection closed before the handshake")
             }
             Err(why) => {
                 if let HandshakeError::Refused(LinkRefusal::OtherIdentity) = why {
                     self.peers.counted.other_cluster.record(self.peers.identity.cluster, from.ip());
                 }
-                warn!(%from, %why, "rejected a connection on the peer port");
+                warn!(%from, %why, "rejected peer connection");
             }
         }
     }
 
-    /// `None` for a node that has asked a single question, and has its answer, or whose tunnel has ended.
+    /// Performs the handshake. Returns `None` if the connection needs no further service, because
+    /// it carried a single query or a tunnel that has now ended.
     async fn handshake(
         &self,
         socket: TcpStream,
@@ -135,10 +139,12 @@ impl PeerAcceptor {
             self.handshakes.run(from.ip(), exchange).await.ok_or(HandshakeError::Busy)??;
         let Some((connection, hello)) = greeted else { return Ok(None) };
         let remote = self.peers.get_or_add_unknown(hello.node);
-        // The caller can delay the handshake until after its removal. From here on, a change of the members closes the link.
+        // Check again, because the peer can stall the handshake until after it was removed. From
+        // here on, a membership change closes the link.
         self.peers.admit(hello.node, connection.peer()).map_err(HandshakeError::Certificate)?;
         if cluster_identity() != known_before {
-            // The link was judged without it, and the peer dials again.
+            // The link was checked before the cluster identity was known. Close it, and the peer
+            // will reconnect.
             return Ok(None);
         }
         if let Some(tunnels) = self.tunnels.as_ref().filter(|_| is_tunnel) {
@@ -166,7 +172,8 @@ impl PeerAcceptor {
                 .map_err(HandshakeError::Refused)?;
         }
         self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;
-        // A server that waits for admission has the id that its file gives, but no cluster that has registered a disk.
+        // A server that is waiting for admission derives a cluster ID from its configuration file.
+        // It only belongs to another cluster if that cluster has registered a disk.
         if hello.cluster != identity.cluster && hello.registered.is_some() {
             self.peers.counted.other_cluster.record(hello.cluster, from.ip());
         }
@@ -187,17 +194,17 @@ impl PeerAcceptor {
             self.receive(&mut connection, &hello, remote, &stream, number).await
         });
         let why = tokio::select! {
-            why = receiving => why.map_or("replaced by a newer one".into(), |why| why.to_string()),
-            () = revoked => "its certificate was revoked".into(),
-            () = remote.replaced(hello.incarnation) => "another process answers at its peer URL".into(),
-            () = remote.retired() => "it was removed, has moved, or must show its identity again".into(),
+            why = receiving => why.map_or("replaced by a newer connection".into(), |why| why.to_string()),
+            () = revoked => "the peer's certificate was revoked".into(),
+            () = remote.replaced(hello.incarnation) => "another process is now listening at the peer's URL".into(),
+            () = remote.retired() => "the peer was removed, changed its address, or must repeat the handshake".into(),
         };
         remote.link.incoming_closed(hello.class);
         info!(
             peer = remote.name,
             class = class_name(hello.class),
             why,
-            "a connection from a peer closed"
+            "incoming peer connection closed"
         );
     }
 
@@ -219,7 +226,8 @@ impl PeerAcceptor {
         stream: &InboundStream,
         number: u64,
     ) -> std::io::Error {
-        // One frame may have many chunks, and take minutes on a slow link.
+        // Report progress within a frame, because one frame may contain many chunks and take
+        // minutes on a slow link.
         let on_piece = || {
             if hello.class == Class::Checkpoints {
                 self.peers.counted.copy_steps.inc();
@@ -228,7 +236,8 @@ impl PeerAcceptor {
         loop {
             match frame::read(connection, on_piece).await {
                 Ok(frame) => {
-                    // Held until the frame is queued, so that no frame from an older connection can follow it.
+                    // Hold the lock until the frame is queued, so that no frame from an older
+                    // connection can follow it.
                     let mut used = stream.used.lock().await;
                     if *used < number {
                         *used = number;
@@ -301,7 +310,7 @@ mod tests {
         queue.write(|slices| connection.try_write_vectored(slices)).unwrap();
     }
 
-    /// The next frame that the lane gets.
+    /// Waits for the next frame that is delivered to the lane.
     async fn next(inbox: &Inbox) -> Bytes {
         let mut batch = VecDeque::new();
         loop {
@@ -336,7 +345,8 @@ mod tests {
         assert_eq!(old.read(&mut [0]).await.unwrap_or(0), 0);
     }
 
-    /// Two processes that had joined as one member replaced each other's connections, and no error said so.
+    /// Regression test: two processes that had joined as the same member kept replacing each
+    /// other's connections, without any error.
     #[tokio::test]
     async fn peer_connection_from_a_different_incarnation_is_rejected() {
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };

@@ -10,7 +10,7 @@ use tls::{Peer, Refused, Target};
 use tokio::time::sleep;
 use tracing::error;
 
-/// A rehearsal costs both sides of a TLS handshake.
+/// How often the node tests its own peer certificate. Each test runs both sides of a TLS handshake.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Checks the certificate against the allowed names or, if there are none, against the hosts in `urls`.
@@ -22,18 +22,20 @@ pub(super) fn check<'a>(
     check_with(peer, tls, |peer| urls.any(|url| peer.covers(url.host())))
 }
 
-/// Checks that the certificate could be that of a node, at whatever host.
+/// Checks that the certificate is a valid node certificate, without checking its host names.
 pub(super) fn check_kind(peer: Option<&Peer>, tls: &PeerTls) -> Result<(), String> {
     check_with(peer, tls, |_| true)
 }
 
-/// Whether it is that of a node at this URL: a [`startup::Credential`].
+/// Returns true if the certificate is valid for a node at `url`. This implements a
+/// [`startup::Credential`].
 pub(crate) fn covers(peer: Option<&Peer>, tls: &PeerTls, url: &str) -> bool {
     check_with(peer, tls, |peer| peer.covers(Target::new(url).host())).is_ok()
 }
 
-/// Lets the node dial itself in memory at each of its secure peer URLs, with the checks of a real connection. Returns
-/// the first refusal, which names its file.
+/// Tests the node's peer certificates by connecting to itself in memory at each of its TLS peer
+/// URLs, with the same checks as a real connection. Returns the first failure, prefixed with the
+/// certificate's path.
 pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
     let tls = TlsContexts::load(config).map_err(|why| why.to_string())?.peer;
     let describe = |refused| {
@@ -47,13 +49,13 @@ pub fn rehearse_peers(config: &ServerConfig) -> Result<(), String> {
         own.map_or_else(String::new, |it| format!("{}: ", it.certificate.display())) + &why
     };
     let mut urls = config.initial_advertise_peer_urls.clone();
-    // The other servers have this one's address, and dial no wildcard.
+    // Skip wildcard URLs, because the other servers dial this one at its actual address.
     urls.retain(|it| !is_wildcard(it));
     rehearse(&tls, &urls).map_err(describe)
 }
 
-/// Repeats the rehearsal while the node runs. Its files may be replaced by ones that load and do not fit each other, and
-/// the open links would hide that until the next restart of a node.
+/// Periodically tests the node's own peer certificate. The files may be replaced with ones that
+/// load but do not work together, which established connections would hide until a node restarts.
 pub(crate) async fn keep_rehearsing(probe: Probe) {
     let dispatcher = &probe.dispatcher;
     let is_refused = &dispatcher.metrics().counted.peer_certificate_refused;
@@ -62,9 +64,10 @@ pub(crate) async fn keep_rehearsing(probe: Probe) {
         let Ok((_, members)) = probe.members().await else { continue };
         let me = dispatcher.header().member_id;
         let Some(own) = members.iter().find(|it| it.id == me) else { continue };
-        // After a move, the metadata has the old URLs for a while. The new certificate need not cover those.
+        // After an address change, the metadata briefly still has the old URLs, which the new
+        // certificate does not have to cover.
         let Some(urls) = current_urls(&probe, &own.peer_urls) else { continue };
-        // Nobody dials a member that is alone, or a wildcard.
+        // Skip wildcard URLs and single-member clusters, because they are never dialled.
         let is_dialled = |url: &&String| members.len() > 1 && !is_wildcard(url);
         let urls = Vec::from_iter(urls.iter().filter(is_dialled).cloned());
         let outcome = rehearse(&dispatcher.peer_tls, &urls);
@@ -74,13 +77,15 @@ pub(crate) async fn keep_rehearsing(probe: Probe) {
         {
             error!(
                 why,
-                "this node does not accept its own peer certificate; new connections between nodes may fail"
+                "this member's own peer certificate failed verification; new peer connections \
+                 may fail"
             );
         }
     }
 }
 
-/// The peer URLs at which this node runs or waits to be admitted; `None` while the metadata is about to record them.
+/// Returns the peer URLs at which this node is running or waiting to be admitted, or `None` while
+/// the metadata is about to record them.
 fn current_urls(probe: &Probe, recorded: &[String]) -> Option<Vec<String>> {
     let machine = probe.dispatcher.node_view().starter.machine();
     let recorded = machine.runs_at(recorded).then_some(recorded);
@@ -105,16 +110,17 @@ fn check_with(
     tls: &PeerTls,
     covers_host: impl FnOnce(&Peer) -> bool,
 ) -> Result<(), String> {
-    // Without TLS, and with generated certificates, there is no identity.
+    // There is no identity to check without TLS, or with auto-generated certificates.
     let Some(peer) = peer else { return Ok(()) };
     let PeerNames { common_names, hosts } = &tls.names;
     if common_names.is_empty() && hosts.is_empty() {
         if !peer.is_for_servers() {
             if !has_own_authority(peer, tls) {
                 return Err(describe_certificate(peer)
-                    + ", and is for clients only: a node's has the extended key usages serverAuth and clientAuth, \
-                       a name in --peer-cert-allowed-cn, or, if all nodes have --peer-client-cert-file, a CA that \
-                       --trusted-ca-file does not have");
+                    + ", and is a client-only certificate; a peer certificate needs the \
+                         extended key usages serverAuth and clientAuth, a name listed in \
+                         --peer-cert-allowed-cn, or (if all members use \
+                         --peer-client-cert-file) a CA that is not in --trusted-ca-file");
             }
             if peer.certificate().is_some_and(|it| it.hosts.is_empty()) {
                 return Ok(());
@@ -123,7 +129,7 @@ fn check_with(
         return match covers_host(peer) {
             true => Ok(()),
             false => Err(describe_certificate(peer)
-                + ", and covers no host in the peer URLs that are known for that node"),
+                + ", which does not match any known peer URL of that member"),
         };
     }
     let own = peer.certificate().and_then(|certificate| certificate.common_name);
@@ -134,8 +140,10 @@ fn check_with(
     Err(describe_certificate(peer) + ", which is not an allowed peer name")
 }
 
-/// Whether the CA of this certificate serves only peers. That the client port does not trust it is not enough: it may have
-/// until yesterday. This node must itself dial with such a certificate.
+/// Returns true if the certificate's CA is used only for peers.
+///
+/// It is not enough that the client port does not trust the CA, because it may have trusted it in
+/// the past. This node must also dial with a client-only certificate itself.
 fn has_own_authority(peer: &Peer, tls: &PeerTls) -> bool {
     tls.dialling.as_ref().is_some_and(|dialling| {
         dialling.is_for_clients_only()
@@ -147,5 +155,5 @@ fn describe_certificate(peer: &Peer) -> String {
     let certificate = peer.certificate();
     let (name, hosts) = certificate.map(|it| (it.common_name, it.hosts)).unwrap_or_default();
     let hosts = if hosts.is_empty() { "no host".into() } else { hosts.join(", ") };
-    format!("its certificate was issued to {:?}, for {hosts}", name.unwrap_or_default())
+    format!("the certificate was issued to {:?} for {hosts}", name.unwrap_or_default())
 }

@@ -1,5 +1,5 @@
-//! Maintains outgoing peer connections: dials, performs the handshake, sends and reconnects. At the node's request,
-//! dials a standby for a connection that may be dead.
+//! Maintains outgoing peer connections: dials, performs the handshake, sends frames and reconnects.
+//! When the node suspects that a connection is dead, this also dials a standby connection.
 
 use super::frame;
 use super::handshake::{self, HandshakeError};
@@ -26,30 +26,32 @@ use tracing::{error, info, warn};
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A peer that has refused this many attempts in a row is down for long, and is dialled less often. When it starts, its
-/// own connection ends the pause.
+/// After this many consecutive refused connections, a peer is considered down and is dialled less
+/// often. When it restarts, its incoming connection ends the backoff.
 const REFUSALS_MAX: u32 = 20;
 const PAUSE_WHEN_DOWN: Duration = Duration::from_secs(1);
 
-/// A connection that lasts this long resets the back-off.
+/// A connection that lasts this long resets the backoff.
 const GOOD_AFTER: Duration = Duration::from_secs(1);
 
-/// The kernel retransmits a SYN with growing back-off. Parallel attempts ensure that one is sent soon after an outage
-/// ends.
+/// Maximum number of parallel connection attempts. The kernel retransmits a SYN with increasing
+/// backoff, so staggered attempts ensure that one is sent soon after an outage ends.
 const ATTEMPTS_MAX: usize = 4;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
-/// How long an attempt may take: some round trips through full queues.
+/// Timeout for one connection attempt. It allows for several round trips through full queues.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long an attempt waits for a name's first address. The lookup goes on, and a later attempt uses its answer.
+/// How long an attempt waits for DNS to return a first address. The lookup continues in the
+/// background, and a later attempt uses its result.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a node reports its wall clock to each of [`CLOCK_PEERS`] peers. More peers share these reports.
+/// How often a node reports its wall clock to each peer, for up to [`CLOCK_PEERS`] peers. With more
+/// peers, the interval grows proportionally.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 const CLOCK_PEERS: usize = 4;
 
-/// Starts one connection task per class for every new peer.
+/// Spawns one connection task per traffic class for every new peer.
 pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, seed: u64) {
     let mut prng = Prng::new(seed);
     while let Some(remote) = new_peers.recv().await {
@@ -67,7 +69,7 @@ pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, s
     }
 }
 
-/// Never ends by itself.
+/// Keeps a connection to the peer open, reconnecting with backoff. Runs until it is cancelled.
 async fn maintain_connection(
     peers: &PeerConnections,
     class: Class,
@@ -110,7 +112,7 @@ async fn maintain_connection(
     }
 }
 
-/// Starts staggered attempts and returns the result of the first that finishes.
+/// Starts staggered connection attempts, and returns the result of the first one that finishes.
 async fn open(
     peers: &PeerConnections,
     class: Class,
@@ -149,7 +151,8 @@ async fn attempt(
     outcome
 }
 
-/// The lookup and the connection have separate time limits, and an error says if DNS may be its cause.
+/// Resolves the URL and connects to it, with a separate timeout for each step. The error mentions
+/// DNS if a failed lookup may be the cause.
 async fn resolve_and_call(
     peers: &PeerConnections,
     to: &RemoteNode,
@@ -182,7 +185,8 @@ async fn call(
     if class == Class::Urgent {
         to.incarnation.send_replace(Some(incarnation));
     }
-    // The registration may have become known during the handshake. The next attempt then sends it.
+    // The peer's registered disk may have become known during the handshake. Fail, so that the next
+    // attempt sends it in the hello.
     if registered.is_none() && to.registered.borrow().is_some_and(|it| it != incarnation) {
         return Err(HandshakeError::OtherDisk);
     }
@@ -195,26 +199,27 @@ fn log_failure(last: &mut String, failure: &HandshakeError, class: Class, remote
     match failure {
         _ if *last == why => {}
         HandshakeError::Duplicate(_) => {
-            error!(peer = remote.name, why, "a peer refuses this process")
+            error!(peer = remote.name, why, "peer rejected this process as a duplicate")
         }
-        // Start scripts for etcd match this field.
+        // etcd start scripts search the log for this field.
         HandshakeError::Hello(HelloError::Cluster(_)) => warn!(
             peer = remote.name,
             why,
             error = "cluster ID mismatch",
-            "cannot reach a peer; retrying"
+            "failed to connect to peer; retrying"
         ),
         _ => info!(
             peer = remote.name,
             class = class_name(class),
             why,
-            "cannot reach a peer; retrying"
+            "failed to connect to peer; retrying"
         ),
     }
     *last = why;
 }
 
-/// Sends until the connection breaks or the node replaces it. Returns the replacement.
+/// Sends frames until the connection breaks or the node replaces it. Returns the replacement, if
+/// any.
 async fn send_loop(
     connection: Stream,
     peers: &PeerConnections,
@@ -234,21 +239,22 @@ async fn send_loop(
         why = send_queue.send_loop(&writing) => why,
         why = reading.end() => why,
         never = report_clock(peers, remote), if class == Class::Urgent => match never {},
-        () = revoked => io::Error::other("its certificate was revoked"),
+        () = revoked => io::Error::other("the peer's certificate was revoked"),
         next = successor(orders, peers, class, remote) => {
             let lost = send_queue.close();
             socket::abort(writing.socket());
-            info!(peer = remote.name, class = class_name(class), lost, "a silent connection to a peer was replaced");
+            info!(peer = remote.name, class = class_name(class), lost, "replaced unresponsive peer connection");
             return Some(next);
         }
     };
     let lost = send_queue.close();
     report_closed(class, remote);
-    info!(peer = remote.name, class = class_name(class), %why, lost, "a connection to a peer closed");
+    info!(peer = remote.name, class = class_name(class), %why, lost, "outgoing peer connection closed");
     None
 }
 
-/// Tells the peer this node's time, by which the tokens that this node issues expire there.
+/// Periodically sends this node's wall clock to the peer, which uses it to expire the tokens that
+/// this node issued.
 async fn report_clock(peers: &PeerConnections, remote: &RemoteNode) -> Infallible {
     loop {
         let frame = frame::of_clock(clock::wall_ms());
@@ -260,7 +266,7 @@ async fn report_clock(peers: &PeerConnections, remote: &RemoteNode) -> Infallibl
     }
 }
 
-/// Returns a replacement for the open connection. Dials only when the node requests it.
+/// Returns a replacement for the open connection. It is only dialled when the node requests it.
 async fn successor(
     mut orders: watch::Receiver<Connections>,
     peers: &PeerConnections,
@@ -268,7 +274,7 @@ async fn successor(
     remote: &RemoteNode,
 ) -> Stream {
     let mut kept = orders.clone();
-    // Ignore the order that applied to the previous connection.
+    // Ignore the instruction that applied to the previous connection.
     let _ = orders.changed().await;
     loop {
         let _ = orders.wait_for(|wanted| *wanted != Connections::Keep).await;
@@ -279,7 +285,7 @@ async fn successor(
     }
 }
 
-/// Keeps a standby connection established, and returns it when the node orders the replacement.
+/// Keeps a standby connection established, and returns it when the node requests the switch.
 async fn dial_standby(
     orders: &mut watch::Receiver<Connections>,
     peers: &PeerConnections,
@@ -309,7 +315,8 @@ fn report_closed(class: Class, remote: &RemoteNode) {
     }
 }
 
-/// Waits for the connection to end. The peer sends nothing after the handshake, so any data is an error.
+/// Waits for the connection to close. The peer sends nothing after the handshake, so any data is an
+/// error.
 async fn end_of(connection: &mut (impl AsyncRead + Unpin)) -> io::Error {
     match connection.read(&mut [0]).await {
         Ok(0) => io::ErrorKind::UnexpectedEof.into(),
@@ -338,7 +345,7 @@ mod tests {
 
     const PEER: NodeId = NodeId(2);
 
-    /// A node that dials, and the peer that it dials.
+    /// A dialling node, and a listener that acts as its peer.
     struct Pair {
         peers: Arc<PeerConnections>,
         inbox: Arc<Inbox>,
@@ -364,7 +371,7 @@ mod tests {
             Self { peers, inbox, far }
         }
 
-        /// The next connection for bulk.
+        /// Accepts the next connection of the bulk class.
         async fn handshake(&self) -> Stream {
             loop {
                 let mut connection = Stream::Plain(self.far.accept().await.unwrap().0);
@@ -372,7 +379,7 @@ mod tests {
                     handshake::as_callee(&mut connection, identity(PEER), |_, _| Ok(())).await;
                 match hello.map(|hello| hello.class) {
                     Ok(Class::Bulk) => return connection,
-                    // The others stay open.
+                    // Keep the connections of the other classes open.
                     _ => drop(tokio::spawn(async move {
                         tokio::io::copy(&mut connection, &mut tokio::io::sink()).await
                     })),
@@ -444,7 +451,7 @@ mod tests {
             connection.read_exact(&mut [0; Hello::BYTES]).await.unwrap();
             attempts.push(connection);
         }
-        // Two of these are for the same class, and none has been given up.
+        // Two of these attempts are for the same class, and none has been abandoned.
         for connection in attempts {
             assert_eq!(
                 connection.try_read(&mut [0]).unwrap_err().kind(),

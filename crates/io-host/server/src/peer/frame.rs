@@ -9,23 +9,25 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 const HEADER_BYTES: usize = 8;
 
-/// Begins a frame that reports a clock. The node's own frames begin with their version, which is never 0.
+/// The prefix of a clock report frame. The lane's frames start with their version, which is
+/// never 0.
 const CLOCK: [u8; 2] = [0, 0];
 
-/// A frame gets its whole buffer only when so much has arrived, so a forged length alone allocates little. A buffer that
-/// grew in more steps would be copied in each.
+/// A frame's full buffer is only allocated after this many bytes have arrived, so that a forged
+/// length alone allocates little. The buffer then grows in a single step, to avoid repeated
+/// copying.
 const RESERVED_BYTES_MAX: usize = 64 << 10;
 
-/// Linux's limit on the slices in one vectored write.
+/// The maximum number of slices in one vectored write on Linux.
 const SLICES_MAX: usize = 1024;
 
 /// Frames to be written to a connection, in order.
 #[derive(Debug, Default)]
 pub(super) struct FrameQueue {
     frames: VecDeque<([u8; HEADER_BYTES], Bytes)>,
-    /// Bytes of the first frame that are already written.
+    /// The number of bytes of the first frame that have already been written.
     begun: usize,
-    /// Bytes still to be written.
+    /// The number of bytes that remain to be written.
     bytes: usize,
 }
 
@@ -35,7 +37,7 @@ impl FrameQueue {
         self.frames.push_back((header(&frame), frame));
     }
 
-    /// How many bytes are still to be written.
+    /// Returns the number of bytes that remain to be written.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -44,12 +46,12 @@ impl FrameQueue {
         self.frames.is_empty()
     }
 
-    /// The number of frames not yet fully written.
+    /// Returns the number of frames that have not been fully written.
     pub(super) fn len(&self) -> usize {
         self.frames.len()
     }
 
-    /// Writes as much as `write` takes, with as few calls as the system allows.
+    /// Writes as much as `write` accepts, using as few calls as possible.
     pub(super) fn write(
         &mut self,
         mut write: impl FnMut(&[IoSlice<'_>]) -> io::Result<usize>,
@@ -90,17 +92,18 @@ impl FrameQueue {
     }
 }
 
-/// The frame that reports the sender's wall clock.
+/// Builds a frame that reports the sender's wall clock.
 pub(super) fn of_clock(wall_ms: u64) -> Bytes {
     [&CLOCK[..], &wall_ms.to_le_bytes()].concat().into()
 }
 
-/// The time in a frame that reports a clock.
+/// Returns the time in a clock report frame, or `None` for any other frame.
 pub(super) fn clock_in(frame: &[u8]) -> Option<u64> {
     frame.strip_prefix(&CLOCK)?.try_into().ok().map(u64::from_le_bytes)
 }
 
-/// The next frame; an error is the end of the connection. It calls `on_piece` as a large frame arrives.
+/// Reads the next frame, calling `on_piece` periodically while a large frame arrives. Any error
+/// ends the connection.
 pub(super) async fn read(
     connection: &mut (impl AsyncRead + Unpin),
     on_piece: impl Fn(),
@@ -108,7 +111,7 @@ pub(super) async fn read(
     let length = connection.read_u32_le().await? as usize;
     let crc = connection.read_u32_le().await?;
     if length > FRAME_BYTES_MAX {
-        return Err(damaged("a frame longer than allowed"));
+        return Err(damaged("frame exceeds the maximum size"));
     }
     let mut frame = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
     while frame.len() < length {
@@ -124,7 +127,7 @@ pub(super) async fn read(
         }
     }
     if crc32c(&frame) != crc {
-        return Err(damaged("a frame with a wrong checksum"));
+        return Err(damaged("frame checksum mismatch"));
     }
     Ok(frame.into())
 }
@@ -145,7 +148,8 @@ mod tests {
     use super::*;
     use std::io::ErrorKind;
 
-    /// The bytes written to a connection that accepts `capacity` bytes per call and blocks on every second call.
+    /// Returns the bytes written to a connection that accepts `capacity` bytes per call and blocks
+    /// on every second call.
     fn written(frames: &[Bytes], capacity: usize) -> Vec<u8> {
         let mut queue = FrameQueue::default();
         let mut bytes = Vec::new();
@@ -182,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Entries in the log keep their frame alive, with its spare capacity.
+    /// Log entries keep their frame's buffer alive, including any spare capacity.
     #[tokio::test]
     async fn a_large_frame_gets_a_buffer_of_its_exact_size() {
         let frames = [Bytes::from(vec![7; 300_000]), Bytes::from_static(b"next")];
@@ -217,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_beyond_the_bound_is_refused_before_it_is_read() {
+    async fn oversized_frame_is_rejected_before_it_is_read() {
         let length = u32::try_from(FRAME_BYTES_MAX + 1).unwrap();
         let mut bytes = length.to_le_bytes().to_vec();
         bytes.extend([0; 4]);

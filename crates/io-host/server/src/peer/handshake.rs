@@ -14,14 +14,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-/// First bytes that reveal a TLS client, or the response of a TLS port to plain text.
+/// First bytes that identify a TLS client, or a TLS port's HTTP response to a plaintext connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP: u8 = b'H';
 
-/// Room for the URLs of a member, of the founders and of some other nodes.
+/// Maximum size of an introduction. It has to hold the URLs of a member, of the initial members,
+/// and of several other nodes.
 const INTRODUCTION_BYTES_MAX: usize = 32 << 10;
 
-/// The hello of a node that has no cluster yet. No cluster has the id zero.
+/// The hello of a node that has not joined a cluster yet. Zero is never a valid cluster ID.
 pub(super) const JOINING: Hello = Hello {
     cluster: ClusterId(0),
     node: NodeId(0),
@@ -32,43 +33,48 @@ pub(super) const JOINING: Hello = Hello {
     introduces: false,
 };
 
-/// In place of the receiver in a response: the caller is not the process that answers at its member's peer URL.
+/// Sent as the recipient of a hello response, to signal that a different process is listening at
+/// the caller's peer URL.
 const DUPLICATE: NodeId = NodeId(0);
 
-/// Why a peer handshake failed.
+/// The reason why a peer handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeError {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("{0}")]
     Hello(#[from] HelloError),
-    #[error("it closed the connection without a response; the log of the other side may say why")]
+    #[error("the peer closed the connection without responding; check its log for the reason")]
     ClosedEarly,
     #[error("{0}")]
     Certificate(String),
-    #[error("it speaks TLS, but this is an http:// listener")]
+    #[error("received a TLS handshake on an http:// listener")]
     Encrypted,
-    #[error("it answers in HTTP: it needs https://, or it is a client port or a member of etcd")]
+    #[error(
+        "received an HTTP response: the URL may need https://, or may point to a client port or \
+         an etcd member"
+    )]
     NeedsTls,
-    #[error("no handshake in time")]
+    #[error("the handshake timed out")]
     Slow(#[from] Elapsed),
-    #[error("the node {0} is not a member")]
+    #[error("node {0} is not a member of the cluster")]
     UnknownNode(NodeId),
     #[error("{0}")]
     Refused(startup::LinkRefusal),
-    #[error("it has another disk than the registered one")]
+    #[error("the peer's disk is not the one registered for that member")]
     OtherDisk,
-    #[error("too many handshakes at once")]
+    #[error("too many concurrent handshakes")]
     Busy,
     #[error("{0}")]
     Dns(#[from] tls::DnsFailure),
-    #[error("{why}; its address may be out of date, because {dns}")]
+    #[error("{why}; the peer's address may be out of date, because {dns}")]
     StaleAddress { why: Box<Self>, dns: tls::DnsFailure },
     #[error(
-        "two processes run as the member {0}, and the other one answers at its peer URL; stop one of them"
+        "two processes are running as member {0}, and the other process is listening at the \
+         member's peer URL; stop one of them"
     )]
     Duplicate(NodeId),
-    #[error("no address")]
+    #[error("the peer has no known address")]
     NoAddress,
 }
 
@@ -82,7 +88,7 @@ impl HandshakeError {
     }
 }
 
-/// Connects to a peer port, and checks that its certificate is that of a node.
+/// Connects to a peer port, and checks that the peer presents a node certificate.
 pub(super) async fn connect(tls: &PeerTls, url: &Target) -> Result<Stream, HandshakeError> {
     let connection = tls::dial_target(tls.for_dialling(), url).await?;
     admission::check(connection.peer(), tls, std::iter::once(url))
@@ -90,7 +96,8 @@ pub(super) async fn connect(tls: &PeerTls, url: &Target) -> Result<Stream, Hands
     Ok(connection)
 }
 
-/// The dialling side sends first, and gets the hello of the other. The caller applies the timeout.
+/// Performs the dialling side of the handshake, which sends its hello first, and returns the peer's
+/// hello. The caller must apply a timeout.
 pub(super) async fn as_caller(
     connection: &mut Stream,
     own: Hello,
@@ -104,9 +111,11 @@ pub(super) async fn as_caller(
     if theirs.node == own.to { Ok(theirs) } else { Err(HelloError::WrongNode(theirs.node).into()) }
 }
 
-/// The accepting side responds even to a hello that it rejects, so that the other node can log the reason. It does
-/// not respond if `admit` rejects the certificate. A hello without a cluster begins a single question,
-/// and is returned as it is.
+/// Performs the accepting side of the handshake.
+///
+/// This responds even to a hello that it rejects, so that the other node can log the reason. It
+/// does not respond if `admit` rejects the certificate. A hello without a cluster ID starts a
+/// one-off query, and is returned unchecked.
 pub(super) async fn as_callee(
     connection: &mut Stream,
     us: LocalIdentity,
@@ -130,7 +139,8 @@ pub(super) async fn as_callee(
     timeout(HELLO_TIMEOUT, exchange).await?
 }
 
-/// Exchanges introductions after the hellos, if both sides can, and has the other one judged. The caller applies the timeout.
+/// Exchanges introductions after the hellos, if both sides support them, and passes the peer's
+/// introduction to the startup state machine for validation. The caller must apply a timeout.
 pub(super) async fn introduce(
     connection: &mut Stream,
     starter: Option<&Starter>,
@@ -162,7 +172,7 @@ pub(super) async fn read_hello(connection: &mut Stream) -> Result<Hello, Handsha
     Ok(Hello::decode(&bytes)?)
 }
 
-/// Sends a hello, and one message behind its length.
+/// Sends a hello, followed by one length-prefixed message.
 pub(super) async fn send(
     connection: &mut Stream,
     mut hello: Vec<u8>,
@@ -174,14 +184,14 @@ pub(super) async fn send(
     connection.flush().await
 }
 
-/// Receives a message that [`send`] has put behind a hello.
+/// Receives the length-prefixed message that [`send`] writes after a hello.
 pub(super) async fn receive<M: Message + Default>(
     connection: &mut Stream,
     bytes_max: usize,
 ) -> io::Result<M> {
     let length = connection.read_u32_le().await? as usize;
     if length > bytes_max {
-        return Err(io::Error::other("a message is longer than allowed"));
+        return Err(io::Error::other("message exceeds the maximum size"));
     }
     let mut bytes = vec![0; length];
     connection.read_exact(&mut bytes).await?;

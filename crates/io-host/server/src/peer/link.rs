@@ -1,6 +1,8 @@
-//! Derives a peer's liveness from its connections. The link is up when both directions are open, and down as soon as
-//! one closes or a dial fails. Down is reported again when the last incoming connection closes, because in-flight
-//! frames from a dead process may have made it look alive.
+//! Derives a peer's liveness from its connections.
+//!
+//! The link is up when both directions are open, and down as soon as one direction closes or a dial
+//! fails. It is reported as down again when the last incoming connection closes, because frames
+//! still in flight from a dead process may have made the peer look alive.
 
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
@@ -19,7 +21,8 @@ pub(super) struct LinkMonitor {
 #[derive(Debug, Default)]
 struct LinkState {
     outgoing: bool,
-    /// By [`Class`]. A peer that reconnects may briefly have two connections.
+    /// The number of incoming connections, indexed by [`Class`]. A peer that reconnects may briefly
+    /// have two.
     incoming: [usize; Class::COUNT],
     reported: Option<bool>,
 }
@@ -62,7 +65,7 @@ impl LinkMonitor {
         self.inbox.push(InboxItem::Event(Event::Greeted { peer: self.peer }));
     }
 
-    /// The outgoing connection closed or could not be established.
+    /// Records that the outgoing connection closed or could not be established.
     pub(super) fn outgoing_closed(&self) {
         self.change(|state| {
             state.outgoing = false;
@@ -77,7 +80,8 @@ impl LinkMonitor {
         });
     }
 
-    /// Called after all frames from the connection have been queued for the lane.
+    /// Records that an incoming connection closed. Must be called after all its frames have been
+    /// queued for the lane.
     pub(super) fn incoming_closed(&self, class: Class) {
         self.change(|state| {
             let count = state.of(class);
@@ -89,7 +93,8 @@ impl LinkMonitor {
         });
     }
 
-    /// Applies a change and notifies the lane under the lock, which keeps notifications in order.
+    /// Applies a change and notifies the lane. Both happen under the lock, to keep the
+    /// notifications in order.
     fn change(&self, change: impl FnOnce(&mut LinkState) -> Option<bool>) {
         let mut state = self.state.lock();
         if let Some(up) = change(&mut state)

@@ -1,7 +1,7 @@
-//! Connections between nodes. Each node dials every other one once per traffic class, so that bulk traffic never
-//! delays a vote. Connections are one-way: the dialling side sends.
+//! Connections between nodes. Each node dials every other node once per traffic class, so that bulk
+//! traffic never delays a vote. Connections are one-way: only the dialling side sends.
 //!
-//! Uses `lane` and the folders that it uses, and `auth` to add a node that joins.
+//! Uses `lane` and the folders that it uses, and `auth` to add a joining node.
 
 mod accept;
 pub(crate) mod admission;

@@ -23,11 +23,11 @@ use std::time::Duration;
 use tls::Target;
 use tokio::sync::{Notify, mpsc, watch};
 
-/// How long the dialling side may take for its part of the handshake.
+/// Timeout for the dialling side to send its part of the handshake.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many unknown nodes may connect. All members may have joined while this node was down, and it needs the leader
-/// among them.
+/// Maximum number of unknown nodes that may connect. Every other member may have joined while this
+/// node was down, and any of them may be the leader that it needs.
 const UNKNOWN_NODES_MAX: usize = base::limits::MEMBERS_MAX;
 
 /// The identity that this node presents to its peers.
@@ -67,55 +67,56 @@ pub(crate) struct PeerConnections {
     pub(super) options: PeerOptions,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) clocks: Arc<PeerClocks>,
-    /// It judges the handshakes, and knows where peers have moved. Only tests of connections have none.
+    /// Validates handshakes and tracks the peers' address changes. Only `None` in connection tests.
     pub(crate) starter: Option<Arc<Starter>>,
-    /// The peers as the lane has named them.
+    /// The list of peers as last provided by the lane.
     of_lane: Mutex<Vec<Peer>>,
     pub(super) counted: LiveMetrics,
     remotes: RwLock<FnvHashMap<NodeId, Arc<RemoteNode>>>,
-    /// Peers still to be dialled; bounded by the number of peers.
+    /// Sends new peers to the dialler. The queue is bounded by the number of peers.
     new_peers: mpsc::UnboundedSender<Arc<RemoteNode>>,
 }
 
-/// Yields each new peer once, to be dialled.
+/// Receives each new peer once, so that it can be dialled.
 pub(crate) type NewPeers = mpsc::UnboundedReceiver<Arc<RemoteNode>>;
 
-/// One other node.
+/// The state of one peer.
 #[derive(Debug)]
 pub(crate) struct RemoteNode {
     pub(super) id: NodeId,
     pub(super) name: String,
     pub(super) urls: Vec<Target>,
-    /// 1 while it cannot be dialled and its name cannot be resolved.
+    /// Set to 1 while the peer is unreachable and its name cannot be resolved.
     pub(super) unresolved: Gauge,
     pub(super) link: Arc<LinkMonitor>,
     pub(super) outbound: [OutboundConnection; Class::COUNT],
-    /// Bytes that came from it.
+    /// Counts the bytes received from the peer.
     pub(super) received: Counter,
-    /// The lane's latest order for the connections.
+    /// The lane's latest instruction for the outgoing connections.
     orders: watch::Sender<Connections>,
-    /// The disk of the process that answers at its URLs, while this node is connected to it.
+    /// The disk incarnation of the process listening at the peer's URLs, or `None` while this node
+    /// is not connected to it.
     pub(super) incarnation: watch::Sender<Option<Incarnation>>,
-    /// Its disk according to the metadata.
+    /// The peer's disk incarnation as registered in the metadata.
     pub(super) registered: watch::Sender<Option<Incarnation>>,
-    /// How far the lane believes it.
+    /// The lane's level of trust in the peer.
     trust: watch::Sender<Trust>,
-    /// Set to close its connections when it is removed or its URLs change.
+    /// Set to close the peer's connections when it is removed or its URLs change.
     retired: watch::Sender<bool>,
 }
 
-/// One of the connections that this node dials.
+/// An outgoing connection to a peer.
 #[derive(Debug)]
 pub(super) struct OutboundConnection {
     pub(super) send_queue: SendQueue,
-    /// Notified when the peer is known to be up, to skip the back-off.
+    /// Notified when the peer is known to be up, to skip the backoff.
     pub(super) redial: Notify,
 }
 
 impl RemoteNode {
     fn new(peer: Peer, inbox: &Arc<Inbox>, counted: &LiveMetrics) -> Self {
         let link = Arc::new(LinkMonitor::new(peer.id, Arc::clone(inbox)));
-        // An unknown node's id is untrusted and must not become a metric label.
+        // An unknown node's ID is untrusted and must not become a metric label.
         let member = !peer.urls.is_empty();
         let meter =
             |class| if member { counted.peer(peer.id, class) } else { PeerMeter::default() };
@@ -126,7 +127,8 @@ impl RemoteNode {
         let received = if member { counted.received_from(peer.id) } else { Counter::default() };
         let unresolved = if member { counted.unresolved(peer.id) } else { Gauge::default() };
         let Peer { id, name, urls, registered, trust } = peer;
-        // A member that has not started has no name yet, and keeps its connections when it gets one.
+        // Use the URL for a member that has not started and has no name yet. It keeps its
+        // connections when it gets a name.
         let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
         Self {
@@ -145,19 +147,21 @@ impl RemoteNode {
         }
     }
 
-    /// Whether a process with another disk than this one answers at its URLs. Only that process is the member.
+    /// Returns true if the process listening at the peer's URLs has a disk other than
+    /// `incarnation`. Only that process counts as the member.
     pub(super) fn is_other_than(&self, incarnation: Incarnation) -> bool {
         self.incarnation.borrow().is_some_and(|it| it != incarnation)
     }
 
-    /// Records the disk that the metadata names, and returns whether the connections may stay. If another disk has
-    /// answered them, a new handshake must tell it so.
+    /// Records the disk that is registered in the metadata. Returns false if the existing
+    /// connections lead to a different disk. They must then be closed, so that a new handshake can
+    /// inform that process.
     fn register(&self, disk: Option<Incarnation>) -> bool {
         let is_known = self.registered.send_replace(disk) == disk;
         is_known || !disk.is_some_and(|it| self.is_other_than(it))
     }
 
-    /// Waits until [`Self::is_other_than`] holds.
+    /// Waits until [`Self::is_other_than`] returns true.
     pub(super) async fn replaced(&self, incarnation: Incarnation) {
         let is_other = |it: &Option<Incarnation>| it.is_some_and(|it| it != incarnation);
         // Cannot fail: `self` holds the sender.
@@ -168,18 +172,19 @@ impl RemoteNode {
         *self.trust.borrow() == trust
     }
 
-    /// Waits until it is not a member. A removed member keeps its links, over which it learns of its removal.
+    /// Waits until the peer is no longer a member. A removed member keeps its links, so that it can
+    /// learn of its removal.
     pub(super) async fn distrusted(&self) {
         // Cannot fail: `self` holds the sender.
         let _ = self.trust.subscribe().wait_for(|it| *it != Trust::Member).await;
     }
 
-    /// Subscribes to the lane's orders for the connections.
+    /// Subscribes to the lane's instructions for the outgoing connections.
     pub(super) fn orders(&self) -> watch::Receiver<Connections> {
         self.orders.subscribe()
     }
 
-    /// Waits until its connections are to end.
+    /// Waits until the peer's connections must be closed.
     pub(super) async fn retired(&self) {
         // Cannot fail: `self` holds the sender.
         let _ = self.retired.subscribe().wait_for(|retired| *retired).await;
@@ -227,7 +232,7 @@ impl PeerConnections {
         self.relocate();
     }
 
-    /// Closes all connections, and dials again.
+    /// Closes all connections and dials the peers again.
     pub(crate) fn relink(&self) {
         for remote in self.remotes.read().values() {
             remote.retired.send_replace(true);
@@ -235,7 +240,7 @@ impl PeerConnections {
         self.relocate();
     }
 
-    /// Dials each peer where it is now.
+    /// Updates each peer's address, and redials the peers whose address has changed.
     pub(crate) fn relocate(&self) {
         let of_lane = self.of_lane.lock();
         let peers = self
@@ -249,11 +254,12 @@ impl PeerConnections {
                 remote.urls.iter().map(Target::url).eq(&peer.urls)
                     && !*remote.retired.borrow()
                     && remote.register(peer.registered)
-                    // It was admitted with the certificate of some member, which may have been removed since.
+                    // An outsider was admitted with some member's certificate, and that member may
+                    // have been removed since.
                     && peer.trust != Trust::Outsider
             });
             let trust = peer.trust;
-            // Any other stays behind, and is retired.
+            // A peer that has changed stays in `before`, and is retired below.
             let same = if is_same { before.remove(&peer.id) } else { None };
             let remote = same.unwrap_or_else(|| {
                 let remote = Arc::new(RemoteNode::new(peer, &self.inbox, &self.counted));
@@ -273,23 +279,23 @@ impl PeerConnections {
         }
     }
 
-    /// The number of peers.
+    /// Returns the number of peers.
     pub(super) fn count(&self) -> usize {
         self.remotes.read().len()
     }
 
-    /// The peer with this id.
+    /// Returns the peer with this ID.
     pub(super) fn get(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         self.remotes.read().get(&id).cloned()
     }
 
-    /// The same, if it is a member.
+    /// Returns the peer with this ID, if it is a member.
     pub(super) fn member(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         self.get(id).filter(|remote| !remote.urls.is_empty() && remote.has_trust(Trust::Member))
     }
 
-    /// Checks that the certificate is valid for node `id`. Any other node is checked against the hosts of the members, so
-    /// that a removed member cannot come back under a new id.
+    /// Checks that the certificate is valid for node `id`. An unknown node is checked against the
+    /// hosts of the current members, so that a removed member cannot return under a new ID.
     pub(super) fn admit(&self, id: NodeId, peer: Option<&tls::Peer>) -> Result<(), String> {
         let remotes = self.remotes.read();
         let known =
@@ -300,8 +306,8 @@ impl PeerConnections {
         admission::check(peer, &self.options.tls, urls)
     }
 
-    /// Returns the peer, or registers an unknown node, up to a limit: it may have joined while this node was
-    /// down.
+    /// Returns the peer with this ID. An unknown node is added, up to a limit, because it may have
+    /// joined while this node was down.
     pub(super) fn get_or_add_unknown(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         if let Some(remote) = self.get(id) {
             return Some(remote);
@@ -315,15 +321,15 @@ impl PeerConnections {
         })
     }
 
-    /// Passes on the lane's order for the connections to a peer.
+    /// Forwards the lane's instruction for the connections to a peer.
     pub(crate) fn connect(&self, peer: NodeId, connections: Connections) {
         if let Some(remote) = self.get(peer) {
             remote.orders.send_replace(connections);
         }
     }
 
-    /// Hands a frame to the connection of its class; it is lost if that is not
-    /// open or too much waits for it already.
+    /// Sends a frame on the connection for its traffic class. The frame is dropped if that
+    /// connection is closed or its queue is full.
     pub(crate) fn send(&self, execution: Execution, to: NodeId, class: Class, frame: Bytes) {
         if let Some(remote) = self.get(to) {
             remote.connection(class).send_queue.push(execution, frame);

@@ -1,8 +1,8 @@
-//! Carries the questions of [`startup`] over the peer port, each on a connection of its own.
+//! Carries the queries of [`startup`] over the peer port, each on its own connection.
 //!
 //! ```text
-//! asking node     the hello `JOINING` | length u32 | Question
-//! answering node  its hello | length u32 | Answer
+//! querying node    the hello `JOINING` | length u32 | Question
+//! responding node  its hello | length u32 | Answer
 //! ```
 
 use super::admission;
@@ -31,16 +31,16 @@ const URLS_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4);
 const QUESTION_BYTES_MAX: usize = 4 * URLS_BYTES_MAX;
 const ANSWER_BYTES_MAX: usize = MEMBERS_MAX * 2 * URLS_BYTES_MAX;
 
-/// How long a member may take to show that it runs. It is below the usual deadline of a client.
+/// Timeout for pinging a member. It is shorter than a typical client deadline.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What came of a question, with the certificate of the node that has answered.
+/// The outcome of a query, and the certificate of the node that responded.
 pub(crate) struct Reply {
     pub(crate) outcome: AskOutcome,
     pub(crate) certificate: Option<Peer>,
 }
 
-/// Asks at one address, for at most [`ASK_TIMEOUT`].
+/// Sends a query to one address, waiting at most [`ASK_TIMEOUT`].
 pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> Reply {
     let mut certificate = None;
     let exchange = async {
@@ -74,14 +74,15 @@ pub(crate) async fn ask(tls: &PeerTls, target: &Target, question: &Question) -> 
     Reply { outcome, certificate }
 }
 
-/// Asks a question that changes nothing. `None` after [`PING_TIMEOUT`].
+/// Sends a query that has no side effects. Returns `None` if there is no outcome within
+/// [`PING_TIMEOUT`].
 async fn ping(tls: &PeerTls, url: &str) -> Option<AskOutcome> {
     let question = Question { is_check: true, asks_for_cluster: true, ..Question::default() };
     Some(timeout(PING_TIMEOUT, ask(tls, &Target::new(url), &question)).await.ok()?.outcome)
 }
 
-/// Those of these members that answer at a peer URL under their own ids, and are not about to stop. It returns as soon
-/// as they `suffice`.
+/// Pings the members, and returns those that respond with the expected ID and are not about to
+/// stop. Returns early as soon as `suffice` accepts the set.
 pub(crate) async fn ping_members(
     tls: &PeerTls,
     members: &[Member],
@@ -106,7 +107,7 @@ pub(crate) async fn ping_members(
     answered
 }
 
-/// The peer URLs of those of these participants at which a node answers.
+/// Returns the peer URLs of the given voting servers at which a node responds.
 pub(crate) async fn running_participants(tls: &PeerTls, servers: &[Server]) -> Vec<String> {
     let attempts = FuturesUnordered::new();
     for Server { peer_url, .. } in servers.iter().filter(|it| !it.is_observer).take(MEMBERS_MAX) {
@@ -118,17 +119,17 @@ pub(crate) async fn running_participants(tls: &PeerTls, servers: &[Server]) -> V
     attempts.collect::<Vec<_>>().await.into_iter().flatten().collect()
 }
 
-/// What a node needs to answer.
+/// Responds to startup queries from other nodes.
 #[derive(Debug)]
 pub(crate) struct Answerer {
     pub(crate) starter: Arc<Starter>,
     pub(crate) tls: PeerTls,
-    /// `None` while it runs no lane.
+    /// `None` until the lane is running.
     pub(crate) probe: Option<Probe>,
 }
 
 impl Answerer {
-    /// Answers a node that has sent the hello [`JOINING`].
+    /// Responds to a node that has sent the [`JOINING`] hello.
     pub(super) async fn answer(
         &self,
         connection: &mut Stream,
@@ -156,12 +157,12 @@ impl Answerer {
                 answer.refuse(&problem.what, problem.remedy);
             }
         }
-        // The node that asked may have given up, which is no fault of its own.
+        // Ignore errors, because the querying node may legitimately have given up.
         _ = timeout(ASK_TIMEOUT, send(connection, own.encode(), &answer)).await;
         Ok(())
     }
 
-    /// Serves a connection to a node that runs no lane. The caller enforces a timeout.
+    /// Serves a connection while the lane is not running. The caller must enforce a timeout.
     pub(crate) async fn serve_early(
         &self,
         socket: TcpStream,

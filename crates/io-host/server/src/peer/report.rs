@@ -1,11 +1,12 @@
-//! Lets the node that serves a dashboard ask another member for its report, on a connection of its own.
+//! Fetches another member's report for the dashboard, over a dedicated connection.
 //!
 //! ```text
-//! asking node   a hello with its id and no cluster | length u32 | ReportRequest
-//! member        its hello | length u32 | MemberReport
+//! requesting node  a hello with its ID and no cluster | length u32 | ReportRequest
+//! member           its hello | length u32 | MemberReport
 //! ```
 //!
-//! The peer port works for this under every TLS setting, and no node needs the credentials of a user.
+//! Reports use the peer port, because it works with every TLS configuration and does not require
+//! user credentials.
 
 use super::handshake::{HandshakeError, JOINING, connect, read_hello, receive, send};
 use super::peers::{HELLO_TIMEOUT, PeerConnections};
@@ -19,17 +20,18 @@ use std::{fmt, io};
 use tls::{Stream, Target};
 use tokio::time::timeout;
 
-/// How long a member may take. `trimaran status` waits as long.
+/// Timeout for a member's report. `trimaran status` uses the same timeout.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const REQUEST_BYTES_MAX: usize = 64;
 
-/// A report of 4,096 replicas has less than a megabyte.
+/// Maximum size of a report. A report for 4,096 replicas is smaller than 1 MB.
 const REPORT_BYTES_MAX: usize = 8 << 20;
 
-/// Makes this node's report.
+/// Builds this node's report.
 pub(crate) trait Reporter: fmt::Debug + Send + Sync {
-    /// The report, with the hash of `default` at this revision unless that is 0. `None` if the node is stopping.
+    /// Returns the report, including the hash of `default` at `hash_revision` unless that is 0.
+    /// Returns `None` if the node is stopping.
     fn report(&self, hash_revision: u64) -> BoxFuture<'_, Option<MemberReport>>;
 }
 
@@ -41,7 +43,8 @@ struct ReportRequest {
     hash_revision: u64,
 }
 
-/// Asks a member at all its peer URLs. `None` if it does not answer in time.
+/// Requests a member's report, trying all of its peer URLs. Returns `None` if it does not respond
+/// in time.
 pub(crate) async fn ask(
     peers: &PeerConnections,
     member: NodeId,
@@ -61,7 +64,7 @@ pub(crate) async fn ask(
     outcome.ok()?.ok().map(|(report, _)| report)
 }
 
-/// Answers a member that has sent this hello.
+/// Responds to a report request from the member that sent `hello`.
 pub(super) async fn answer(
     connection: &mut Stream,
     hello: Hello,
@@ -78,7 +81,7 @@ pub(super) async fn answer(
         let report = reporter.report(hash_revision).await.ok_or(io::ErrorKind::BrokenPipe)?;
         send(connection, own.encode(), &report).await
     };
-    // The node that asked may have given up, which is no fault of its own.
+    // Ignore errors, because the requesting node may legitimately have given up.
     let _ = timeout(REPORT_TIMEOUT, respond).await;
     Ok(())
 }

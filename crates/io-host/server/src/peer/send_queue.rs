@@ -1,6 +1,8 @@
-//! The bounded send queue of a peer connection. Under light load the calling thread writes frames directly. Under
-//! load, or when the socket is full, frames are queued, and dropped on overflow. The node is notified of both
-//! backpressure and loss.
+//! The bounded send queue of a peer connection.
+//!
+//! Under light load, the calling thread writes frames directly. Under heavy load, or when the
+//! socket is full, frames are queued, and are dropped if the queue overflows. The node is notified
+//! of both backpressure and loss.
 
 use super::frame::FrameQueue;
 use super::link::LinkMonitor;
@@ -30,11 +32,11 @@ pub(super) struct SendQueue {
 struct SendState {
     queue: FrameQueue,
     connection: Option<Arc<Sending>>,
-    /// Frames dropped since the connection was opened.
+    /// The number of frames dropped since the connection was opened.
     lost: u64,
-    /// A loss has not been reported to the node yet.
+    /// True if a frame loss has not been reported to the node yet.
     gap: bool,
-    /// The node was notified that the queue is full.
+    /// True if the node has been notified that the queue is full.
     full: bool,
 }
 
@@ -43,8 +45,9 @@ impl SendQueue {
         Self { class, link, waiting: Mutex::default(), waker: Notify::new(), meter }
     }
 
-    /// Sends a frame, or drops it if the queue is full or closed. With inline execution and an empty queue it is
-    /// written immediately; otherwise [`Self::send_loop`] writes it in a batch.
+    /// Sends a frame, or drops it if the queue is full or closed. With inline execution and an
+    /// empty queue, the frame is written immediately. Otherwise, [`Self::send_loop`] writes it as
+    /// part of a batch.
     pub(super) fn push(&self, execution: Execution, frame: Bytes) {
         let mut waiting = self.waiting.lock();
         let bytes = waiting.queue.bytes().saturating_add(frame.len());
@@ -71,7 +74,7 @@ impl SendQueue {
         }
     }
 
-    /// Writes as much as the connection takes now.
+    /// Writes as much as the connection accepts without blocking.
     fn write(&self, waiting: &mut SendState) -> io::Result<()> {
         let SendState { queue, connection: Some(connection), .. } = waiting else { return Ok(()) };
         let before = queue.bytes();
@@ -84,8 +87,8 @@ impl SendQueue {
         outcome
     }
 
-    /// Reports any loss, then free capacity. This happens under the lock, so every lost frame was pushed before the
-    /// node receives the notification.
+    /// Reports any frame loss, and then reports free capacity. This happens under the lock, so
+    /// every lost frame was pushed before the node receives the notification.
     fn report_free(&self, waiting: &mut SendState) {
         if std::mem::take(&mut waiting.gap) {
             self.link.lost(self.class);
@@ -198,12 +201,12 @@ mod tests {
         assert_eq!(
             notifications(&inbox),
             [Notification::Lost, Notification::Capacity(true)],
-            "what was sent before"
+            "the frame pushed before opening is reported as lost"
         );
         send_queue.push(Execution::Inline, Bytes::from_static(b"first"));
-        assert!(send_queue.waiting.lock().queue.is_empty(), "written by who had it");
+        assert!(send_queue.waiting.lock().queue.is_empty(), "the caller writes it inline");
         let large = Bytes::from(vec![7; FRAME_BYTES_MAX]);
-        // More than the system keeps for a connection that is not read.
+        // Push more than the kernel buffers for a connection that is not being read.
         let mut pushed = 0;
         while send_queue.waiting.lock().lost == 0 {
             send_queue.push(Execution::Inline, large.clone());

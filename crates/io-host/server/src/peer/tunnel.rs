@@ -1,11 +1,13 @@
-//! Carries a connection from one member's administration socket to another member, which serves it as one of its own socket.
+//! Tunnels a connection from one member's admin socket to another member, which serves it as if it
+//! had arrived on its own admin socket.
 //!
 //! ```text
-//! asking node  the hello `TUNNEL` | hello and introduction, as for a link |            | the client's bytes
-//! member                          | hello and introduction                | `ACCEPTED` | the server's bytes
+//! local node     the hello `TUNNEL` | hello and introduction, as for a link |            | client bytes
+//! remote member                     | hello and introduction                | `ACCEPTED` | server bytes
 //! ```
 //!
-//! A member gains nothing by it: it can already forward requests in the name of any user.
+//! This gives a member no additional privileges, because it can already forward requests on behalf
+//! of any user.
 
 use super::admission;
 use super::handshake::{self, HandshakeError, JOINING};
@@ -28,27 +30,29 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-/// Says that the handshake which follows opens a tunnel. Release 0.1 takes it for a malformed question, and closes the connection.
+/// The hello that announces a tunnel handshake. Release 0.1 treats it as a malformed query and
+/// closes the connection.
 pub(super) const TUNNEL: Hello = Hello { class: Class::Bulk, ..JOINING };
 
 const ACCEPTED: u8 = 1;
 
-/// The tunnels that end at one node, and the connections that wait for its front end.
+/// Maximum number of incoming tunnels, and of connections queued for the front end.
 const TUNNELS_MAX: usize = 64;
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member without a link is probably cut off, and the command needs time to try its client port.
+/// A shorter timeout for a member that has no link. It is probably unreachable, and the command
+/// needs time to try its client port instead.
 const UNLINKED_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A connection whose caller is an administrator.
+/// A connection from an administrator.
 #[derive(Debug)]
 pub(crate) struct AdminConnection {
     pub(crate) socket: TcpStream,
     pub(crate) from: SocketAddr,
 }
 
-/// Both ends of a node's tunnels.
+/// Manages a node's incoming and outgoing tunnels.
 #[derive(Debug)]
 pub(crate) struct Tunnels {
     peers: Arc<PeerConnections>,
@@ -58,7 +62,7 @@ pub(crate) struct Tunnels {
 }
 
 impl Tunnels {
-    /// Also returns the connections that the front end must serve.
+    /// Creates the tunnel manager, and the channel of connections that the front end must serve.
     pub(crate) fn new(
         peers: Arc<PeerConnections>,
         probe: Probe,
@@ -68,12 +72,12 @@ impl Tunnels {
         (Arc::new(Self { peers, probe, front_end, incoming }), connections)
     }
 
-    /// Has this node serve a connection.
+    /// Passes a connection to the local front end.
     pub(crate) fn hand_over(&self, connection: AdminConnection) -> io::Result<()> {
         self.front_end.try_send(connection).map_err(io::Error::other)
     }
 
-    /// Tries all peer URLs of a member.
+    /// Opens a tunnel to a member, trying all of its peer URLs.
     pub(crate) async fn open(&self, member: NodeId) -> Option<Stream> {
         let remote = self.peers.member(member)?;
         let is_linked = remote.incarnation.borrow().is_some();
@@ -91,7 +95,8 @@ impl Tunnels {
         connection.write_all(&TUNNEL.encode()).await?;
         let own = identity.hello(remote.id, TUNNEL.class);
         let theirs = handshake::as_caller(&mut connection, own).await?;
-        // Only a link may change which process counts as the member.
+        // Do not introduce this node as the caller, because only a link may change which process
+        // counts as the member.
         handshake::introduce(&mut connection, starter.as_deref(), &theirs, false).await?;
         self.check_member(remote, &theirs).await?;
         match connection.read_u8().await? {
@@ -100,7 +105,8 @@ impl Tunnels {
         }
     }
 
-    /// Serves the tunnel of a peer that has passed the handshake of a link, for as long as a link would last.
+    /// Serves a tunnel from a peer that has passed the link handshake. The tunnel closes under the
+    /// same conditions as a link.
     pub(super) async fn serve(
         &self,
         mut connection: Stream,
@@ -110,13 +116,16 @@ impl Tunnels {
         let _tunnel = self.incoming.try_acquire().map_err(|_| HandshakeError::Busy)?;
         let remote =
             self.peers.member(hello.node).ok_or(HandshakeError::UnknownNode(hello.node))?;
-        // The node may have been unknown during the handshake, and then any member's certificate has passed.
+        // Check the certificate again. If the node was unknown during the handshake, any member's
+        // certificate was accepted.
         admission::check(connection.peer(), &self.peers.options.tls, remote.urls.iter())
             .map_err(HandshakeError::Certificate)?;
         self.check_member(&remote, &hello).await?;
-        // A backup may wait for its reader longer than a link may be silent.
+        // Use the client timeouts, because a backup may wait for its reader for longer than a link
+        // may stall.
         socket::tune_client(connection.socket())?;
-        // The front end moves connections between tasks. Closing this end stops them wherever they are.
+        // Go through a socket pair, because the front end moves connections between tasks. Closing
+        // this end stops the connection wherever it is running.
         let (mut near, far) = UnixStream::pair()?;
         self.hand_over(AdminConnection { socket: tls::unix::as_socket(far)?, from })?;
         connection.write_u8(ACCEPTED).await?;
@@ -131,7 +140,8 @@ impl Tunnels {
         Ok(())
     }
 
-    /// A link is also open to nodes that are unknown, not admitted or on another disk, because the lane judges their frames.
+    /// Checks that the peer is an admitted member running on its registered disk. The link
+    /// handshake does not guarantee this, because on a link the lane validates each frame instead.
     async fn check_member(&self, remote: &RemoteNode, hello: &Hello) -> Result<(), HandshakeError> {
         let (_, members) = self.probe.members().await.map_err(io::Error::other)?;
         let is_admitted = members.iter().any(|member| {

@@ -1,5 +1,6 @@
-//! Finds the reasons why a node would not start, without an effect. Each start and each dry run begins with this, so a
-//! cluster adds no member that then fails for its own settings.
+//! Checks whether a node can start, without any side effects. Every start and every dry run begins
+//! with this check, so that a cluster does not add a member that then fails because of its own
+//! configuration.
 
 use super::server::boot_options;
 use super::start_driver::error_of;
@@ -18,12 +19,14 @@ use node::lane::boot::{IDENTITY_FILE, check_options};
 use startup::{End, MayFound, StartAction};
 use std::path::absolute;
 
-/// Loads what a start loads, except the log and the checkpoints. It writes nothing, accepts no connection and asks no member.
+/// Loads everything that a real start would, except the log and the checkpoints. It writes nothing,
+/// accepts no connections and contacts no members.
 ///
-/// A port or a directory that is in use is no error, because a dry run is made beside the server that will be replaced.
+/// A port or directory that is in use is not an error, because a dry run is typically made next to
+/// the server that will be replaced.
 pub fn check(config: &ServerConfig) -> Result<(), ServerError> {
     let first_action = Starter::new(config)?.machine().poll(clock::now()).pop();
-    // A removed node may still set its data aside and come back.
+    // A removed node may still quarantine its data and rejoin.
     if let Some(StartAction::End(end)) = first_action
         && !matches!(end, End::Removed { .. })
     {
@@ -64,7 +67,7 @@ fn check_audit_log(config: &ServerConfig) -> Result<(), ServerError> {
     let fault = |why| ServerError::Audit { path: path.clone(), why };
     let files = absolute(files_in(&config.data_dir)).map_err(fault)?;
     let file = absolute(path).map_err(fault)?;
-    // The start creates the data directory before it opens this file.
+    // A real start creates the data directory before it opens this file.
     if file.parent().is_some_and(|folder| !folder.exists() && files.starts_with(folder)) {
         return Ok(());
     }

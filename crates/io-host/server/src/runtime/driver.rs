@@ -1,5 +1,5 @@
-//! Runs one turn of a lane: feeds it all queued events, ends the turn and performs the resulting actions. Makes no
-//! decisions of its own.
+//! Runs one turn of a lane: feeds it all queued events, ends the turn, and performs the resulting
+//! actions. All decisions are made by the lane.
 
 use crate::auth::authenticator::Authenticator;
 use crate::error::ServerError;
@@ -34,18 +34,20 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
-/// What a node logs when a quorum contradicts its committed entries, and at every later start.
-pub(crate) const DIVERGED: &str = "this node has stopped serving: it has committed writes that the \
-    others lack. Keep its data directory, and run `trimaran doctor`";
+/// The message that is logged when a quorum contradicts this node's committed entries, and again on
+/// every later start.
+pub(crate) const DIVERGED: &str = "this member has stopped serving because it has committed writes that the other members do \
+     not have; keep its data directory and run `trimaran doctor`";
 
-/// With more than this in flight, the lane counts as under load.
+/// The lane is considered to be under load when more than this is in flight.
 const IDLE_REQUESTS_MAX: usize = 4;
 const IDLE_WRITE_BYTES_MAX: usize = 1 << 10;
-/// How long the lane still counts as under load afterwards. Load has brief lulls, and an inline turn during one makes
-/// all following writes smaller and more expensive per put.
+/// How long the lane is still considered to be under load after the load drops. Load has brief
+/// lulls, and an inline turn during a lull makes all following writes smaller and more expensive
+/// per put.
 const LOAD_HOLD_TIME: Duration = Duration::from_millis(10);
 
-/// A lane and everything that its actions need.
+/// A lane and the resources needed to perform its actions.
 #[derive(Debug)]
 pub(crate) struct Driver {
     pub(crate) lane: Lane,
@@ -60,20 +62,21 @@ pub(crate) struct Driver {
     pub(crate) ready: watch::Sender<bool>,
     pub(crate) left: watch::Sender<bool>,
     pub(crate) waiting: Waiters,
-    /// A turn that takes longer is logged and counted; zero: none is.
+    /// Turns that take longer than this are logged and counted. Zero disables this.
     pub(crate) slow_apply: Duration,
-    /// Bytes of the write that is under way.
+    /// The size of the log write in progress, in bytes.
     pub(crate) writing: usize,
     pub(crate) under_load_until: Time,
     pub(crate) last_turn: Time,
-    /// When the node's start has last seen the lane, and how far the metadata was applied then.
+    /// When the startup state machine last received a view of the lane. `viewed_index` is the
+    /// applied index of the metadata at that time.
     pub(crate) viewed_at: Time,
     pub(crate) viewed_index: Option<Index>,
-    /// The actions of a turn; kept to reuse the allocation.
+    /// A buffer for the actions of a turn, kept to reuse its allocation.
     pub(crate) out: Vec<Action>,
 }
 
-/// The requests and watches that await output from the lane.
+/// The requests, watches and connections that are waiting for output from the lane.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     requests: IdMap<RequestId, (Responder, Option<RequestTimes>)>,
@@ -100,7 +103,7 @@ impl EventLoop for Driver {
         }
         for item in batch.drain(..) {
             let Some(event) = self.waiting.register(item) else {
-                // The log thread finishes what it was given before it exits.
+                // The log thread finishes its queued operations before it exits.
                 self.lane.close().into_iter().for_each(|op| drop(self.log.send(op)));
                 return Ok(LoopControl::Stop);
             };
@@ -113,14 +116,15 @@ impl EventLoop for Driver {
         if self.lane.deadline().is_some_and(|deadline| deadline <= now) {
             self.lane.step(now, Event::Timeout, &mut self.out);
             if !is_short {
-                // This clock needs a system call, so not every turn reads it.
+                // Reading this clock requires a system call, so do not read it on every turn.
                 let counter = &self.metrics.counted.loop_cpu;
                 counter.inc_by(clock::thread_cpu().as_secs_f64() - counter.get());
             }
         }
         self.end_turn(now, now)?;
         if !is_short && self.lane.has_postponed_work(now) {
-            // The lane keeps its time. At a later one, peers whose heartbeats are in the inbox would seem silent.
+            // Keep using the same `now`. With a later time, peers whose heartbeats are still in the
+            // inbox would appear unresponsive.
             let begun = clock::now();
             self.waiting.times.begin_turn(begun);
             self.lane.step(now, Event::Resume, &mut self.out);
@@ -139,13 +143,13 @@ impl EventLoop for Driver {
 }
 
 impl Driver {
-    /// Ends the turn that has run since `begun`, and performs its actions.
+    /// Ends the turn that started at `begun`, and performs its actions.
     fn end_turn(&mut self, begun: Time, now: Time) -> Result<(), ServerError> {
         self.lane.step(now, Event::TurnEnd, &mut self.out);
         let took = self.waiting.times.end_turn(clock::now());
         if took > self.slow_apply && !self.slow_apply.is_zero() {
             self.metrics.counted.slow_applies.inc();
-            warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
+            warn!(took_ms = took.as_millis() as u64, "slow event loop iteration");
         }
         let applied = self.lane.applied(GroupId::METADATA);
         if now.since(self.viewed_at) >= LaneView::INTERVAL || applied != self.viewed_index {
@@ -178,13 +182,13 @@ impl Driver {
         let mut halted = Ok(());
         self.node_view.observe_revision(self.lane.revision());
         self.node_view.observe_term(self.lane.term());
-        // Under load, socket writes are left to other threads.
+        // Under load, leave socket writes to other threads.
         let execution = if self.is_under_load() { Execution::Deferred } else { Execution::Inline };
         let mut out = std::mem::take(&mut self.out);
         for action in out.drain(..) {
             match action {
-                // Only one operation is in flight, so this never blocks. It fails only if the log thread panicked,
-                // which that thread reports.
+                // Only one operation is in flight, so this never blocks. It only fails if the log
+                // thread panicked, which that thread reports itself.
                 Action::Disk(op) => {
                     self.writing = written_by(&op);
                     self.waiting.times.begin_disk_op();
@@ -209,12 +213,13 @@ impl Driver {
                     self.waiting.respond(id, LaneResponse { served, response });
                 }
                 Action::Watch { key, term, event } => {
-                    // Wake first, so that responses do not wait behind many watch events.
+                    // Wake the connections first, so that responses do not wait behind many watch
+                    // events.
                     self.waiting.wake();
                     self.waiting.notify_watch(key, term, event);
                 }
                 Action::Client { id, output } => {
-                    // A connection that has ended says so with its next input.
+                    // Ignore errors. A closed connection reports that with its next input.
                     if let Some(client) = self.waiting.clients.get(&id) {
                         drop(client.send(output));
                     }
@@ -229,7 +234,8 @@ impl Driver {
         halted
     }
 
-    /// A halt that is no fault goes to the node's start, which decides what follows.
+    /// Handles a halt of the lane. Faults are returned as errors. Other halts are passed to the
+    /// startup state machine, which decides what happens next.
     fn on_halt(&self, halt: Halt) -> Result<(), ServerError> {
         match halt {
             Halt::Disk(error) => return Err(ServerError::Disk(error)),
@@ -290,7 +296,7 @@ impl Driver {
         }
     }
 
-    /// Publishes the state of the node's keys, and logs all changes but progress.
+    /// Publishes the node's encryption status, and logs every change except progress updates.
     pub(super) fn on_encryption(&self, status: &EncryptionStatus) {
         let counted = &self.metrics.counted;
         counted.encrypted.set((!status.has_plaintext).into());
@@ -304,15 +310,18 @@ impl Driver {
         };
         let data_key = status.data_key;
         match status.is_rotating {
-            true => info!(%master_key, %data_key, "writing all files again under the data key"),
+            true => {
+                info!(%master_key, %data_key, "re-encrypting all files with the current data key")
+            }
             false => {
-                info!(%master_key, %data_key, "all data on disk is encrypted under these keys")
+                info!(%master_key, %data_key, "all data on disk is encrypted with the current keys")
             }
         }
     }
 
-    /// Start scripts for etcd take this line as proof that the node is still a member. Peers also accept the connections
-    /// of a removed one, so the line waits until the node is ready.
+    /// Logs a new peer connection with etcd's message, which etcd start scripts treat as proof that
+    /// the node is still a member. Peers also accept connections from a removed node, so this is
+    /// only logged once the node is ready.
     fn log_connection(&self, peer: NodeId) {
         if *self.ready.borrow() {
             info!(%peer, "established TCP streaming connection with remote peer");
@@ -325,146 +334,149 @@ impl Driver {
             Note::Lead { group, term, leader: Some(leader) } => {
                 info!(%group, term, %leader, "leader changed");
             }
-            Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
+            Note::Lead { group, term, leader: None } => info!(%group, term, "no known leader"),
             Note::AwaitsVoters { group, voters, names } => {
                 let voters = list(voters);
                 let names = names.join(",");
-                warn!(%group, voters, names, "a group has no leader, and waits for these voters");
+                warn!(%group, voters, names, "group has no leader; waiting for voters");
             }
             Note::Failover(Failover { group, term, from, cause, outage, .. }) => {
-                info!(%group, term, %from, cause = name_cause(*cause), ?outage, "the new leader commits");
+                info!(%group, term, %from, cause = name_cause(*cause), ?outage, "leader failover completed");
             }
             Note::DefaultLeader(_) | Note::KeyspaceLeader { .. } | Note::Encryption(_) => {}
             Note::MoveStalled { group, obstacle } => {
-                warn!(%group, %obstacle, "a shard cannot move")
+                warn!(%group, %obstacle, "shard move is blocked")
             }
-            Note::VersionRaised(version) => info!(%version, "the cluster version has risen"),
-            Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
+            Note::VersionRaised(version) => info!(%version, "cluster version upgraded"),
+            Note::MemberRemoved { node, name } => info!(%node, name, "member removed"),
             Note::RemovedMemberActive { node, urls } => warn!(
                 %node,
                 urls = urls.join(","),
-                "a removed member keeps sending and is ignored; stop it, and revoke its certificate"
+                "ignoring messages from a removed member; stop it and revoke its certificate"
             ),
             Note::Repair(step) => {
                 let (code, step) = describe_repair(*step);
-                info!(code, step, "the cluster repairs itself");
+                info!(code, step, "automatic cluster repair");
             }
             Note::GivenUp { node } => {
-                warn!(%node, "removing an unreachable member without moving its replicas first");
+                warn!(%node, "removing unreachable member without moving its replicas first");
             }
             Note::Members { group, members } => info!(%group, %members, "membership changed"),
             Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
             Note::Suspected { peer, silent_for } => {
-                info!(%peer, ?silent_for, "a peer is suspected to have failed");
+                info!(%peer, ?silent_for, "peer is suspected to have failed");
             }
             Note::FalseAlarm { peer, silent_for } => {
-                info!(%peer, ?silent_for, "a suspected peer is alive: its failure timeout is raised");
+                info!(%peer, ?silent_for, "suspected peer is alive; increasing its failure timeout");
             }
             Note::Assigned { group, from, to, leader, why } => {
                 let from = list(from);
                 let to = list(to);
                 let why = describe_reason(*why);
-                info!(%group, from, to, %leader, why, "reassigned a shard");
+                info!(%group, from, to, %leader, why, "reassigned shard");
             }
-            Note::Dropped { from, why } => debug!(%from, why, "dropped a message"),
+            Note::Dropped { from, why } => debug!(%from, why, "dropped message"),
             Note::Checkpoint { group, index, chunks, bytes } => {
-                info!(%group, %index, chunks, bytes, "wrote a checkpoint");
+                info!(%group, %index, chunks, bytes, "wrote checkpoint");
             }
             Note::Behind { group, index, bytes, from } => {
-                info!(%group, %index, bytes, %from, "too far behind for the log: fetching a checkpoint");
+                info!(%group, %index, bytes, %from, "too far behind the leader's log; fetching a checkpoint");
             }
             Note::Installed { group, index, bytes } => {
-                info!(%group, %index, bytes, "installed a checkpoint");
+                info!(%group, %index, bytes, "installed checkpoint");
             }
             Note::Unreadable { group, why } => {
-                warn!(%group, why, "cannot install a checkpoint: a newer release may have written it");
+                warn!(%group, why, "failed to install checkpoint; it may have been written by a newer release");
             }
             Note::DiskFull { why } => {
-                warn!(%why, "the disk is full: this node stores no new entries until space is freed");
+                warn!(%why, "disk is full; this member cannot store new entries until space is freed");
             }
             Note::Alarm { group, keyspace, kind, out_of_memory } => {
                 let why = describe_alarm(*kind, *out_of_memory);
-                warn!(%group, keyspace, why, "a shard refuses writes: `trimaran doctor` names the remedy");
+                warn!(%group, keyspace, why, "shard is rejecting writes; run `trimaran doctor` for a suggested fix");
             }
-            Note::AlarmEnded { group } => info!(%group, "a shard takes writes again"),
+            Note::AlarmEnded { group } => info!(%group, "shard is accepting writes again"),
             Note::CopyRefused { group, is_reserved: true, .. } => {
-                warn!(%group, "the copy of a shard waits for room that a rebuild has reserved");
+                warn!(%group, "shard copy is waiting for space that is reserved for a rebuild");
             }
             Note::CopyRefused { group, shortfall, .. } => {
-                warn!(%group, "the copy of a shard needs {}", shortfall.describe("this node"));
+                warn!(%group, "shard copy needs {}", shortfall.describe("this member"));
             }
             Note::ReplicaDiscarded { group } => warn!(
                 %group,
-                "discarded a replica that was behind, to make room for a current copy; it does not \
+                "discarded an outdated replica to free space for a new copy; the replica cannot \
                  vote until it has caught up"
             ),
-            Note::DiskHasSpace => info!("the disk has free space again"),
+            Note::DiskHasSpace => info!("disk has free space again"),
             Note::DiskStalled { silent_for } => {
                 warn!(
                     ?silent_for,
-                    "the disk does not answer: nothing becomes durable here until it does"
+                    "disk is unresponsive; this member cannot persist writes until it recovers"
                 );
             }
-            Note::DiskAnswers { lasted } => info!(?lasted, "the disk answers again"),
+            Note::DiskAnswers { lasted } => info!(?lasted, "disk is responding again"),
             Note::Lagging { peer } => {
-                warn!(%peer, "a follower lags by more than 5 s: check its link and disk")
+                warn!(%peer, "follower is more than 5 s behind; check its network and disk")
             }
             Note::NonVoting => warn!(
-                "this node lost its previous disk and its votes: it waits to be replaced under a new \
-                 id, which needs a quorum of the other members"
+                "this member lost its previous disk and cannot vote; waiting for a quorum of \
+                 the other members to replace it under a new ID"
             ),
             Note::NotReplaced(obstacle) => {
-                warn!(why = describe_obstacle(*obstacle), "this node cannot be replaced yet");
+                warn!(why = describe_obstacle(*obstacle), "this member cannot be replaced yet");
             }
             Note::RolledBack { why, .. } => warn!(
                 why,
-                "this node lost part of its log: it does not vote or count towards a quorum until \
-                 the log is repaired from peers"
+                "this member lost part of its log; it cannot vote or count towards a quorum \
+                 until the log is repaired from peers"
             ),
             Note::Contradicted { group, peer, index } => {
-                warn!(%group, %peer, %index, "a peer has committed other entries than this node");
+                warn!(%group, %peer, %index, "peer has committed entries that conflict with this member's log");
             }
             Note::Diverged { why } => error!(why, "{DIVERGED}"),
             Note::CheckpointDamaged { file } => {
-                warn!(file, "a checkpoint is damaged: writing a new one")
+                warn!(file, "checkpoint is damaged; writing a new one")
             }
             Note::ValuesMissing { group } => {
-                error!(%group, "large values are missing from the disk: asking peers for them")
+                error!(%group, "large values are missing from disk; fetching them from peers")
             }
             Note::ValuesComplete { group } => {
-                warn!(%group, "no large values are missing any more; check the disk")
+                warn!(%group, "large values are no longer missing; check the disk")
             }
             Note::ValueUnreadable { group, value } => {
-                error!(%group, value, "neither the disk nor a peer gives a large value; `trimaran doctor --lost-keys` lists all")
+                error!(%group, value, "failed to read a large value from disk or from any peer; run `trimaran \
+                     doctor --lost-keys` to list the affected keys")
             }
             Note::ValuesDamaged { file, is_repaired: true } => {
-                warn!(file, "a chunk of values was damaged: written again from its other copy")
+                warn!(file, "repaired a damaged value chunk from its second copy")
             }
             Note::ValuesDamaged { file, is_repaired: false } => {
                 error!(
                     file,
-                    "no copy of a chunk of values is whole: moving them, and asking peers for the damaged ones"
+                    "all copies of a value chunk are damaged; relocating its values and \
+                     fetching the damaged ones from peers"
                 );
             }
             Note::ValueCopiesWritten { files } => {
-                info!(files, "missing copies of values were written")
+                info!(files, "wrote missing copies of large values")
             }
-            Note::Rebuild { keyspace, stage } => info!(keyspace, "a keyspace {stage}"),
-            Note::Healed => info!("the log was repaired from peers, and this node votes again"),
-            Note::Left => info!("no longer leads any group"),
-            // Test containers for etcd wait for the message, or for the field.
+            Note::Rebuild { keyspace, stage } => info!(keyspace, "keyspace {stage}"),
+            Note::Healed => info!("repaired the log from peers; this member can vote again"),
+            Note::Left => info!("this member no longer leads any group"),
+            // Test containers for etcd wait for this message or this field.
             Note::Ready => info!(status = "SERVING", "ready to serve client requests"),
         }
     }
 }
 
 impl Waiters {
-    /// A request that takes longer than `slow_request` is logged.
+    /// Creates an empty set of waiters. Requests that take longer than `slow_request` are logged.
     pub(crate) fn new(slow_request: Duration) -> Self {
         Self { times: LoopTimes::new(slow_request), ..Self::default() }
     }
 
-    /// Converts an item to an event and registers the receiver of its response.
+    /// Converts an inbox item into an event, and registers the receiver of its response. Returns
+    /// `None` for the stop item.
     pub(crate) fn register(&mut self, item: InboxItem) -> Option<Event> {
         Some(match item {
             InboxItem::Event(event) => {

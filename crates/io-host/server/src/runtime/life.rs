@@ -1,4 +1,5 @@
-//! Runs a node from its start to its end: first without a lane, and then with one for each plan of its [`startup::Startup`].
+//! Manages a node's lifecycle. The node first runs without a lane, and then starts a lane for each
+//! boot plan from its [`startup::Startup`] state machine.
 
 use super::server::{Server, Start};
 use super::server_file::ReadServers;
@@ -25,12 +26,15 @@ use tls::{Security, Stream};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-/// How many connections a node without a lane serves at once.
+/// Maximum number of concurrent connections before the lane has started.
 const EARLY_CONNECTIONS_MAX: usize = 256;
 
-/// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
-/// requests and finishes the last disk operation. `supervise` is called for each run of a lane, and with `None` while the
-/// node looks for its cluster. `read_servers` returns the lines that the `zoo.cfg` has now. Call [`crate::check`] first.
+/// Runs a node until `supervise` returns, and then shuts it down gracefully: transfers leadership,
+/// stops accepting connections, drains requests and finishes the last disk operation.
+///
+/// `supervise` is called once for each run of a lane, and with `None` while the node is looking for
+/// its cluster. `read_servers` reads the current server lines from `zoo.cfg`. Call [`crate::check`]
+/// first.
 pub async fn run(
     mut config: ServerConfig,
     seeds: Option<Arc<dyn Seeds>>,
@@ -54,13 +58,13 @@ pub async fn run(
                 return Ok(());
             };
             next = after;
-            // They may have been rotated since.
+            // Reload the keys on the next boot, because they may have been rotated.
             config.loaded_keys = None;
         };
         let (End::Removed { returns }, Some(path)) = (&end, config.removed_dir.clone()) else {
             return Err(error_of(end, &config.data_dir));
         };
-        info!(directory = %path.display(), "this node was removed from its cluster, and moves its data aside");
+        info!(directory = %path.display(), "this member was removed from its cluster; quarantining its data");
         set_aside(&config.data_dir, &path).map_err(|why| DirectoryError::Io { path, why })?;
         if !returns {
             return Ok(());
@@ -68,7 +72,8 @@ pub async fn run(
     }
 }
 
-/// The body of an `async fn` is compiled in the crate that polls it. The box keeps this one, and all that it awaits, here.
+/// Boxes [`search`]. The body of an `async fn` is compiled in the crate that polls it, so the box
+/// keeps this future and everything that it awaits in this crate.
 fn boxed_search<'a>(
     config: &'a ServerConfig,
     start: &'a Start,
@@ -76,7 +81,7 @@ fn boxed_search<'a>(
     Box::pin(search(config, start))
 }
 
-/// Asks and answers on the peer port, until the node knows how to boot.
+/// Sends and serves startup queries on the peer port until the node has decided how to boot.
 async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerError> {
     let actions = start.starter.machine().poll(clock::now());
     let TlsContexts { peer: tls, client: client_tls, consul: https, .. } =
@@ -89,12 +94,15 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
     if let Some(directory) = config.former_member() {
         warn!(
             directory = %directory.display(),
-            "this server was removed, and waits until it is added again; to use it in another cluster, delete this directory"
+            "this server was removed from its cluster and is waiting to be added again; to use \
+             it in another cluster, delete this directory"
         );
     }
-    // The other ports are only tried: a client would wait there in vain.
+    // The remaining ports are bound only to check that they are free. Keeping them open would leave
+    // clients waiting for nothing.
     let Listeners { peer: sockets, mut zookeeper, consul, .. } = Listeners::bind(config)?;
-    // An orchestrator restarts a removed server that fails `ruok`, and may add it only after it has passed.
+    // A removed server keeps responding to `ruok`. An orchestrator would otherwise restart it, and
+    // may only re-add it once the check passes.
     if config.former_member().is_none() {
         zookeeper.clear();
     }
@@ -121,7 +129,7 @@ async fn search(config: &ServerConfig, start: &Start) -> Result<Next, ServerErro
     }
 }
 
-/// Passes each connection to `serve`, until the futures are dropped.
+/// Returns futures that accept connections and pass each one to `serve`, until they are dropped.
 fn answer_probes<F: Future<Output = Option<()>> + Send + 'static>(
     sockets: Vec<Bound>,
     security: Option<&Arc<Security>>,
@@ -143,12 +151,12 @@ fn answer_probes<F: Future<Output = Option<()>> + Send + 'static>(
     Ok(listeners)
 }
 
-/// Puts a plan into the settings from which the lane boots.
+/// Applies a boot plan to the configuration from which the lane boots.
 fn follow(plan: BootPlan, config: &mut ServerConfig) {
     match plan {
         BootPlan::AsConfigured => {}
         BootPlan::At(url) => {
-            info!(url, "this node takes the peer URL that another server has for it");
+            info!(url, "adopting the peer URL that another server has configured for this member");
             config.set_peer_url(url);
         }
         BootPlan::Found { members, listed_as } => {
@@ -165,7 +173,7 @@ fn follow(plan: BootPlan, config: &mut ServerConfig) {
     }
 }
 
-/// `None` if `supervise` has returned.
+/// Runs one lane until it stops. Returns the next step, or `None` if `supervise` returned.
 async fn run_lane(
     config: &ServerConfig,
     start: &Start,

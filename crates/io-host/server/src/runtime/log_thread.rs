@@ -1,4 +1,5 @@
-//! The thread that writes the log concurrently with the lane, one operation and one sync at a time.
+//! The thread that writes the log concurrently with the lane. It performs one operation and one
+//! sync at a time.
 
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
@@ -15,14 +16,16 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Instant;
 
-/// Starts the thread. When the sender is dropped, it finishes the operations that it was given and exits.
+/// Starts the log thread. When the sender is dropped, the thread finishes its queued operations and
+/// exits.
 pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
     metrics: Arc<Metrics>,
     breakdown: Breakdown,
 ) -> io::Result<(SyncSender<DiskOp>, Handle)> {
-    // The operation in flight, and the last one of a lane that stops.
+    // The channel holds the operation in flight, plus the final operation of a lane that is
+    // stopping.
     let (ops, waiting) = sync_channel(2);
     let handle = threads::spawn("log", breakdown, move || serve(disk, &waiting, &inbox, &metrics))?;
     Ok((ops, handle))

@@ -59,19 +59,22 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-/// How long requests that are under way may take to end when the server stops.
+/// How long in-flight requests may take to finish during shutdown.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How often a node asks whether it is a member, until it knows that.
+/// How often a node retries confirming its membership.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the sockets may take to close.
+/// Timeout for closing the sockets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A running node with its threads and sockets. Dropping it stops it like a crash, except that the current disk
-/// operation finishes and the durable position is stored.
+/// A running node with its threads and sockets.
 ///
-/// Methods that ask the lane return boxed futures. Otherwise the crate of their caller would compile that path again.
+/// Dropping the server stops it as abruptly as a crash, except that the current disk operation
+/// finishes and the durable log position is stored.
+///
+/// Methods that query the lane return boxed futures, so that the request path is not compiled again
+/// in the calling crate.
 #[derive(Debug)]
 pub struct Server {
     inbox: Arc<Inbox>,
@@ -79,20 +82,20 @@ pub struct Server {
     ready: watch::Receiver<bool>,
     left: watch::Receiver<bool>,
     ended: Mutex<mpsc::UnboundedReceiver<ServerError>>,
-    /// Set once the sockets are served.
+    /// `None` until the listeners have started.
     probe: Option<Probe>,
     agent: Option<Arc<agent_runtime::Runtime>>,
     starter: Arc<Starter>,
-    /// The task of the node's start, once the sockets are served.
+    /// The task that drives the startup state machine. `None` until the listeners have started.
     next: Mutex<Option<JoinHandle<Next>>>,
-    /// The lane's thread comes first: the others exit when it drops their queues.
+    /// The lane thread must be first, because the other threads exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
     runtime: Option<Runtime>,
     watch_runtime: Option<Runtime>,
 }
 
-/// What the lane's thread and the sockets share.
+/// State shared by the lane thread and the sockets.
 #[derive(Clone, Debug)]
 struct Shared {
     inbox: Arc<Inbox>,
@@ -102,14 +105,15 @@ struct Shared {
     metrics: Arc<Metrics>,
 }
 
-/// The start of a node, which outlasts the runs of its lane.
+/// A node's startup state, which is kept across restarts of its lane.
 #[derive(Clone, Debug)]
 pub(super) struct Start {
     pub(super) starter: Arc<Starter>,
     pub(super) seeds: Option<Arc<dyn Seeds>>,
 }
 
-/// A lane that its node's start has seen, with what both have asked for since.
+/// A lane that has been presented to the startup state machine, and the actions that both have
+/// produced since.
 struct ClearedLane {
     lane: Lane,
     out: Vec<Action>,
@@ -117,13 +121,14 @@ struct ClearedLane {
 }
 
 impl Server {
-    /// Starts a node on the addresses of its configuration, from its data or as a founder. [`crate::run`] also joins.
+    /// Starts a node on its configured addresses, either from existing data or as an initial member
+    /// of a new cluster. Use [`crate::run`] to also support joining a cluster.
     pub fn start(config: &ServerConfig) -> Result<Self, ServerError> {
         let listeners = Listeners::bind(config)?;
         Self::start_on(config, listeners)
     }
 
-    /// Starts a node on sockets that are bound already.
+    /// Starts a node on sockets that are already bound.
     pub fn start_on(config: &ServerConfig, listeners: Listeners) -> Result<Self, ServerError> {
         let starter = Arc::new(Starter::new(config)?);
         if let Some(startup::StartAction::End(end)) = starter.machine().poll(clock::now()).pop() {
@@ -197,9 +202,10 @@ impl Server {
             StartDriver::new(starter, transport.peer.clone(), seeds, Some(Arc::clone(&peers)));
         *server.next.get_mut() = Some(task::spawn(driver.run(start_actions)));
         let (tunnels, administrators) = Tunnels::new(Arc::clone(&peers), probe.clone());
-        // A command that a client port has answered must find the socket.
+        // Start the admin socket first, so that a command that has reached a client port can also
+        // find the socket.
         frontend::serve_socket(config, &listeners, Arc::clone(&tunnels));
-        // Peers first: a cluster that has no leader cannot serve its clients.
+        // Serve peers before clients, because the cluster cannot serve clients without a leader.
         let clients = serve_peers(take(&mut listeners.peer), peers, new_peers, tunnels)
             .and_then(|()| client_listeners(listeners, config, &transport, dashboard))
             .map_err(ServerError::Threads)?;
@@ -277,27 +283,29 @@ impl Server {
         })
     }
 
-    /// Waits until every group of the node knows a leader. False if it has
-    /// ended before.
+    /// Waits until every group on this node has a known leader. Returns false if the node stops
+    /// first.
     pub async fn ready(&self) -> bool {
         self.ready.clone().wait_for(|ready| *ready).await.is_ok()
     }
 
-    /// A number that changes when a node that is not ready has copied more data from the others. It begins at zero.
+    /// Returns a counter that increases while a node that is not ready yet copies data from its
+    /// peers. It starts at zero.
     pub fn copy_progress(&self) -> u64 {
         let Some(probe) = &self.probe else { return 0 };
         let metrics = probe.dispatcher.metrics();
         metrics.counted.copy_steps.get() + metrics.counted.copied_entries.get()
     }
 
-    /// Whether the node knows that its cluster already exists, so that it does not wait to bootstrap one.
+    /// Returns true if the node knows that its cluster already exists, and so is not waiting to
+    /// bootstrap it.
     pub fn knows_of_cluster(&self) -> bool {
         let machine = self.starter.machine();
         let record = machine.record();
         record.state != startup::StartState::Founding || record.identity.is_some()
     }
 
-    /// Once the node is ready, follows its `zoo.cfg`, if it has one.
+    /// Waits until the node is ready, and then tracks changes to its `zoo.cfg`, if it has one.
     pub(super) fn follow_file<'a>(
         &'a self,
         config: &'a ServerConfig,
@@ -311,11 +319,13 @@ impl Server {
         })
     }
 
-    /// Waits until the event loop has answered a question, which needs no quorum and no disk. False if it has ended.
+    /// Waits until the event loop responds to a status request, which needs neither a quorum nor
+    /// the disk. Returns false if the node has stopped.
     pub fn responds(&self) -> LocalBoxFuture<'_, bool> {
         Box::pin(async move {
             let Some(probe) = &self.probe else { return false };
-            // A full queue refuses the question, and is drained only by a loop that runs.
+            // Retry, because a full queue rejects the request. The queue only drains if the event
+            // loop is running.
             while probe.node_status().await.is_err() {
                 if *self.closing.borrow() {
                     return false;
@@ -326,7 +336,7 @@ impl Server {
         })
     }
 
-    /// Lets the node's agent read its files again, if it has any. It logs the outcome.
+    /// Reloads the embedded agent's configuration files, if it has any. The agent logs the outcome.
     pub fn reload_agent(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             if let Some(agent) = self.agent.as_ref().filter(|it| it.has_files()) {
@@ -335,7 +345,8 @@ impl Server {
         })
     }
 
-    /// Waits until a client of Consul's API has asked the node to leave, which the configuration must allow.
+    /// Waits until a Consul API client asks the node to leave. This only happens if the
+    /// configuration allows it.
     pub async fn leave_asked(&self) {
         match &self.agent {
             Some(agent) => agent.stop_asked().await,
@@ -343,23 +354,24 @@ impl Server {
         }
     }
 
-    /// Has this node removed if `kept` running servers stay. If it is, [`crate::run`] ends before this returns.
+    /// Removes this node from the cluster, provided that at least `kept` running servers remain. If
+    /// the node is removed, [`crate::run`] ends before this future completes.
     pub fn leave(&self, kept: usize) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             let Some(probe) = &self.probe else { return };
             self.starter.machine().on_confirmed();
             match ConsulKeyspace::new(probe.dispatcher.clone()).leave(kept).await {
                 Ok(_) => {
-                    info!(kept, "this server stays a member, because the cluster cannot spare it")
+                    info!(kept, "not leaving the cluster, because too few servers would remain")
                 }
                 Err(reply) => {
-                    warn!(why = %String::from_utf8_lossy(&reply.body), "this server has not left")
+                    warn!(why = %String::from_utf8_lossy(&reply.body), "failed to leave the cluster")
                 }
             }
         })
     }
 
-    /// Waits until the lane must stop.
+    /// Waits until the lane must stop, and returns the next step.
     pub(super) async fn next(&self) -> Result<Next, ServerError> {
         let task = self.next.lock().await.take().ok_or(ServerError::BrokeDown("starting"))?;
         let next = tokio::select! {
@@ -389,7 +401,7 @@ impl Server {
         }
         self.closing.send_replace(true);
         if let (Some(runtime), Some(services)) = (&self.runtime, self.services.take()) {
-            // Clients that remain after the grace period are disconnected.
+            // Clients that are still connected after the grace period are disconnected.
             let _ = runtime.block_on(async { tokio::time::timeout(GRACE, services).await });
         }
         self.starter.store();
@@ -413,7 +425,8 @@ impl Drop for Server {
     }
 }
 
-/// Shows a new lane to the node's start. An ordinary member is cleared here, so it refuses no request.
+/// Presents a newly booted lane to the startup state machine. An ordinary member is cleared to
+/// serve right here, so that it does not reject any early requests.
 fn clear(
     mut lane: Lane,
     starter: &Starter,
@@ -447,7 +460,8 @@ fn clear(
     }
 }
 
-/// Tells the node's start once a quorum has said that it is a member.
+/// Waits until a quorum confirms that this node is a member, and then notifies the startup state
+/// machine.
 async fn confirm_membership(probe: Probe) {
     while !probe.is_confirmed().await {
         tokio::time::sleep(CONFIRM_INTERVAL).await;
@@ -468,7 +482,7 @@ fn open(
     master_keys.iter().try_for_each(|it| agent_files.seal_under(it)).map_err(agent_failure)?;
 
     super::takeover::begin(config)?;
-    // Before the data is loaded, which may be what ends the process.
+    // Warn before loading the data, because loading may itself run out of memory.
     warn_of_little_memory(config);
     let known_peers = starter.machine().known_peers();
     let booted = boot(
@@ -478,9 +492,9 @@ fn open(
     );
     let booted = booted.map_err(ServerError::Boot)?;
     super::takeover::finish(&mut disk, config);
-    // A full disk must not keep the node from starting.
+    // A full disk must not prevent the node from starting.
     if let Err(why) = data_dir::mark_initialized(&config.data_dir) {
-        warn!(%why, "cannot create member/wal in the data directory");
+        warn!(%why, "failed to create member/wal in the data directory");
     }
     info!(
         name = config.name, cluster = %booted.cluster, node = %booted.me,
@@ -488,11 +502,11 @@ fn open(
         found = booted.report, "opened the data directory"
     );
     for why in &booted.damaged {
-        warn!(why, "a checkpoint is damaged; replace the disk");
+        warn!(why, "checkpoint is damaged; replace the disk");
     }
     if booted.lane.is_healing() {
         warn!(
-            "this node lost part of its log: it does not vote or count towards a quorum until \
+            "this member lost part of its log; it cannot vote or count towards a quorum until \
              the log is repaired from peers"
         );
     }
@@ -510,7 +524,8 @@ fn warn_of_little_memory(config: &ServerConfig) {
             memory_bytes,
             needed_bytes,
             data_bytes_max = diagnosis::memory::data_limit(memory_bytes),
-            "the node has too little memory for the quota, and refuses growth before that is reached"
+            "not enough memory for the configured quota; writes that add data will be rejected \
+             before the quota is reached"
         );
     }
 }
@@ -568,7 +583,7 @@ fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
     })
 }
 
-/// Starts the tasks that observe the node's load, its certificates and its membership.
+/// Starts the tasks that monitor the node's load, certificates and membership.
 fn spawn_monitors(config: &ServerConfig, probe: &Probe) {
     task::spawn(keep_sampling(probe.clone()));
     task::spawn(keep_rehearsing(probe.clone()));
@@ -577,7 +592,7 @@ fn spawn_monitors(config: &ServerConfig, probe: &Probe) {
     }
 }
 
-/// Accepts the connections of peers, and dials them.
+/// Starts accepting peer connections and dialling peers.
 fn serve_peers(
     listeners: Vec<Bound>,
     peers: Arc<PeerConnections>,
@@ -606,7 +621,7 @@ fn serve_peers(
     Ok(())
 }
 
-/// Registers the sockets for clients, each with what it serves.
+/// Registers the client sockets, and pairs each with the APIs that it serves.
 fn client_listeners(
     listeners: Listeners,
     config: &ServerConfig,

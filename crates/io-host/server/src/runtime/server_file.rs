@@ -1,4 +1,5 @@
-//! Keeps a running node and the `server.N` lines of its `zoo.cfg` in agreement (docs/decisions/0077-server-list.md).
+//! Keeps a running node in sync with the `server.N` lines of its `zoo.cfg`
+//! (docs/decisions/0077-server-list.md).
 
 use crate::auth::probe::Probe;
 use crate::error::ServerError;
@@ -20,26 +21,30 @@ use tls::Target;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-/// How often the file is compared with the members.
+/// How often the file is compared with the membership.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Reads the `server.N` lines of a `zoo.cfg`, and gives their URLs this scheme.
+/// A function that reads the `server.N` lines of a `zoo.cfg`, and builds their URLs with the given
+/// scheme.
 pub(super) type ReadServers = fn(&Path, &str) -> Result<Vec<Server>, String>;
 
-/// The comparisons of one run of a node.
+/// Tracks the `zoo.cfg` and compares it with the membership while the node runs.
 pub(super) struct FileFollower<'a> {
     config: &'a ServerConfig,
-    /// Without the other servers that have been in the list during this run, and have left it.
+    /// The file's contents, excluding other servers that were removed from the membership during
+    /// this run.
     file: ServerFile,
-    /// What the last reading of the file has found, and how many before it have found the same.
+    /// The result of the last read of the file. `repetitions` counts the preceding reads that had
+    /// the same result.
     reading: Result<Vec<Server>, String>,
     repetitions: u8,
-    /// The numbers in the last list.
+    /// The server numbers in the last observed membership.
     listed: Vec<u64>,
-    /// What the `dynamicConfigFile` was last given. An edit by hand stays until the list changes.
+    /// The text that was last written to the `dynamicConfigFile`. Manual edits to that file are
+    /// kept until the membership changes.
     written: String,
     probe: &'a Probe,
-    /// What was warned of, so that nothing is logged twice.
+    /// The warnings that have been logged, so that none is logged twice.
     warned: BTreeSet<String>,
 }
 
@@ -57,7 +62,7 @@ impl<'a> FileFollower<'a> {
         }
     }
 
-    /// Runs for as long as the node of this cluster may serve.
+    /// Runs until the node must stop serving, and returns the reason.
     pub(super) async fn run(
         mut self,
         cluster: ClusterId,
@@ -86,11 +91,13 @@ impl<'a> FileFollower<'a> {
         }
     }
 
-    /// Takes the other servers' lines once two readings in a row agree, because a program may be writing the file.
+    /// Rereads the file. Changes to the other servers' lines are only adopted once two consecutive
+    /// reads agree, because another program may be writing the file.
     async fn read_again(&mut self, read_servers: ReadServers) {
         let Some(path) = self.config.zookeeper.file.clone() else { return };
         let scheme = self.file.written_url.split(':').next().unwrap_or_default().to_owned();
-        // This task also handles the signals, and a file system may hang.
+        // Read on a blocking thread, because the file system may hang and this task also handles
+        // signals.
         let Some(reading) = task::blocking(move || read_servers(&path, &scheme)).await else {
             return;
         };
@@ -111,8 +118,8 @@ impl<'a> FileFollower<'a> {
                     .starter
                     .input(|it, _| it.on_servers(self.file.all()));
             }
-            Ok(_) => warn!("ignored the changed zoo.cfg: it lacks server.{own}"),
-            Err(why) => warn!("ignored the changed zoo.cfg: {why}"),
+            Ok(_) => warn!("ignoring the modified zoo.cfg: it has no server.{own} line"),
+            Err(why) => warn!("ignoring the modified zoo.cfg: {why}"),
         }
     }
 
@@ -129,7 +136,9 @@ impl<'a> FileFollower<'a> {
         }
     }
 
-    /// Two clusters whose files name each other would serve two trees as one ensemble. Only a majority may go on.
+    /// Checks whether a server in the file belongs to another cluster. Two clusters whose files
+    /// list each other would serve two different trees as one ensemble, so only the majority may
+    /// continue.
     async fn find_other_cluster(
         &mut self,
         list: &ServerList,
@@ -153,11 +162,12 @@ impl<'a> FileFollower<'a> {
         let answers = join_all(asked).await;
         let (other, _) = strangers.iter().zip(answers).find(|(_, is_other)| *is_other)?;
         let text = format!(
-            "server.{} of this node's zoo.cfg, at {}, belongs to another cluster, which has its own tree",
+            "server.{} in this member's zoo.cfg, at {}, belongs to another cluster with a \
+             separate data tree",
             other.number,
             other.address()
         );
-        // An edit must not end a node that serves.
+        // Editing the file must not stop a node that is already serving.
         let is_of_start = self
             .config
             .server_file
@@ -168,12 +178,15 @@ impl<'a> FileFollower<'a> {
             return None;
         }
         Some(ServerError::ZooKeeper(format!(
-            "{text}\n  try: stop the server whose tree is not needed, move its DATADIR/trimaran away, and start both\n  \
-             or, if that server was removed: delete its line"
+            "{text}\n  \
+             try: stop the server whose data is not needed, move its DATADIR/trimaran away, and \
+             start both servers\n  \
+             or, if that server was removed: delete its line from zoo.cfg"
         )))
     }
 
-    /// Puts the [`wanted_line`] into the list. Returns whether nothing is left to do.
+    /// Updates this server's entry in the membership to the [`wanted_line`]. Returns true if there
+    /// is nothing left to do.
     async fn take_own_line(&mut self, list: &ServerList) -> bool {
         let own = &self.file.own;
         let Some(listed) = list.servers.iter().find(|it| it.number == own.number) else {
@@ -186,7 +199,7 @@ impl<'a> FileFollower<'a> {
             return true;
         }
         if list.is_shrinking || list.arriving.contains(&own.number) {
-            // The list shows a new role only when the groups have followed.
+            // Wait, because the list only shows a new role once the groups have applied it.
             return false;
         }
         if wanted == *listed {
@@ -198,16 +211,17 @@ impl<'a> FileFollower<'a> {
             leaving: Leaving::These(Vec::new()),
         };
         match self.probe.change_members(MemberChange::Reconfigure(change)).await {
-            Ok(()) => info!("took the role and the client address that zoo.cfg names"),
+            Ok(()) => info!("applied the role and client address from zoo.cfg"),
             Err(why) => self.warn_once(format!(
-                "cannot take the role or the client address that zoo.cfg names yet; retrying: {}",
+                "failed to apply the role or client address from zoo.cfg; retrying: {}",
                 why.text
             )),
         }
         false
     }
 
-    /// Names what the file's author may think has changed.
+    /// Warns about differences between the file and the membership, which the operator may wrongly
+    /// expect to have taken effect.
     fn compare(&self, list: &ServerList) {
         let lines = self.file.all();
         for it in &list.servers {
@@ -215,21 +229,24 @@ impl<'a> FileFollower<'a> {
                 None => warn!(
                     server = it.number,
                     peer_url = it.peer_url,
-                    "a member is not in this node's zoo.cfg, and stays a member. Add its line, or this node may found a cluster \
-                     of its own after the loss of its disk; or remove the member with `reconfig` or `trimaran member remove`"
+                    "a member is missing from this member's zoo.cfg, but remains in the \
+                     cluster; add it to the file (otherwise this member may bootstrap a \
+                     separate cluster if it loses its disk), or remove it with `reconfig` or \
+                     `trimaran member remove`"
                 ),
                 Some(line) if line.is_observer != it.is_observer => warn!(
                     server = it.number,
                     is_observer = it.is_observer,
-                    "a member has another role than in this node's zoo.cfg. With reconfigEnabled only `reconfig` changes that, \
-                     and otherwise a restart with its own file"
+                    "a member's role differs from this member's zoo.cfg; to change the role, \
+                     use `reconfig` if reconfigEnabled is set, or otherwise update that \
+                     member's own zoo.cfg and restart it"
                 ),
                 Some(_) => {}
             }
         }
     }
 
-    /// Scripts read a server's role from its `dynamicConfigFile`.
+    /// Rewrites the `dynamicConfigFile`, from which scripts read a server's role.
     fn rewrite(&mut self, path: &Path, list: &ServerList) {
         let Some(text) = self.file.lines_of(list) else { return };
         if text == self.written {
@@ -238,7 +255,7 @@ impl<'a> FileFollower<'a> {
         let is_current = fs::read_to_string(path).is_ok_and(|it| it == text);
         match if is_current { Ok(()) } else { replace(path, &text) } {
             Ok(()) => self.written = text,
-            Err(why) => self.warn_once(format!("cannot update {}: {why}", path.display())),
+            Err(why) => self.warn_once(format!("failed to update {}: {why}", path.display())),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Performs the actions of the node's [`startup::Startup`]. Makes no decisions of its own.
+//! Performs the actions of the node's [`startup::Startup`] state machine, which makes all
+//! decisions.
 
 use crate::error::ServerError;
 use crate::lane::item::InboxItem;
@@ -23,30 +24,33 @@ use tls::Target;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-/// The servers through which a node joins, by their client addresses. Each call has a time limit.
+/// The seed servers through which a node joins a cluster, identified by their client addresses.
+/// Each call has a timeout.
 pub trait Seeds: fmt::Debug + Send + Sync {
-    /// Resolves their names. It blocks.
+    /// Resolves the seed host names. This method blocks.
     fn look_up(&self) -> Lookup;
-    /// Lists the members at one of them.
+    /// Lists the cluster members through the seed at `endpoint`.
     fn list<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, SeedOutcome>;
-    /// Adds this node there.
+    /// Adds this node as a member through the seed at `endpoint`.
     fn add<'a>(&'a self, endpoint: &'a str) -> BoxFuture<'a, SeedOutcome>;
 }
 
-/// What follows the present phase of a start.
+/// The step that follows the current startup phase.
 #[derive(Debug)]
 pub(crate) enum Next {
     Boot(BootPlan),
     End(End),
 }
 
-/// An address that is asked again and again. It keeps a slow lookup of its name going.
+/// An address that is queried repeatedly. Caching it keeps a slow DNS lookup running between
+/// queries.
 struct Asked {
     target: Arc<Target>,
     last: Time,
 }
 
-/// The driver for the time before a lane runs, or for one run of a lane. Dropping it ends the calls under way.
+/// Drives the startup state machine, either before a lane runs or during one run of a lane.
+/// Dropping it cancels the calls in flight.
 pub(crate) struct StartDriver {
     starter: Arc<Starter>,
     tls: Arc<PeerTls>,
@@ -73,7 +77,7 @@ impl StartDriver {
         }
     }
 
-    /// Begins with these actions.
+    /// Performs `actions`, and then drives the state machine until it decides on the next step.
     pub(crate) async fn run(mut self, mut actions: Vec<StartAction>) -> Next {
         loop {
             for action in actions {
@@ -114,7 +118,8 @@ impl StartDriver {
             })),
             StartAction::Resolve => {
                 let seeds = self.seeds.clone()?;
-                // A runtime would wait for a silent name server when it stops.
+                // Use a detached thread, because a runtime would wait for an unresponsive name
+                // server at shutdown.
                 std::thread::spawn(move || {
                     let lookup = seeds.look_up();
                     starter.input(|it, now| it.on_lookup(now, lookup));
@@ -153,7 +158,8 @@ impl StartDriver {
         let tls = Arc::clone(&self.tls);
         self.calls.push(Box::pin(async move {
             let reply = ask(&tls, &target, &question).await;
-            // An address that another node has named may lack TLS, and then proves nothing about those that have it.
+            // An address supplied by another node may not use TLS. A plaintext response proves
+            // nothing about addresses that do.
             let credential = |url: &str| {
                 (target.is_secure() || !Target::new(url).is_secure())
                     && admission::covers(reply.certificate.as_ref(), &tls, url)
@@ -163,7 +169,7 @@ impl StartDriver {
     }
 }
 
-/// The error with which the node of this directory ends.
+/// Converts the reason why startup ended into the server's exit error.
 pub(crate) fn error_of(end: End, data_dir: &Path) -> ServerError {
     match end {
         End::NoCluster(why) => ServerError::NoCluster(why),

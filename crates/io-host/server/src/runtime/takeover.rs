@@ -1,8 +1,11 @@
-//! Keeps a node and the ZooKeeper whose place it takes from serving a tree that the other has outdated.
+//! Prevents a node and the ZooKeeper server that it replaces from serving data that the other one
+//! has since changed.
 //!
-//! The import records how far ZooKeeper's files go, and a start refuses files that go further. The first start with a
-//! `zoo.cfg` then leaves a fence, moves the files aside, leaves notes, and records that, in this order. The next start
-//! completes what a crash has interrupted. Once the move is recorded, a start refuses any data there.
+//! The import records the last position in ZooKeeper's files, and the node refuses to start if the
+//! files have advanced beyond it. The first start with a `zoo.cfg` then performs these steps in
+//! order: it fences ZooKeeper, moves its files aside, leaves explanatory notes, and records the
+//! move. After a crash, the next start completes the remaining steps. Once the move is recorded,
+//! the node refuses to start if any data reappears in those directories.
 
 use crate::error::ServerError;
 use config::{ServerConfig, ServerFile};
@@ -11,28 +14,34 @@ use data_dir::{BEFORE_TRIMARAN, DirectoryError, ImportRecord, has_node, unfit};
 use journal::disk::Disk;
 use tracing::{info, warn};
 
-/// Refuses a start if ZooKeeper's files hold data that the node would ignore, or if only they are on a volume. Changes nothing.
+/// Fails if ZooKeeper's files contain data that the node would ignore, or if they are on a volume
+/// while the node's data directory is not. Changes nothing.
 pub(crate) fn check(config: &ServerConfig) -> Result<(), ServerError> {
     check_all(config, |_| Ok(()))
 }
 
-/// Refuses what [`check`] does, and a start while ZooKeeper runs. Otherwise keeps ZooKeeper from starting.
+/// Performs the same checks as [`check`], and also fails if ZooKeeper is running. Then fences
+/// ZooKeeper so that it cannot start.
 ///
-/// The node must have its ports already: they show a ZooKeeper that has no log open, which must not be fenced.
+/// The node must have bound its ports already. This detects a running ZooKeeper that has no log
+/// open, which must not be fenced.
 pub(crate) fn begin(config: &ServerConfig) -> Result<(), ServerError> {
     check_all(config, Directories::refuse_running)?;
     if let Some(Err(why)) = own_directories(config).map(|it| it.fence()) {
-        warn!(%why, "cannot keep ZooKeeper from starting here, without this node's writes");
+        warn!(%why, "failed to fence ZooKeeper; if it is started here, it will not have this member's \
+             writes");
     }
     Ok(())
 }
 
-/// Moves ZooKeeper's files aside, once the node has booted. A full or read-only disk must not keep it from starting.
+/// Moves ZooKeeper's files aside after the node has booted. Failures are only logged, because a
+/// full or read-only disk must not prevent the node from starting.
 pub(crate) fn finish(disk: &mut dyn Disk, config: &ServerConfig) {
     if let Some(own) = own_directories(config).filter(Directories::is_fenced)
         && let Err(why) = vacate(own, disk, config)
     {
-        warn!(%why, "cannot move ZooKeeper's files aside; a copy of them lacks this node's writes");
+        warn!(%why, "failed to move ZooKeeper's files aside; a backup of those files will not contain \
+             this member's writes");
     }
 }
 
@@ -49,11 +58,13 @@ fn vacate(
     if record.is_vacated {
         if !own.has_note() {
             let data_dir = config.data_dir.display();
-            warn!(%data_dir, "version-2 was emptied, but this node keeps its tree, which is in its data directory");
+            warn!(%data_dir, "version-2 was emptied, but this member's data is stored in its own data \
+                 directory and is unaffected");
         }
         return own.leave_notes();
     }
-    // The fence of release 0.1 says that deleting it is the way back, which is true only while the files are there.
+    // Rewrite the fence. The one from release 0.1 says that deleting it rolls back to ZooKeeper,
+    // which is only true while the files are still in place.
     own.fence()?;
     for directory in own.set_aside(BEFORE_TRIMARAN)? {
         info!(directory = %directory.display(), "moved ZooKeeper's files aside");
@@ -64,7 +75,8 @@ fn vacate(
     record.store(disk, &config.data_dir)
 }
 
-/// Checks the node's own directories and the source of its import, each with `first` before the rest.
+/// Checks the node's own ZooKeeper directories and the source of its import, running `first` on
+/// each before the other checks.
 fn check_all(
     config: &ServerConfig,
     first: fn(&Directories) -> Result<(), DirectoryError>,
@@ -88,7 +100,7 @@ fn check_all(
         match outcome {
             // The import may have run as another user.
             Err(why @ DirectoryError::File { .. }) if Some(files) != configured.as_ref() => {
-                warn!(%why, "cannot tell whether ZooKeeper has run since the import");
+                warn!(%why, "failed to check whether ZooKeeper has run since the import");
             }
             outcome => outcome.map_err(|why| ServerError::ZooKeeper(why.to_string()))?,
         }
@@ -99,15 +111,18 @@ fn check_all(
 fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), DirectoryError> {
     let may_found = config.former_member().is_none()
         && config.server_file.as_ref().is_none_or(ServerFile::is_founder);
-    // Any other node serves only what it has got from the founders, which have checked their own files.
+    // Any other node only serves data that it received from the initial members, which have checked
+    // their own files.
     if !may_found {
         return Ok(());
     }
     let why = |step: &str| {
         format!(
-            "it holds ZooKeeper's data, which has not been imported: this node would start with an empty tree\n  \
+            "the directory contains ZooKeeper data that has not been imported, so this member \
+             would start with an empty tree\n  \
              try: {step}run `trimaran snapshot import --zookeeper-config FILE`\n  \
-             or, to start empty, or to get the tree from servers that run Trimaran already: move these files away"
+             or, to start empty or to get the data from servers that already run Trimaran: move \
+             these files away"
         )
     };
     if let Some(directory) = files.first_used()?
@@ -116,7 +131,9 @@ fn check_new_node(files: &Directories, config: &ServerConfig) -> Result<(), Dire
         return Err(unfit(directory, why("")));
     }
     match files.kept().last() {
-        Some(kept) => Err(unfit(kept, why("move the files back into each version-2, and "))),
+        Some(kept) => {
+            Err(unfit(kept, why("move the files back into each version-2 directory, and ")))
+        }
         None => Ok(()),
     }
 }
@@ -129,22 +146,31 @@ fn check_node(
 ) -> Result<(), DirectoryError> {
     let why = match record {
         Some(record) if is_own && record.is_vacated => files.has_data()?.then(|| {
-            "ZooKeeper's data has appeared since this node took its place: from a copy, an export or a run of \
-             ZooKeeper. The node does not read it, so copying files there restores nothing".into()
+            "ZooKeeper data has appeared since this member replaced ZooKeeper, from a copy, an \
+             export or a ZooKeeper run. Trimaran does not read this data, so copying files here \
+             does not restore anything"
+                .into()
         }),
         Some(record) => record.outdated_by(files)?.map(|how| {
-            format!("ZooKeeper has run, or got an export, since the import: {how}. This node's tree may be outdated")
+            format!(
+                "ZooKeeper has run or received an export since the import: {how}. This member's \
+                 data may be outdated"
+            )
         }),
-        // Release 0.1, or a start that was interrupted, has accepted these files.
+        // These files were already accepted by release 0.1, or by an interrupted start.
         None if files.is_fenced() && !files.has_note() => None,
         None => files.has_data()?.then(|| {
-            "it holds ZooKeeper's data, which this node has not imported and which may be newer than its own".into()
+            "the directory contains ZooKeeper data that this member has not imported, and that \
+             may be newer than its own data"
+                .into()
         }),
     };
     let Some(why) = why else { return Ok(()) };
     let advice = format!(
-        "{why}\n  try: to go on with ZooKeeper's tree, move {} away on every member, and import again\n  \
-         or, to give up ZooKeeper's tree and keep this node's: move the files in {} away",
+        "{why}\n  \
+         try: to continue with ZooKeeper's data, move {} away on every member and import \
+         again\n  \
+         or, to discard ZooKeeper's data and keep this member's: move the files in {} away",
         config.data_dir.display(),
         files.names()
     );

@@ -1,7 +1,8 @@
-//! Logs slow requests with where their time went.
+//! Logs slow requests with a breakdown of where their time was spent.
 //!
-//! Requests share turns and syncs, so their phases are not timed one by one. The loop records how long it was busy and
-//! when the disk was slow, and a request's phases are derived from that only if it was slow.
+//! Requests share turns and syncs, so their phases are not timed individually. Instead, the event
+//! loop records how long it was busy and when the disk was slow. A request's phases are derived
+//! from these records, and only if the request was slow.
 
 use base::{KeyspaceId, Time};
 use bytes::Bytes;
@@ -13,37 +14,39 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tracing::warn;
 
-/// Disk operations that take this long are remembered, up to this many.
+/// Disk operations that take at least this long are recorded, up to `DISK_OPS_KEPT` of them.
 const DISK_OP_MIN: Duration = Duration::from_millis(5);
 const DISK_OPS_KEPT: usize = 256;
 
-/// A write waits for the disk operation that is under way, and then for its own.
+/// A write waits for two disk operations: the one in progress, and then its own.
 const DISK_OPS_AWAITED: usize = 2;
 
-/// The start of a key is enough to tell whose it is.
+/// The number of key bytes that are logged. A prefix is enough to identify the application.
 const KEY_BYTES_LOGGED: usize = 64;
 
-/// What the event loop has spent its time on.
+/// Records how the event loop has spent its time.
 #[derive(Debug, Default)]
 pub(crate) struct LoopTimes {
-    /// A request that takes longer is logged; zero logs none.
+    /// Requests that take longer than this are logged. Zero disables logging.
     slow_request: Duration,
-    /// When the present turn began, and when the lane finished its work in the last one.
+    /// The start of the current turn. `turn_ended` is when the lane finished its work in the last
+    /// turn.
     turn_began: Time,
     turn_ended: Time,
-    /// The time of all finished turns.
+    /// The total duration of all finished turns.
     busy: Duration,
     disk_op_began: Option<Time>,
     slow_disk_ops: VecDeque<(Time, Time)>,
 }
 
-/// What a read or a write is, and when it began.
+/// The description and start times of a read or write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RequestTimes {
     pub(super) is_write: bool,
     kind: &'static str,
     keyspace: KeyspaceId,
-    /// Its first key, in two halves so that it has a default, and padded with zeros.
+    /// The request's first key, padded with zeros. It is split into two arrays so that it can
+    /// derive `Default`.
     key: [[u8; KEY_BYTES_LOGGED / 2]; 2],
     user: Bytes,
     from: Option<IpAddr>,
@@ -53,16 +56,16 @@ pub(crate) struct RequestTimes {
     busy_before: Duration,
 }
 
-/// Where the time of a request went.
+/// The breakdown of a request's latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Phases {
-    /// Until the event loop took it.
+    /// Time spent in the queue before the event loop took the request.
     queue: Duration,
-    /// This node's log.
+    /// Time spent waiting for the local log.
     disk: Duration,
-    /// The loop was busy, with this request or others.
+    /// Time during which the event loop was busy, with this request or others.
     apply: Duration,
-    /// The rest: other nodes, their links and disks, or an election.
+    /// The remaining time, spent waiting for other nodes, their networks and disks, or an election.
     quorum: Duration,
 }
 
@@ -75,7 +78,7 @@ impl LoopTimes {
         self.turn_began = now;
     }
 
-    /// Returns how long the turn has taken.
+    /// Ends the current turn and returns its duration.
     pub(super) fn end_turn(&mut self, now: Time) -> Duration {
         self.turn_ended = now;
         self.busy += now.since(self.turn_began);
@@ -97,7 +100,8 @@ impl LoopTimes {
         }
     }
 
-    /// `None` for requests that wait by design, such as membership changes.
+    /// Starts timing a request. Returns `None` for requests that are expected to wait, such as
+    /// membership changes.
     pub(super) fn begin_request(
         &self,
         request: &Request,
@@ -146,7 +150,7 @@ impl LoopTimes {
         })
     }
 
-    /// Logs a request that has ended in this turn, if it was slow.
+    /// Logs a request that finished in this turn, if it was slow.
     pub(super) fn end_request(&self, request: &RequestTimes, outcome: &'static str) {
         let now = self.turn_began.max(self.turn_ended);
         let took = now.since(request.queued);
@@ -161,7 +165,7 @@ impl LoopTimes {
             key.as_flattened().split(|byte| *byte == 0).next().unwrap_or_default().escape_ascii();
         warn!(
             kind, %keyspace, %key, user = %user.escape_ascii(), from = from.map(tracing::field::display),
-            bytes, outcome, took_ms, queue_ms, disk_ms, quorum_ms, apply_ms, "a request was slow"
+            bytes, outcome, took_ms, queue_ms, disk_ms, quorum_ms, apply_ms, "slow request"
         );
     }
 
@@ -188,7 +192,8 @@ impl LoopTimes {
 mod tests {
     use super::*;
 
-    /// A write that is queued at 0 and taken at 10. Its log write ends at `synced`, and its last turn runs from 500 to 520.
+    /// Returns the phases of a write that is queued at 0 ms and taken at 10 ms. Its log write ends
+    /// at `synced`, and its last turn runs from 500 to 520 ms.
     fn phases(synced: u64) -> [u128; 4] {
         let at = |ms| Time::ZERO + Duration::from_millis(ms);
         let mut times = LoopTimes::default();

@@ -1,5 +1,7 @@
-//! The thread that runs the lane's background jobs round-robin, one disk operation at a time, and the threads that read
-//! large values or run costly reads. Those never wait for a sync.
+//! Background threads for the lane's jobs.
+//!
+//! One thread runs ordinary jobs round-robin, one disk operation at a time. Separate pools load
+//! large values and run expensive reads, so that these never wait for a sync.
 
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
@@ -19,19 +21,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Instant;
 
-/// The threads that read large values. A disk serves several reads at a time.
+/// The number of threads that read large values. A disk can serve several reads concurrently.
 const READERS: usize = 4;
 
-/// What a pool of threads reads.
+/// The kind of reader pool.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Readers {
-    /// Large values from the disk.
+    /// Reads large values from disk.
     Values,
-    /// Snapshots, at low priority.
+    /// Runs expensive reads on snapshots, at low priority.
     Queries,
 }
 
-/// Starts a pool. Its threads exit when the sender is dropped.
+/// Starts a reader pool. Its threads exit when the sender is dropped.
 pub(crate) fn start_readers(
     kind: Readers,
     disk: &RealDisk,
@@ -64,8 +66,8 @@ pub(crate) fn start_readers(
     Ok((reads, (0..count).map(start).collect::<io::Result<_>>()?))
 }
 
-/// Starts the thread for all other jobs. When the sender is dropped, it finishes the current operation and exits. The lane bounds the
-/// number of queued jobs.
+/// Starts the thread for all other jobs. When the sender is dropped, the thread finishes the
+/// current operation and exits. The lane bounds the number of queued jobs.
 pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,

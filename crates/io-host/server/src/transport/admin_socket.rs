@@ -1,5 +1,5 @@
-//! Binds the administration socket, and has both sides of the preamble with which a connection to it may begin.
-//! docs/internals/formats.md describes the preamble.
+//! Binds the admin socket, and implements both sides of the optional preamble at the start of a
+//! connection. The preamble is described in docs/internals/formats.md.
 
 use super::listen::Listener;
 use data_dir::{SOCKET_NAME, admin_socket};
@@ -17,45 +17,50 @@ use tls::unix::ShortPath;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 
-/// A message begins with its length in big-endian order, and so with this byte. No request of HTTP does.
+/// The first byte of a preamble. A message starts with its big-endian length, whose first byte is
+/// always zero. No HTTP request starts with this byte.
 pub(crate) const PREAMBLE_START: u8 = 0;
 
 const MESSAGE_BYTES_MAX: u32 = 64 << 10;
 
 const BACKLOG: i32 = 4096;
 
-/// What a command asks before its first request.
+/// A query that a CLI command can send before its first request.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Preamble {
-    /// The node sends a [`NodeDescription`], and closes the connection.
+    /// Requests a [`NodeDescription`]. The node sends it and closes the connection.
     Describe,
-    /// The node says whether the connection now leads to the member with this id.
+    /// Requests a connection to the member with this ID. The node responds with whether it
+    /// succeeded.
     Member(u64),
-    /// The same for the member that advertises this client address, as `host:port`.
+    /// Like [`Self::Member`], for the member that advertises this `host:port` client address.
     Address(String),
 }
 
-/// What a command must know to choose among the nodes of its machine.
+/// The information that a CLI command needs to choose among the nodes on its host.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NodeDescription {
-    /// The inode of the listening socket. A path alone may lead to a node of another network namespace.
+    /// The inode of the listening socket. The path alone could lead to a node in another network
+    /// namespace.
     pub inode: u64,
-    /// The client ports of the keyspace `default`.
+    /// The client addresses of the `default` keyspace.
     pub listeners: Vec<SocketAddr>,
-    /// Whether a caller at those needs a user or TLS.
+    /// True if the client addresses require a user or TLS.
     pub needs_credentials: bool,
-    /// Whether the node treats its cluster as closed, with or without users.
+    /// True if the node treats its cluster as closed, whether or not authentication is enabled.
     pub is_closed: bool,
-    /// Whether no login can replace the socket: the cluster is closed without users, or waits for the confirmation of a move.
+    /// True if logging in is not an alternative to the socket, because the cluster is closed and
+    /// has no users, or because the node is waiting for its address change to be confirmed.
     pub is_only_way: bool,
 }
 
-/// The file of the socket, which is removed on drop.
+/// The socket file, which is removed on drop.
 #[derive(Debug)]
 pub(crate) struct SocketFile {
-    /// The folder may have been moved, and its path may be that of another node by now.
+    /// A handle to the directory. Its path cannot be used, because the directory may have been
+    /// moved and another node may now use that path.
     folder: File,
-    /// Commands find the socket by the path under which it was bound.
+    /// Kept alive because commands find the socket by the path under which it was bound.
     _path: ShortPath,
     pub(crate) inode: u64,
 }
@@ -66,7 +71,8 @@ impl Drop for SocketFile {
     }
 }
 
-/// The caller holds the lock of the data directory, so an existing socket is that of a process that is gone.
+/// Binds the admin socket. The caller must hold the data directory lock, so any existing socket
+/// file belongs to a dead process and is replaced.
 pub(crate) fn bind(data_dir: &Path) -> io::Result<(Listener, SocketFile)> {
     let path = admin_socket(&data_dir.canonicalize()?);
     _ = fs::remove_file(&path);
@@ -76,25 +82,25 @@ pub(crate) fn bind(data_dir: &Path) -> io::Result<(Listener, SocketFile)> {
     socket.set_nonblocking(true)?;
     socket.bind(&SockAddr::unix(&short)?)?;
     let file = SocketFile { folder, _path: short, inode: fstat(&socket)?.st_ino };
-    // Nobody can connect before `listen`.
+    // Set the permissions before `listen`, while no client can connect yet.
     fs::set_permissions(&path, Permissions::from_mode(0o600))?;
     socket.listen(BACKLOG)?;
     Ok((Listener::Unix(UnixListener::from_std(OwnedFd::from(socket).into())?), file))
 }
 
-/// Whether this is the path of an administration socket.
+/// Returns true if this is the path of an admin socket.
 #[must_use]
 pub fn has_path(path: &Path) -> bool {
     path.ends_with(SOCKET_NAME)
 }
 
-/// The Unix user of the process at the other end (`SO_PEERCRED`).
+/// Returns the Unix user ID of the process at the other end (`SO_PEERCRED`).
 pub fn user_of(socket: &TcpStream) -> io::Result<u32> {
     let copy = OwnedFd::from(socket2::SockRef::from(socket).try_clone()?);
     Ok(UnixStream::from_std(copy.into())?.peer_cred()?.uid())
 }
 
-/// Sends a preamble, and returns the answer. The caller must enforce a timeout.
+/// Sends a preamble and returns the response. The caller must enforce a timeout.
 pub async fn ask<T: DeserializeOwned>(
     socket: &mut TcpStream,
     preamble: &Preamble,

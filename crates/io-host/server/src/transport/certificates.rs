@@ -6,13 +6,14 @@ use ingress::task;
 use std::sync::Arc;
 use tls::{Options, Role, Security};
 
-/// The TLS settings of all listeners and connections of a node.
+/// The TLS settings for all of a node's listeners and connections.
 #[derive(Debug)]
 pub(crate) struct TlsContexts {
     pub(crate) client: Option<Arc<Security>>,
-    /// The same certificate, without client authentication.
+    /// The settings for metrics listeners, which use the client port's certificate without client
+    /// authentication.
     pub(crate) metrics: Option<Arc<Security>>,
-    /// For Consul's HTTPS listeners, if they differ from the client port.
+    /// The settings for Consul HTTPS listeners, if they differ from those of the client port.
     pub(crate) consul: Option<Arc<Security>>,
     pub(crate) peer: PeerTls,
 }
@@ -21,10 +22,10 @@ pub(crate) struct TlsContexts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerTls {
     pub(crate) security: Option<Arc<Security>>,
-    /// For dialling, if that takes another certificate.
+    /// The settings for outgoing connections, if they use a different certificate.
     pub(crate) dialling: Option<Arc<Security>>,
     pub(crate) names: PeerNames,
-    /// The settings of the client port, if it verifies certificates.
+    /// The settings of the client port, if it verifies client certificates.
     pub(crate) clients: Option<Arc<Security>>,
 }
 
@@ -52,9 +53,9 @@ impl TlsContexts {
             names: config.peer_names.clone(),
             clients: client.clone().filter(|it| !it.authorities().is_empty()),
         };
-        let consul = read("Consul's clients", config.consul.tls.clone())?;
+        let consul = read("Consul clients", config.consul.tls.clone())?;
         tls::check_revocation_lists([&client, &consul, &peer.security].into_iter().flatten())
-            .map_err(|why| ServerError::Tls { whom: "this node", why })?;
+            .map_err(|why| ServerError::Tls { whom: "this member", why })?;
         Ok(Self {
             client,
             consul,
@@ -63,7 +64,7 @@ impl TlsContexts {
         })
     }
 
-    /// The certificates that this node presents, each with its metric label.
+    /// Returns the certificates that this node presents, each with its metric label.
     pub(crate) fn shown(&self) -> Vec<(&'static str, Arc<Security>)> {
         let PeerTls { security, dialling, .. } = &self.peer;
         let all = [
@@ -85,7 +86,7 @@ impl TlsContexts {
     }
 }
 
-/// Waits until the certificate of the other side is revoked, if it has shown one.
+/// Waits until the other side's certificate is revoked. Never completes if it did not present one.
 pub(crate) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Send + use<> {
     let peer = peer.cloned();
     async move {
@@ -98,7 +99,8 @@ pub(crate) fn revoked(peer: Option<&tls::Peer>) -> impl Future<Output = ()> + Se
 
 #[cfg(test)]
 mod tests {
-    /// Measuring the jitter took most of the CPU of each command over TLS.
+    /// Regression test: collecting jitter entropy took most of the CPU time of each command over
+    /// TLS.
     #[test]
     fn aws_lc_is_built_without_jitter_entropy() {
         assert!(aws_lc_rs::try_fips_cpu_jitter_entropy().is_err(), "see .cargo/config.toml");

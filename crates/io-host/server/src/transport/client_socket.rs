@@ -1,4 +1,5 @@
-//! Wraps a client's socket to count traffic, rewrite `:authority`, and limit pings and unanswered calls.
+//! Wraps a client's socket to count traffic, rewrite `:authority`, and limit pings and outstanding
+//! calls.
 
 use super::http2::pings::{GOAWAY_FRAME, Pings};
 use super::slots::ConnectionSlot;
@@ -16,29 +17,31 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::time::Instant;
 use tokio_util::either::Either;
 
-/// The size of a read until the caller is known. Every few bytes may begin a call.
+/// The read size until the caller has authenticated. It is small because a few bytes are enough to
+/// start a call.
 const UNAUTHENTICATED_READ_BYTES: usize = 1 << 10;
 
-/// The most output that a corked socket collects.
+/// Maximum bytes of output that a corked socket buffers.
 const COLLECTED_BYTES_MAX: usize = 64 << 10;
 
 /// A socket, the bytes read to detect its protocol, and its connection slot.
 #[derive(Debug)]
 pub(crate) struct ClientSocket {
-    /// From the network, or from the JSON gateway of such a connection.
+    /// A network socket, or the in-memory stream of a network connection's JSON gateway.
     pub(crate) socket: Either<Stream, DuplexStream>,
     pub(crate) start: SniffedPrefix,
-    /// Set for HTTP/2.
+    /// The `:authority` rewriter. Only set for HTTP/2.
     pub(crate) authority: Option<AuthorityRewriter>,
     pub(crate) pings: Pings,
     /// The unsent part of the GOAWAY frame that closes the connection after too many pings.
     pub(crate) goaway: Option<&'static [u8]>,
-    /// Output that was collected while the socket was corked ([`Traffic::cork`]), and is not written yet.
+    /// Output that was buffered while the socket was corked ([`Traffic::cork`]) and has not been
+    /// written yet.
     pub(crate) collected: Vec<u8>,
-    /// `None` if its bytes do not cross the network.
+    /// The metrics to update, or `None` for an in-memory connection.
     pub(crate) metrics: Option<Arc<Metrics>>,
     pub(crate) traffic: Arc<Traffic>,
-    /// Set for gRPC clients.
+    /// The connection slot. Only set for gRPC clients.
     pub(crate) slot: Option<ConnectionSlot>,
 }
 
@@ -97,7 +100,8 @@ impl AsyncRead for ClientSocket {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         let before = buffer.filled().len();
-        // The rewriter may hold back all that was read, and an empty read would mean the end.
+        // Loop, because the rewriter may hold back everything that was read, and an empty read
+        // would signal EOF.
         while buffer.filled().len() == before {
             if this.authority.as_mut().is_some_and(|authority| authority.give(buffer)) {
                 break;
@@ -161,14 +165,15 @@ impl AsyncWrite for ClientSocket {
         self.socket.is_write_vectored()
     }
 
-    /// The library flushes only at frame boundaries, so a frame can be inserted here.
+    /// Flushes the output. The HTTP/2 library only flushes at frame boundaries, so this is where
+    /// the GOAWAY frame is inserted.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.traffic.is_corked() && !self.collected.is_empty() && self.goaway.is_none() {
             self.traffic.on_collected();
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_write_collected(context))?;
-        // An idle connection keeps no buffer.
+        // Free the buffer, so that an idle connection does not keep it.
         self.collected = Vec::new();
         while let Some(left) = self.goaway {
             let written = ready!(Pin::new(&mut self.socket).poll_write(context, left))?;

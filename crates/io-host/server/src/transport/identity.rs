@@ -1,4 +1,4 @@
-//! What a connection knows about its client before the first call.
+//! The identity of a client, as far as it is known from the connection alone.
 
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -15,25 +15,27 @@ use tracing::{debug, info};
 pub(crate) struct Origin {
     pub(crate) from: IpAddr,
     pub(crate) keyspace: KeyspaceId,
-    /// Whether it has come through an administration socket.
+    /// True if the connection arrived on an admin socket.
     pub(crate) is_at_socket: bool,
     peer: Option<Peer>,
-    /// Private, so that only a verified certificate can name a user.
+    /// The certificate's common name. It is private, so that only a verified certificate can
+    /// identify a user.
     common_name: Option<Arc<str>>,
     trust: Trust,
 }
 
-/// What a client may say about the callers whose calls it forwards.
+/// The forwarded caller information that a client is trusted to supply as a proxy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Trust {
     Nothing,
-    /// An address is not proof enough for more.
+    /// Only the caller's address. A proxy that is identified by its IP address is not trusted with
+    /// user names.
     Address,
     AddressAndName,
 }
 
 impl Origin {
-    /// A client without a certificate.
+    /// Creates the origin of a client without a certificate.
     pub(crate) const fn plain(from: IpAddr, keyspace: KeyspaceId) -> Self {
         Self {
             from,
@@ -51,18 +53,18 @@ impl Origin {
         let certificate = peer.as_ref().and_then(Peer::certificate);
         let common_name = certificate.and_then(|certificate| certificate.common_name);
         if let Some(name) = &common_name {
-            debug!(name, "a client presented a certificate");
+            debug!(name, "client presented a certificate");
         }
         Self { peer, common_name: common_name.map(Into::into), ..self }
     }
 
-    /// The texts by which an ACL may name the subject of its certificate.
+    /// Returns the forms in which an ACL can refer to the subject of the client's certificate.
     pub(crate) fn subjects(&self) -> Vec<String> {
         let certificate = self.peer.as_ref().and_then(Peer::certificate);
         certificate.into_iter().flat_map(|it| [Some(it.subject), it.subject_v1]).flatten().collect()
     }
 
-    /// Trusts the client if `proxies` has its common name or its address.
+    /// Trusts the client as a proxy if `proxies` contains its common name or its address.
     pub(crate) fn among(self, proxies: &[String]) -> Self {
         let trust = |proxy: &String| match proxy.parse::<IpAddr>() {
             Ok(address) if address.to_canonical() == self.from => Trust::Address,
@@ -72,13 +74,15 @@ impl Origin {
         Self { trust: proxies.iter().map(trust).max().unwrap_or(Trust::Nothing), ..self }
     }
 
-    /// The address of the caller of a call with these headers.
+    /// Returns the caller's address, taken from the forwarding header if the client is a trusted
+    /// proxy.
     pub(crate) fn caller_address(&self, headers: &HeaderMap) -> IpAddr {
         let named = || headers.get(CALLER_ADDRESS)?.to_str().ok()?.parse().ok();
         if self.trust == Trust::Nothing { self.from } else { named().unwrap_or(self.from) }
     }
 
-    /// The common name in the certificate of that caller. A proxy's own certificate never names the caller.
+    /// Returns the common name of the caller's certificate. For a forwarded call, the proxy's own
+    /// certificate never identifies the caller.
     pub(crate) fn caller_name(&self, headers: &HeaderMap) -> Option<Cow<'_, str>> {
         let own = self.common_name.as_deref()?;
         if self.trust == Trust::AddressAndName {
@@ -88,7 +92,8 @@ impl Origin {
         (!headers.contains_key(VIA)).then_some(Cow::Borrowed(own))
     }
 
-    /// Whether that caller is an administrator. The Unix user of a proxy or a browser says nothing about who has caused the call.
+    /// Returns true if the caller is an administrator. Requests from a proxy or a browser never
+    /// qualify, because their Unix user does not identify the original caller.
     pub(crate) fn is_administrator(&self, headers: &HeaderMap) -> bool {
         self.is_at_socket
             && ![VIA, "via", "forwarded", "x-forwarded-for"]
@@ -97,14 +102,15 @@ impl Origin {
             && !ingress::guard::is_from_browser(headers)
     }
 
-    /// Waits until its certificate is revoked.
+    /// Waits until the client's certificate is revoked.
     pub(crate) fn revoked(&self) -> impl Future<Output = ()> + Send + use<> {
         let Self { peer, common_name, .. } = self.clone();
         async move {
             super::certificates::revoked(peer.as_ref()).await;
             info!(
                 name = common_name.as_deref(),
-                "a client's certificate is revoked or cannot be checked: its connection is closed"
+                "closing client connection: the certificate was revoked or its revocation \
+                 status cannot be checked"
             );
         }
     }

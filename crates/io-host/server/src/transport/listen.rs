@@ -15,13 +15,13 @@ use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::time::sleep;
 use tracing::warn;
 
-/// Back-off after a transient error, such as too many open files.
+/// The backoff after a transient error, such as too many open files.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Connections that wait to be accepted. The kernel lowers it to its own limit.
+/// The listen backlog. The kernel caps it at its own limit.
 const BACKLOG: i32 = 65_535;
 
-/// The sockets of a node, bound before anything else is done.
+/// A node's listening sockets, which are bound at the very beginning of startup.
 #[derive(Debug)]
 pub struct Listeners {
     pub(crate) client: Vec<Bound>,
@@ -34,7 +34,7 @@ pub struct Listeners {
     pub(crate) dns: Vec<DnsSockets>,
 }
 
-/// The sockets of one address for DNS. They have the same port.
+/// The TCP and UDP sockets of one DNS address. They use the same port.
 #[derive(Debug)]
 pub(crate) struct DnsSockets {
     pub(crate) tcp: Bound,
@@ -48,7 +48,7 @@ pub(crate) struct Bound {
     pub(crate) listen: Listen,
 }
 
-/// A listening socket on the current runtime.
+/// A listening socket that is registered with the current runtime.
 #[derive(Debug)]
 pub(crate) enum Listener {
     Tcp(TcpListener),
@@ -80,7 +80,7 @@ impl Listener {
 }
 
 impl Listeners {
-    /// Binds all addresses, or none.
+    /// Binds all configured addresses. If any of them fails, none stays bound.
     pub fn bind(config: &ServerConfig) -> Result<Self, ServerError> {
         Ok(Self {
             client: bind_all(&config.listen_client)?,
@@ -100,7 +100,8 @@ impl Listeners {
         })
     }
 
-    /// The addresses on which another process listens now. Fails if [`Self::bind`] would fail for any other reason.
+    /// Returns the configured addresses that another process is currently listening on. Fails if
+    /// [`Self::bind`] would fail for any other reason.
     pub fn occupied(config: &ServerConfig) -> Result<Vec<Address>, ServerError> {
         let dns: Vec<Listen> = config.consul.listen_dns.iter().copied().map(Listen::from).collect();
         let all = [
@@ -116,7 +117,7 @@ impl Listeners {
         Self::occupied_among(all.into_iter().flatten())
     }
 
-    /// The same for any listeners of one process.
+    /// Like [`Self::occupied`], for an arbitrary set of listeners in one process.
     pub fn occupied_among<'a>(
         all: impl IntoIterator<Item = &'a Listen>,
     ) -> Result<Vec<Address>, ServerError> {
@@ -125,7 +126,8 @@ impl Listeners {
         for Listen { address, .. } in all {
             if let Some(other) = earlier.iter().find(|it| overlap(it, address)) {
                 let why = format!(
-                    "this node also listens on {other}\n  try: give each listener its own port"
+                    "the address overlaps with another configured listener, {other}\n  \
+                     try: give each listener its own port"
                 );
                 return Err(cannot_listen(address, io::Error::other(why)));
             }
@@ -137,25 +139,25 @@ impl Listeners {
         Ok(occupied)
     }
 
-    /// The bound client addresses, with port 0 resolved to the actual port.
+    /// Returns the bound client addresses, with port 0 resolved to the actual port.
     #[must_use]
     pub fn client_addresses(&self) -> Vec<Listen> {
         addresses(&self.client)
     }
 
-    /// The bound addresses for ZooKeeper's clients with local reads.
+    /// Returns the bound addresses of the ZooKeeper listeners that serve local reads.
     #[must_use]
     pub fn zookeeper_addresses(&self) -> Vec<Listen> {
         addresses(&self.zookeeper)
     }
 
-    /// The bound addresses for DNS.
+    /// Returns the bound DNS addresses.
     #[must_use]
     pub fn dns_addresses(&self) -> Vec<SocketAddr> {
         self.dns.iter().filter_map(|it| it.tcp.listen.address.tcp()).collect()
     }
 
-    /// The bound peer addresses.
+    /// Returns the bound peer addresses.
     #[must_use]
     pub fn peer_addresses(&self) -> Vec<Listen> {
         addresses(&self.peer)
@@ -168,9 +170,11 @@ fn overlap(one: &Address, other: &Address) -> bool {
     one.port() != 0 && one.port() == other.port() && (has_wildcard || one.ip() == other.ip())
 }
 
-/// Whether another process listens on a TCP address. Fails if this one could not listen there anyway.
+/// Returns true if another process is listening on a TCP address. Fails if this process could not
+/// listen there for any other reason.
 ///
-/// The socket that it binds does not listen, and so keeps no server with `SO_REUSEADDR` from the port.
+/// The test socket is bound but does not listen, so it does not block a server that uses
+/// `SO_REUSEADDR`.
 pub fn is_occupied(address: &Address) -> io::Result<bool> {
     match address {
         Address::Tcp(address) => match bind(*address) {
@@ -213,7 +217,8 @@ fn cannot_listen(address: &Address, why: io::Error) -> ServerError {
     }
 }
 
-/// With port 0, the port that the kernel chooses for TCP may be taken for UDP. Then it tries others.
+/// Binds the TCP and UDP sockets for DNS. With port 0, the port that the kernel picks for TCP may
+/// already be in use for UDP, in which case this retries.
 fn bind_dns(address: SocketAddr) -> Result<DnsSockets, ServerError> {
     let mut attempts = if address.port() == 0 { 0..16 } else { 0..0 };
     loop {
@@ -227,7 +232,7 @@ fn bind_dns(address: SocketAddr) -> Result<DnsSockets, ServerError> {
     }
 }
 
-/// Replaces the socket file of a process that is gone, and no other file.
+/// Binds a Unix socket. A stale socket file from a dead process is replaced, but no other file is.
 fn bind_unix(path: &Path) -> io::Result<Socket> {
     let is_socket = path.symlink_metadata().is_ok_and(|it| it.file_type().is_socket());
     let connect = || std::os::unix::net::UnixStream::connect(path);
@@ -240,7 +245,8 @@ fn bind_unix(path: &Path) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// As in etcd, `0.0.0.0` and `[::]` both mean every address of both families that the machine has.
+/// Binds a TCP address. As in etcd, both `0.0.0.0` and `[::]` mean all IPv4 and IPv6 addresses of
+/// the machine.
 fn bind(address: SocketAddr) -> io::Result<Socket> {
     if !address.ip().is_unspecified() {
         return bind_exactly(address);
@@ -262,7 +268,8 @@ fn bind_exactly(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Starts a task for every connection, with a clone of `serve`. What that returns concerns no other connection.
+/// Spawns a task with a clone of `serve` for every accepted connection. The task's result is
+/// ignored.
 pub(crate) fn accept<F: Future + Send + 'static>(
     listener: Listener,
     serve: impl FnOnce(TcpStream, SocketAddr) -> F + Clone + Send + 'static,
@@ -271,7 +278,8 @@ pub(crate) fn accept<F: Future + Send + 'static>(
     keep_accepting(listener, Box::new(take)).boxed()
 }
 
-/// Retries on all errors, because a node that stops accepting is effectively down.
+/// Runs the accept loop. It retries on all errors, because a node that stops accepting connections
+/// is effectively down.
 async fn keep_accepting(listener: Listener, take: Box<dyn Fn(TcpStream, SocketAddr) + Send>) {
     let mut failing = false;
     loop {
@@ -285,7 +293,7 @@ async fn keep_accepting(listener: Listener, take: Box<dyn Fn(TcpStream, SocketAd
             Err(why) if concerns_one_connection(&why) => {}
             Err(why) => {
                 if !failing {
-                    warn!(%why, "cannot accept connections; retrying");
+                    warn!(%why, "failed to accept connection; retrying");
                 }
                 failing = true;
                 sleep(PAUSE).await;

@@ -1,5 +1,5 @@
-//! Client connections below any API: listeners, TLS, connection slots and memory budgets. Uses `os`, `bounds` and
-//! `metrics`.
+//! The API-independent layer of client connections: listeners, TLS, connection slots and memory
+//! budgets. Uses `os`, `bounds` and `metrics`.
 
 pub mod admin_socket;
 pub(crate) mod budget;

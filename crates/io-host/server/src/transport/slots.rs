@@ -1,5 +1,6 @@
-//! Divides the process's file descriptors so that no kind of connection can starve the others: clients, health probes,
-//! connections whose protocol is not known yet, and the rest, mainly peers.
+//! Divides the process's file descriptors so that no kind of connection can starve the others. The
+//! kinds are clients, health probes, connections whose protocol is not known yet, and everything
+//! else (mainly peers).
 
 use crate::metrics::LiveMetrics;
 use ingress::evict::EvictOldest;
@@ -10,20 +11,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// The limit on client connections, regardless of the file limit.
+/// Maximum number of client connections, regardless of the open file limit.
 const CLIENTS_MAX: usize = 65_536;
 
-/// The limit on the connections of administrators. They are few, and use descriptors that clients cannot take.
+/// Maximum number of administrator connections. They use descriptors that clients cannot take.
 const ADMINISTRATORS_MAX: usize = 256;
 
-/// Files of the log, the listeners, and the connections of a few peers.
+/// Descriptors reserved for the log files, the listeners and a few peers.
 const OWN_FILES: usize = 128;
 
 /// How long a handshake is protected from eviction.
 const SILENT_GRACE: Duration = Duration::from_secs(1);
 
-/// The last eighth of the client slots is only for addresses with fewer connections than this, so that one machine
-/// cannot lock out the others.
+/// The last eighth of the client slots is reserved for addresses with fewer connections than this,
+/// so that one machine cannot lock out the others.
 const RESERVE_PER_ADDRESS: usize = 8;
 
 /// The connection limits of the client port.
@@ -31,12 +32,12 @@ const RESERVE_PER_ADDRESS: usize = 8;
 pub(crate) struct ConnectionSlots {
     /// Connections whose protocol or first request is not known yet.
     pub(crate) silent: Arc<EvictOldest>,
-    /// Connections that ask only for health, metrics and version.
+    /// Connections that only request health checks, metrics and version information.
     pub(crate) probes: Arc<EvictOldest>,
     clients: Arc<Mutex<Tally>>,
     clients_max: usize,
     counted: Arc<LiveMetrics>,
-    /// Every connection holds one until it ends.
+    /// Every connection holds a clone of this sender until it closes.
     _open: mpsc::Sender<()>,
 }
 
@@ -47,7 +48,8 @@ pub(crate) struct ConnectionSlot {
     of: ConnectionSlots,
 }
 
-/// What the requests of an HTTP/1 connection have shown it to be. It only moves down this list.
+/// The role of an HTTP/1 connection, based on its requests so far. A connection only advances
+/// through the variants in order.
 #[derive(Debug)]
 enum Role {
     Silent,
@@ -55,8 +57,8 @@ enum Role {
     Client { _slot: ConnectionSlot },
 }
 
-/// The slot of an HTTP/1 connection. Clients, whose requests may wait for minutes, and probes are counted apart, so
-/// neither evicts the other.
+/// The slot of an HTTP/1 connection. Clients, whose requests may block for minutes, are counted
+/// separately from probes, so that neither can evict the other.
 #[derive(Debug)]
 pub(crate) struct Http1Slot {
     slots: ConnectionSlots,
@@ -65,11 +67,12 @@ pub(crate) struct Http1Slot {
 }
 
 impl ConnectionSlots {
-    /// Divides `files` descriptors. The returned channel closes when all connections have ended.
+    /// Creates the slots for a limit of `files` descriptors. The returned channel closes when all
+    /// connections have ended.
     pub(crate) fn new(files: u64, counted: &LiveMetrics) -> (Self, mpsc::Receiver<()>) {
         let files = usize::try_from(files).unwrap_or(usize::MAX);
         let few = (files / 16).clamp(4, 1024);
-        // Includes connections that wait for a slot and unfinished peer handshakes.
+        // This includes connections that are waiting for a slot, and unfinished peer handshakes.
         let others = OWN_FILES + files / 8 + files / 16 + 2 * few;
         let clients = files.saturating_sub(others).clamp(1, CLIENTS_MAX);
         counted.connections_max.set(clients as u64);
@@ -85,7 +88,7 @@ impl ConnectionSlots {
         (slots, closed)
     }
 
-    /// Slots of their own for the administration socket.
+    /// Returns a separate set of slots for the admin socket.
     pub(crate) fn for_administrators(&self) -> Self {
         Self {
             silent: Arc::new(EvictOldest::new(ADMINISTRATORS_MAX)),
@@ -96,7 +99,7 @@ impl ConnectionSlots {
         }
     }
 
-    /// Counts a connection that was closed for lack of a slot.
+    /// Counts a connection that was closed because no slot was free.
     pub(crate) fn refuse(&self) {
         self.counted.connections_refused.inc();
     }
@@ -121,7 +124,7 @@ impl Http1Slot {
         Self { slots, from, role: watch::Sender::new(Role::Silent) }
     }
 
-    /// Records a request. Returns false if it needs a client's slot and none is free.
+    /// Records a request. Returns false if it needs a client slot and none is free.
     pub(crate) fn admit(&self, is_client: bool) -> bool {
         if matches!(*self.role.borrow(), Role::Client { .. }) {
             return true;
@@ -132,7 +135,8 @@ impl Http1Slot {
         is_admitted
     }
 
-    /// Completes when the connection must make room for a newer one. That never happens to a client.
+    /// Completes when the connection is evicted in favour of a newer one. Client connections are
+    /// never evicted.
     pub(crate) async fn evicted(&self) {
         let Self { slots, from, role } = self;
         let stays = async |among: &EvictOldest, is_in: fn(&Role) -> bool| {
@@ -164,7 +168,8 @@ mod tests {
         ConnectionSlots { clients_max, ..ConnectionSlots::new(0, &LiveMetrics::default()).0 }
     }
 
-    /// One machine that opened connections and never logged in kept `root` out.
+    /// Regression test: one machine that opened connections without logging in could lock out
+    /// `root`.
     #[test]
     fn one_address_cannot_take_all_slots() {
         let slots = slots_for(160);

@@ -1,51 +1,53 @@
-//! The state that a client's socket shares with the task that serves it: how much has moved, and whether to read on.
+//! State shared between a client's socket and the task that serves it: the bytes transferred, and
+//! whether reading is paused.
 //!
-//! The HTTP/2 library accepts calls even while it cannot write their responses. The socket therefore stops reading
-//! when too many calls have arrived since the output was last drained.
+//! The HTTP/2 library accepts calls even while it cannot write their responses. The socket
+//! therefore stops reading when too many calls have arrived since the output was last drained.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-/// The headers and the error text of a response, at most.
+/// An upper bound on the size of a response's headers and error message.
 const RESPONSE_HEAD_BYTES: usize = 1 << 10;
 
-/// Calls after which reading pauses, with and without a known caller.
+/// The number of backlogged calls at which reading pauses, for authenticated and unauthenticated
+/// connections.
 const CALLS_MAX: usize = 1024;
 const UNAUTHENTICATED_CALLS_MAX: usize = 16;
 
-/// The traffic of one connection. Only its task changes it.
+/// The traffic counters of one connection. Only the connection's own task modifies them.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     read: AtomicUsize,
     written: AtomicUsize,
-    /// The last write had to wait for the client.
+    /// True if the last write would have blocked.
     blocked: AtomicBool,
-    /// An estimate of the response heads that wait behind a blocked write, in bytes.
+    /// The estimated size of the response headers queued behind a blocked write, in bytes.
     backlog: AtomicUsize,
     paused: AtomicBool,
     identified: AtomicBool,
-    /// The socket collects output instead of writing it.
+    /// True while the socket buffers output instead of writing it.
     corked: AtomicBool,
-    /// It has collected some.
+    /// True if the socket has buffered output since it was corked.
     collected: AtomicBool,
 }
 
 impl Traffic {
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     pub(crate) fn read(&self) -> usize {
         self.read.load(Relaxed)
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written so far.
     pub(crate) fn written(&self) -> usize {
         self.written.load(Relaxed)
     }
 
-    /// Whether output waits for the client to read from its socket.
+    /// Returns true if output is blocked because the client is not reading.
     pub(crate) fn is_blocked(&self) -> bool {
         self.blocked.load(Relaxed)
     }
 
-    /// Whether the connection has had an authenticated caller.
+    /// Returns true if the connection has had an authenticated caller.
     pub(crate) fn is_identified(&self) -> bool {
         self.identified.load(Relaxed)
     }
@@ -54,14 +56,16 @@ impl Traffic {
         self.identified.store(true, Relaxed);
     }
 
-    /// Makes the socket collect output until [`Traffic::uncork`]. The HTTP/2 library flushes after every frame of 256
-    /// bytes or more, which would cost a system call for each response. Nothing is collected for an unauthenticated caller, or for a
-    /// client that does not read.
+    /// Makes the socket buffer its output until [`Traffic::uncork`].
+    ///
+    /// The HTTP/2 library flushes after every frame of 256 bytes or more, which would cost one
+    /// system call per response. Nothing is buffered for an unauthenticated caller, or for a client
+    /// that is not reading.
     pub(crate) fn cork(&self) {
         self.corked.store(self.is_identified() && !self.is_blocked(), Relaxed);
     }
 
-    /// Returns whether the socket has collected output, and needs a flush.
+    /// Stops buffering. Returns true if the socket has buffered output that needs a flush.
     pub(crate) fn uncork(&self) -> bool {
         self.corked.store(false, Relaxed);
         self.collected.swap(false, Relaxed)
@@ -75,13 +79,13 @@ impl Traffic {
         self.collected.store(true, Relaxed);
     }
 
-    /// Records a read that began so many calls.
+    /// Records a read of `bytes` bytes that started `calls` calls.
     pub(crate) fn on_read(&self, bytes: usize, calls: usize) {
         self.read.store(self.read().wrapping_add(bytes), Relaxed);
         self.backlog.store(self.backlog.load(Relaxed) + calls * RESPONSE_HEAD_BYTES, Relaxed);
     }
 
-    /// Records a write or a flush; `None` if it has to wait.
+    /// Records a write or flush. `bytes` is `None` if it would have blocked.
     pub(crate) fn on_write(&self, bytes: Option<usize>) {
         self.blocked.store(bytes.is_none(), Relaxed);
         let bytes = bytes.unwrap_or_default();
@@ -89,14 +93,15 @@ impl Traffic {
         self.backlog.store(self.backlog.load(Relaxed).saturating_sub(bytes), Relaxed);
     }
 
-    /// Pauses reading if the backlog is too long, and returns whether it did.
+    /// Pauses reading if the backlog is too long. Returns true if reading is paused.
     pub(crate) fn maybe_pause(&self) -> bool {
         let pauses = self.is_backlog_full();
         self.paused.store(pauses, Relaxed);
         pauses
     }
 
-    /// Ends a turn of the connection. Returns whether reading was paused and can resume.
+    /// Called at the end of each poll of the connection. Returns true if reading was paused and can
+    /// now resume.
     pub(crate) fn maybe_resume(&self) -> bool {
         if !self.is_blocked() {
             self.backlog.store(0, Relaxed);

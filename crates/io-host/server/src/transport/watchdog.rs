@@ -1,5 +1,5 @@
-//! Closes a connection whose client does not take what the HTTP library has buffered for it. No task waits for such
-//! data, so no call's deadline covers it.
+//! Closes a connection whose client does not read the data that the HTTP library has buffered for
+//! it. No task waits for that data, so it is not covered by any call's deadline.
 
 use crate::bounds::TRANSFER_TIMEOUT;
 use crate::transport::budget::share::{Shares, THROUGHPUT_BYTES_MIN, THROUGHPUT_PERIOD};
@@ -9,15 +9,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Watches the unsent output of one connection. Its timer runs only while there is some.
+/// Monitors the unsent output of one connection. The timer only runs while there is unsent output.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
-    /// Every unsent small response holds a clone of one of these: it was queued after `since`, or before.
+    /// Every unsent small response holds a clone of a token: `newer` if it was queued after
+    /// `since`, and `older` otherwise.
     newer: Arc<()>,
     older: Arc<()>,
     since: Instant,
     timer: Pin<Box<Sleep>>,
-    /// Set while the timer runs: the bytes written before, and whether the socket was blocked then.
+    /// Set while the timer runs. Holds the bytes written and whether the socket was blocked when
+    /// the timer started.
     period: Option<(usize, bool)>,
 }
 
@@ -33,12 +35,12 @@ impl Watchdog {
         }
     }
 
-    /// The token that a small response holds until it is written.
+    /// Returns the token that a small response holds until it has been written.
     pub(crate) fn token(&self) -> Arc<()> {
         Arc::clone(&self.newer)
     }
 
-    /// Ready when the connection must be closed.
+    /// Returns `Ready` when the connection has stalled and must be closed.
     pub(crate) fn poll_stalled(
         &mut self,
         context: &mut Context<'_>,

@@ -340,7 +340,7 @@ fn the_health_check_of_etcdctl_fails_until_a_member_knows_of_its_vote() {
     world.nodes[0].start();
     let mut kv = world.kv(0);
     let refusal = world.run(kv.range(range("health"))).unwrap_err();
-    assert!(refusal.message().contains("does not vote yet"), "{refusal:?}");
+    assert!(refusal.message().contains("cannot vote yet"), "{refusal:?}");
     world.nodes[1].start();
     eventually("it is healthy", || world.run(kv.range(range("health"))).is_ok());
 }

@@ -1,7 +1,8 @@
-//! Books what each connection, user and address holds of a budget.
+//! Tracks how much of a budget each connection, user and address holds.
 //!
-//! The limits are dynamic thresholds (Choudhury and Hahne, 1998): a party may hold a multiple of what is still free.
-//! One busy client therefore gets most of an idle node, and each further one finds something left.
+//! The limits are dynamic thresholds (Choudhury and Hahne, 1998): each party may hold a multiple of
+//! what is still free. A single busy client can therefore use most of an idle node, while some
+//! capacity always remains for the next client.
 
 use crate::network::Network;
 use bytes::Bytes;
@@ -14,34 +15,34 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::oneshot;
 
-/// A user may hold twice what is free, which is two thirds of an idle budget. An address may hold seven eighths, so
-/// that one user leaves room for the others behind the same proxy.
+/// A user may hold twice the free amount, which is two thirds of an idle budget. An address may
+/// hold seven eighths, so that one user leaves capacity for the others behind the same proxy.
 const USER_FACTOR: usize = 2;
 const ADDRESS_FACTOR: usize = 7;
 
 /// The size of a budget, in bytes or slots.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit {
-    /// For all clients together.
+    /// The limit across all clients.
     pub total: usize,
-    /// What one connection may hold, unless it is a single reservation.
+    /// The limit per connection. A single reservation may exceed it.
     pub connection: usize,
 }
 
 /// The metrics of one budget.
 #[derive(Clone, Debug, Default)]
 pub struct Meter {
-    /// What is reserved.
+    /// The amount that is currently reserved.
     pub used: Gauge<u64, AtomicU64>,
-    /// Calls that were refused or aborted.
+    /// The number of calls that were rejected or aborted.
     pub refused: Counter,
 }
 
-/// One resource of a node or a proxy.
+/// A limited resource of a node or proxy, which is shared among its clients.
 #[derive(Debug)]
 pub struct Budget {
     limit: Limit,
-    /// Changed only while `holdings` is locked.
+    /// The total reserved amount. Only modified while `holdings` is locked.
     used: AtomicUsize,
     holdings: Mutex<Holdings>,
     meter: Meter,
@@ -49,16 +50,16 @@ pub struct Budget {
 
 #[derive(Debug, Default)]
 struct Holdings {
-    /// Has no entry for a party that holds nothing.
+    /// The amount held by each party. Parties that hold nothing have no entry.
     held: HashMap<Party, usize>,
-    /// Oldest first, and one for each account.
+    /// The waiting reservations, oldest first. There is at most one per account.
     waiting: VecDeque<Waiter>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Party {
     User(Bytes),
-    /// The callers of one address that have no name count as one user.
+    /// All anonymous callers at one address, which count as a single user.
     Anonymous(Network),
     Address(Network),
 }
@@ -70,20 +71,21 @@ struct Waiter {
     granted: oneshot::Sender<Reservation>,
 }
 
-/// What one user holds of a budget on one connection.
+/// One user's usage of a budget on one connection.
 #[derive(Debug)]
 pub struct Account {
     budget: Arc<Budget>,
-    /// `None` at a proxy, which does not know who calls.
+    /// The user, or `None` in a proxy, which does not identify its callers.
     user: Option<Party>,
     address: Party,
-    /// Changed only while the holdings are locked.
+    /// The amount held by this account. Only modified while the holdings are locked.
     held: AtomicUsize,
-    /// Held by the reservation that waits in the holdings. The account's others wait here, in order.
+    /// Held by the account's reservation that is in the budget's wait queue. Its other reservations
+    /// wait on this lock, in order.
     turn: tokio::sync::Mutex<()>,
 }
 
-/// A part of a budget, released on drop.
+/// A reserved part of a budget, which is released on drop.
 #[derive(Debug)]
 pub struct Reservation {
     account: Arc<Account>,
@@ -91,7 +93,7 @@ pub struct Reservation {
 }
 
 impl Budget {
-    /// An idle budget.
+    /// Creates a budget with nothing reserved.
     #[must_use]
     pub fn new(limit: Limit, meter: Meter) -> Arc<Self> {
         Arc::new(Self { limit, used: AtomicUsize::new(0), holdings: Mutex::default(), meter })
@@ -103,17 +105,17 @@ impl Budget {
         self.open(Some(user), address)
     }
 
-    /// Like [`Self::account`], without the limit of a user.
+    /// Like [`Self::account`], but without a per-user limit.
     pub fn address_account(self: &Arc<Self>, address: IpAddr) -> Arc<Account> {
         self.open(None, address)
     }
 
-    /// Its size.
+    /// Returns the total size of the budget.
     pub const fn total(&self) -> usize {
         self.limit.total
     }
 
-    /// Its metrics.
+    /// Returns the budget's metrics.
     pub const fn meter(&self) -> &Meter {
         &self.meter
     }
@@ -130,24 +132,26 @@ impl Budget {
 }
 
 impl Account {
-    /// The most that one item counts. A larger one must not wait for ever, nor close the budget to others.
+    /// Returns the maximum amount charged for a single item. Larger items are capped at this, so
+    /// that they neither wait forever nor exhaust the budget for others.
     pub fn item_max(&self) -> usize {
         self.budget.limit.total / 8
     }
 
-    /// A reservation of nothing, to be resized.
+    /// Returns an empty reservation that can be resized later.
     pub fn nothing(self: &Arc<Self>) -> Reservation {
         Reservation { account: Arc::clone(self), amount: 0 }
     }
 
-    /// Reserves `amount` if it fits now and no earlier reservation of this account waits.
+    /// Reserves `amount` if it fits immediately and no earlier reservation of this account is
+    /// waiting.
     pub fn try_take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
         let _turn = self.turn.try_lock().ok()?;
         let mut reservation = self.nothing();
         reservation.try_resize(amount.min(self.item_max())).then_some(reservation)
     }
 
-    /// Reserves `amount`, waiting if necessary. The caller sets the deadline.
+    /// Reserves `amount`, waiting if necessary. The caller must enforce a deadline.
     pub async fn take(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
         let amount = amount.min(self.item_max());
         let _turn = self.turn.lock().await;
@@ -164,24 +168,25 @@ impl Account {
         reservation.await.ok()
     }
 
-    /// Whether nothing more can be reserved.
+    /// Returns true if this account cannot reserve anything more.
     pub fn is_full(&self) -> bool {
         let Limit { total, connection } = self.budget.limit;
         let is_idle = self.budget.used.load(Relaxed) < connection.min(total / 4);
         !is_idle && !self.fits(&self.budget.holdings.lock(), 1)
     }
 
-    /// Whether this account holds something that others of its user or address may be waiting for.
+    /// Returns true if this account holds capacity that other connections of the same user or
+    /// address may be waiting for.
     pub fn is_scarce(&self) -> bool {
         self.held.load(Relaxed) > 0 && self.headroom(&self.budget.holdings.lock()) < self.item_max()
     }
 
-    /// Counts a call that was refused or aborted because of this budget.
+    /// Counts a call that was rejected or aborted because of this budget.
     pub fn count_refusal(&self) {
         self.budget.meter.refused.inc();
     }
 
-    /// How much more its user and address may take.
+    /// Returns how much more this account's user and address may reserve.
     fn headroom(&self, holdings: &Holdings) -> usize {
         let free = self.budget.limit.total.saturating_sub(self.budget.used.load(Relaxed));
         let of = |party, factor: usize| {
@@ -192,14 +197,15 @@ impl Account {
         of_user.min(of(&self.address, ADDRESS_FACTOR))
     }
 
-    /// A connection leaves the other connections of its user as much as it holds itself.
+    /// Returns true if `amount` can be reserved. A connection must leave at least as much for its
+    /// user's other connections as it holds itself.
     fn fits(&self, holdings: &Holdings, amount: usize) -> bool {
         let Some(left) = self.headroom(holdings).checked_sub(amount) else { return false };
         let held = self.held.load(Relaxed);
         held == 0 || held + amount <= left.min(self.budget.limit.connection)
     }
 
-    /// Records that a reservation changes its size.
+    /// Records that a reservation has changed size.
     fn book(&self, holdings: &mut Holdings, from: usize, to: usize) {
         let change = |count: &AtomicUsize| count.store(count.load(Relaxed) + to - from, Relaxed);
         change(&self.held);
@@ -216,13 +222,14 @@ impl Account {
 }
 
 impl Reservation {
-    /// Its size.
+    /// Returns the reserved amount.
     #[must_use]
     pub const fn amount(&self) -> usize {
         self.amount
     }
 
-    /// Changes its size, unless it would grow beyond the limits.
+    /// Resizes the reservation. Returns false, and changes nothing, if that would exceed the
+    /// limits.
     pub fn try_resize(&mut self, amount: usize) -> bool {
         if amount <= self.amount {
             self.resize(amount);
@@ -237,7 +244,8 @@ impl Reservation {
         fits
     }
 
-    /// Changes its size regardless of the limits, and passes on what it releases.
+    /// Resizes the reservation regardless of the limits. Any released capacity is granted to
+    /// waiting reservations.
     pub fn resize(&mut self, amount: usize) {
         let before = std::mem::replace(&mut self.amount, amount);
         if before == amount {
@@ -248,14 +256,15 @@ impl Reservation {
         let granted = if amount < before { holdings.grant() } else { Vec::new() };
         drop(holdings);
         for Waiter { account, amount, granted } in granted {
-            // If its caller has just left, this releases it again.
+            // If the waiter was just cancelled, dropping the reservation releases it again.
             let _ = granted.send(Reservation { account, amount });
         }
     }
 }
 
 impl Holdings {
-    /// Books every waiting reservation that fits. One that does not fit holds up no other account.
+    /// Grants every waiting reservation that fits. A reservation that does not fit does not block
+    /// other accounts.
     fn grant(&mut self) -> Vec<Waiter> {
         let mut granted = Vec::new();
         for waiter in std::mem::take(&mut self.waiting) {
@@ -295,7 +304,7 @@ mod tests {
         budget.account(user.as_ref(), [10, 0, 0, address].into())
     }
 
-    /// Reserves one unit from each account until one is refused.
+    /// Reserves one unit from each account until a reservation is rejected.
     fn take_all(mut account: impl FnMut(usize) -> Arc<Account>) -> Vec<Reservation> {
         (0..).map_while(|n| account(n).try_take(1)).collect()
     }
@@ -321,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reservation_that_waits_holds_up_only_its_own_account() {
+    fn waiting_reservation_blocks_only_its_own_account() {
         let budget = budget();
         let mut held = take_all(|_| account(&budget, "ann", 1));
         let [large, small] = [(); 2].map(|()| account(&budget, "ann", 1));
@@ -331,13 +340,13 @@ mod tests {
         assert!(second.as_mut().now_or_never().is_none());
         held.truncate(held.len() - 10);
         assert!(second.now_or_never().is_some());
-        assert!(large.try_take(1).is_none(), "it must not overtake the one that waits");
+        assert!(large.try_take(1).is_none(), "a new reservation must not overtake a waiting one");
         held.clear();
         drop(first);
-        assert_eq!(budget.meter.used.get(), 0, "a grant that nobody takes is released");
+        assert_eq!(budget.meter.used.get(), 0, "an unclaimed grant is released");
     }
 
-    /// Each of the addresses that one machine can choose had a share of its own.
+    /// Regression test: every IPv6 address that one machine could choose had its own share.
     #[test]
     fn the_addresses_of_one_ipv6_network_have_one_share() {
         let budget = Budget::new(Limit { total: 80, connection: 80 }, Meter::default());

@@ -1,4 +1,4 @@
-//! Counts many small charges of one connection against a budget. Most of them take no lock.
+//! Aggregates a connection's many small charges against a budget. Most charges do not take a lock.
 
 use super::account::{Account, Reservation};
 use bytes::Bytes;
@@ -6,30 +6,31 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// What the server or the proxy keeps in a pool.
+/// The state that the server or proxy attaches to a pool.
 pub trait Owner: Default {
-    /// The error of a call.
+    /// The error type of a call.
     type Error;
 
-    /// The error for a charge beyond the limits.
+    /// Returns the error for a charge that exceeds the limits.
     fn over_budget() -> Self::Error;
 }
 
 /// The charges of one account. They share one reservation, which grows and shrinks in geometric steps.
 #[derive(Debug)]
 pub struct Pool<O> {
-    /// Holds the reservation.
+    /// The account that holds the pool's reservation.
     pub account: Arc<Account>,
-    /// The state of its owner.
+    /// The owner's state.
     pub owner: O,
     /// Bytes that need no reservation, so that every connection can make a small call at any time.
     allowance: usize,
-    /// A packed [`Slack`]. It is empty while the reservation changes, so other charges then wait for the lock.
+    /// A packed [`Slack`]. It is zero while the reservation is being resized, which makes other
+    /// charges wait for the lock.
     slack: AtomicU64,
     balance: Mutex<Balance>,
 }
 
-/// How far the charges may move while the reservation stays as it is.
+/// How far the total charge can grow or shrink without resizing the reservation.
 #[derive(Clone, Copy)]
 struct Slack {
     up: u32,
@@ -43,14 +44,15 @@ struct Balance {
     reserved: Reservation,
 }
 
-/// Bytes of a pool, released on drop.
+/// Bytes charged to a pool, which are released on drop.
 #[derive(Debug)]
 pub struct Charge<O> {
     pool: Arc<Pool<O>>,
     bytes: usize,
 }
 
-/// The last resort if a reservation is too small. It returns whether the reservation has grown.
+/// The fallback for growing a reservation that is too small. Returns true if the reservation has
+/// grown.
 type Grow = fn(&mut Reservation, usize) -> bool;
 
 impl Slack {
@@ -62,7 +64,8 @@ impl Slack {
         (self.up as u64) << 32 | self.down as u64
     }
 
-    /// What is left after a charge has changed its size, if that is within it.
+    /// Returns the slack that remains after resizing a charge, or `None` if the change exceeds the
+    /// slack.
     fn after(self, from: usize, to: usize) -> Option<Self> {
         let change = i64::try_from(to).ok()? - i64::try_from(from).ok()?;
         let up = u32::try_from(i64::from(self.up) - change).ok()?;
@@ -71,7 +74,7 @@ impl Slack {
 }
 
 impl<O: Owner> Pool<O> {
-    /// A pool without charges.
+    /// Creates an empty pool.
     pub fn new(account: Arc<Account>, allowance: usize) -> Arc<Self> {
         let balance = Mutex::new(Balance { ceiling: 0, reserved: account.nothing() });
         Arc::new(Self {
@@ -83,31 +86,32 @@ impl<O: Owner> Pool<O> {
         })
     }
 
-    /// A charge of nothing, to be resized.
+    /// Returns an empty charge that can be resized later.
     pub fn nothing(self: &Arc<Self>) -> Charge<O> {
         Charge { pool: Arc::clone(self), bytes: 0 }
     }
 
-    /// Charges `bytes`, unless they exceed the limits.
+    /// Charges `bytes`. Fails if that would exceed the limits.
     pub fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Charge<O>, O::Error> {
         let mut charge = self.nothing();
         charge.try_resize(bytes).map(|()| charge)
     }
 
-    /// Like [`Self::try_charge`], for something that cannot be divided and must fit into an idle budget.
+    /// Like [`Self::try_charge`], for an indivisible item. The charge is capped so that it always
+    /// fits in an idle budget.
     pub fn try_charge_item(self: &Arc<Self>, bytes: usize) -> Result<Charge<O>, O::Error> {
         self.try_charge(bytes.min(self.account.item_max()))
     }
 }
 
 impl<O> Pool<O> {
-    /// The sum of its charges.
+    /// Returns the sum of all charges in the pool.
     pub fn charged(&self) -> usize {
         let balance = self.balance.lock();
         balance.ceiling - Slack::unpack(self.slack.load(Relaxed)).up as usize
     }
 
-    /// Records that a charge changes its size, unless the reservation cannot cover it.
+    /// Resizes a charge. Returns false if the reservation cannot cover the new size.
     fn change(&self, from: usize, to: usize, grow: Grow) -> bool {
         let within = |bits| Slack::unpack(bits).after(from, to).map(Slack::pack);
         if from == to || self.slack.fetch_update(Relaxed, Relaxed, within).is_ok() {
@@ -138,7 +142,7 @@ impl<O> Pool<O> {
 }
 
 impl<O: Owner> Charge<O> {
-    /// Changes its size, unless it would grow beyond the limits.
+    /// Resizes the charge. Fails if that would exceed the limits.
     pub fn try_resize(&mut self, bytes: usize) -> Result<(), O::Error> {
         if !self.pool.change(self.bytes, bytes, Reservation::try_resize) {
             self.pool.account.count_refusal();
@@ -148,26 +152,26 @@ impl<O: Owner> Charge<O> {
         Ok(())
     }
 
-    /// Adds `bytes`, unless they exceed the limits.
+    /// Increases the charge by `bytes`. Fails if that would exceed the limits.
     pub fn try_grow(&mut self, bytes: usize) -> Result<(), O::Error> {
         self.try_resize(self.bytes + bytes)
     }
 }
 
 impl<O> Charge<O> {
-    /// Its size.
+    /// Returns the size of the charge.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The pool that it is charged to.
+    /// Returns the pool that this charge belongs to.
     #[must_use]
     pub const fn pool(&self) -> &Arc<Pool<O>> {
         &self.pool
     }
 
-    /// Changes its size regardless of the limits, for memory that is in use already.
+    /// Resizes the charge regardless of the limits, for memory that is already in use.
     pub fn resize(&mut self, bytes: usize) {
         self.pool.change(self.bytes, bytes, |reserved, needed| {
             reserved.resize(needed);
@@ -228,7 +232,7 @@ mod tests {
         assert_eq!((pool.charged(), budget.meter().used.get()), (0, 0));
     }
 
-    /// The events of one large revision would otherwise end a stream each time that it is resumed.
+    /// Otherwise, the events of one large revision would end a stream every time it is resumed.
     #[test]
     fn an_item_of_any_size_fits_into_an_idle_budget() {
         let budget = Budget::new(Limit { total: 8000, connection: 8000 }, Meter::default());

@@ -1,4 +1,4 @@
-//! Makes the gRPC call for one JSON call.
+//! Performs the gRPC call for a JSON request.
 
 use super::allowance::Allowance;
 use super::input::{JsonRequests, MESSAGE_TIMEOUT, RequestBody, late};
@@ -18,17 +18,18 @@ use std::future::{pending, poll_fn};
 use tokio::time::timeout;
 use tonic::Status;
 
-/// A header with this prefix is metadata of the call, as in etcd. Trimaran's own keys need no prefix.
+/// As in etcd, headers with this prefix become gRPC metadata. Trimaran's own keys do not need the
+/// prefix.
 const METADATA_PREFIX: &str = "grpc-metadata-";
 const OWN_PREFIX: &str = "trimaran-";
 
-/// The frame of a message without fields, for which an empty body stands.
+/// The frame of an empty message, which is sent if the request body is empty.
 const EMPTY_FRAME: Bytes = Bytes::from_static(&[0; HEAD_BYTES]);
 
-/// Sends the further requests of a stream. It completes only with an error.
+/// A future that sends the remaining requests of a stream. It only completes on an error.
 type Sending = BoxFuture<'static, Status>;
 
-/// Runs the call up to its first response. An error before that decides the HTTP status.
+/// Runs the call until its first response arrives. An error before then determines the HTTP status.
 pub(super) async fn run(
     connection: impl Future<Output = Result<SendRequest<Bytes>, h2::Error>>,
     method: &'static JsonMethod,
@@ -43,7 +44,8 @@ pub(super) async fn run(
     *request.headers_mut() = metadata(headers);
     let (response, mut stream) =
         connection.await.and_then(|mut it| it.send_request(request, false)).map_err(broken)?;
-    // The host may have refused the call by its headers. Its response then says why.
+    // Ignore errors. If the host has rejected the call based on its headers, the response contains
+    // the reason.
     let _ = stream.send_data(first.unwrap_or(EMPTY_FRAME), !method.has_request_stream());
     let mut sending: Sending = match method.has_request_stream() {
         true => send_rest(requests, stream).boxed(),
@@ -57,7 +59,7 @@ pub(super) async fn run(
     let body = if method.has_response_stream() {
         lines(first, responses, sending)
     } else {
-        // The call's status follows its response.
+        // Read the call's status, which follows the response.
         responses.next().await?;
         output::whole(first.unwrap_or_default())
     };
@@ -67,7 +69,8 @@ pub(super) async fn run(
     Ok(response)
 }
 
-/// Gives each header that is metadata the name that it has in gRPC. A host calls it before it looks for a token.
+/// Renames prefixed metadata headers to their gRPC names. The host calls this before it looks for a
+/// token.
 pub fn strip_metadata_prefix(headers: &mut HeaderMap) {
     let stripped = |(name, value): (&HeaderName, &HeaderValue)| {
         let key = HeaderName::try_from(name.as_str().strip_prefix(METADATA_PREFIX)?)
@@ -87,7 +90,7 @@ fn is_metadata(name: &HeaderName) -> bool {
         || ["token", "hasleader", "grpc-timeout"].contains(&name.as_str())
 }
 
-/// The headers of the gRPC call.
+/// Builds the headers of the gRPC call.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let known = headers.iter().filter(|(name, _)| is_metadata(name));
     let mut metadata: HeaderMap =
@@ -98,7 +101,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 
 async fn send_rest(mut requests: JsonRequests, mut stream: SendStream<Bytes>) -> Status {
     loop {
-        // Nothing more is read until the host has taken the previous request.
+        // Do not read the next request until the host has consumed the previous one.
         stream.reserve_capacity(1);
         if stream.capacity() == 0
             && !matches!(poll_fn(|context| stream.poll_capacity(context)).await, Some(Ok(_)))
@@ -129,7 +132,8 @@ async fn unless_failed<T>(
     }
 }
 
-/// The body of a stream of responses. An error is its last line.
+/// Builds the body of a streaming response, with one message per line. An error is sent as the last
+/// line.
 fn lines(first: Option<Bytes>, responses: JsonResponses, sending: Sending) -> ResponseBody {
     let lines = unfold(first.map(|first| (Some(first), responses, sending)), async |call| {
         let (mut first, mut responses, mut sending) = call?;

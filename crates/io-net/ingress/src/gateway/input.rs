@@ -1,4 +1,4 @@
-//! Reads the JSON messages in the body of a request, one after the other, within the caller's allowance.
+//! Reads a sequence of JSON messages from a request body, within the caller's memory allowance.
 
 use super::allowance::{Allowance, Reserved};
 use super::methods::JsonMethod;
@@ -15,22 +15,23 @@ use tonic::Status;
 /// How long a client may take to send a message.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The memory of an object or a list entry after it is decoded. It may be three bytes of JSON.
+/// The estimated memory of a decoded object or list entry, which may take only three bytes of JSON.
 const VALUE_BYTES: usize = 256;
 
-/// The objects, fields and list entries of one message.
+/// Maximum number of objects, fields and list entries in one message.
 const VALUES_MAX: usize = 1 << 19;
 
-/// The pieces of a request's body; `None` stands for a broken connection.
+/// A request body as a stream of chunks. A `None` item means that the connection was lost.
 pub struct RequestBody(BoxStream<'static, Option<Bytes>>);
 
 impl RequestBody {
-    /// The body of an HTTP/1 request.
+    /// Wraps the body of an HTTP/1 request.
     pub fn of_http1(body: impl http_body::Body<Data = Bytes> + Send + 'static) -> Self {
         Self(body.into_data_stream().map(Result::ok).boxed())
     }
 
-    /// The body of an HTTP/2 request. The client may send more as the pieces are taken.
+    /// Wraps the body of an HTTP/2 request. Flow control capacity is released as chunks are
+    /// consumed.
     #[must_use]
     pub fn of_http2(mut body: RecvStream) -> Self {
         let pieces = poll_fn(move |context| {
@@ -42,16 +43,17 @@ impl RequestBody {
         Self(pieces.map(Result::ok).boxed())
     }
 
-    /// The next piece; `None` at the end, and `Some(None)` if the body broke off.
+    /// Returns the next chunk, `None` at the end of the body, or `Some(None)` if the body was
+    /// truncated.
     pub async fn next_piece(&mut self) -> Option<Option<Bytes>> {
         self.0.next().await
     }
 }
 
-/// The requests of one call.
+/// Reads the request messages of one call.
 pub(super) struct JsonRequests {
     body: RequestBody,
-    /// What has arrived after the last message.
+    /// Data received after the end of the last message.
     unread: Bytes,
     method: &'static JsonMethod,
     allowance: Allowance,
@@ -66,7 +68,7 @@ impl JsonRequests {
         Self { body, unread: Bytes::new(), method, allowance }
     }
 
-    /// The gRPC frame of the next message; `None` at the end of the body.
+    /// Returns the next message as a gRPC frame, or `None` at the end of the body.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             self.unread.advance(self.unread.len() - self.unread.trim_ascii_start().len());
@@ -91,7 +93,8 @@ impl JsonRequests {
         Ok(Some(guarded(frame.into(), reserved)))
     }
 
-    /// Reads to the end of the object that has begun. Returns its text, its number of values, and its memory.
+    /// Reads to the end of the current JSON object. Returns its text, its number of values, and its
+    /// memory reservation.
     async fn object(&mut self) -> Result<(Vec<u8>, usize, Reserved), Status> {
         let mut json = Vec::new();
         let mut scanner = Scanner::default();
@@ -102,7 +105,7 @@ impl JsonRequests {
             let piece = self.unread.split_to(end.unwrap_or(self.unread.len()));
             if json.len() + piece.len() > bytes_max || scanner.values > VALUES_MAX {
                 let text = format!(
-                    "the JSON request has more than {bytes_max} bytes or {VALUES_MAX} values"
+                    "the JSON request exceeds the limit of {bytes_max} bytes or {VALUES_MAX} values"
                 );
                 return Err(self
                     .allowance
@@ -116,16 +119,17 @@ impl JsonRequests {
                 return Ok((json, scanner.values, reserved));
             }
             if !self.receive().await? {
-                return Err(Status::invalid_argument("invalid JSON request: unexpected end"));
+                return Err(Status::invalid_argument(
+                    "invalid JSON request: unexpected end of input",
+                ));
             }
         }
     }
 
-    /// Returns false at the end of the body.
+    /// Receives the next chunk. Returns false at the end of the body.
     async fn receive(&mut self) -> Result<bool, Status> {
         let Some(piece) = self.body.0.next().await else { return Ok(false) };
-        self.unread =
-            piece.ok_or_else(|| Status::cancelled("the body of the request broke off"))?;
+        self.unread = piece.ok_or_else(|| Status::cancelled("the request body was truncated"))?;
         Ok(true)
     }
 
@@ -138,10 +142,10 @@ impl JsonRequests {
 }
 
 pub(super) fn late() -> Status {
-    Status::deadline_exceeded("the request was not sent in time")
+    Status::deadline_exceeded("timed out reading the request")
 }
 
-/// Finds the end of a JSON object, and counts its values. The decoder checks the syntax.
+/// Finds the end of a JSON object and counts its values. Syntax checking is left to the decoder.
 #[derive(Default)]
 struct Scanner {
     depth: usize,

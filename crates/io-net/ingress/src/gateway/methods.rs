@@ -1,4 +1,4 @@
-//! Lists the calls by their paths, and converts their messages between JSON and protobuf.
+//! Maps gateway paths to gRPC methods, and converts their messages between JSON and protobuf.
 
 use crate::frame;
 use bytes::Bytes;
@@ -11,24 +11,24 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tonic::Status;
 
-/// The prefixes of all paths. Clients of old versions use the last two.
+/// The supported path prefixes. The last two are used by old clients.
 const VERSIONS: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
 
-/// An error may quote the request, so its text is cut off after so many characters.
+/// Error messages are truncated to this many characters, because they may quote the request.
 const TEXT_CHARS_MAX: usize = 200;
 
-/// What the generated decoder says about a wrong number.
+/// The generated decoder's error message for an invalid integer.
 const NO_INTEGER: &str = "data did not match any variant of untagged enum Content";
 
-/// A call of the gateway.
+/// A gRPC method that the gateway exposes.
 #[derive(Debug)]
 pub(super) struct JsonMethod {
     path: &'static str,
     pub(super) grpc_path: &'static str,
     streams: Streams,
-    /// From the JSON of a request to its gRPC frame.
+    /// Converts a JSON request into a gRPC frame.
     pub(super) decode: fn(&[u8]) -> Result<Vec<u8>, Status>,
-    /// Appends the JSON of a response; `None` if the response cannot be decoded.
+    /// Appends a response as JSON. Returns `None` if the response cannot be decoded.
     pub(super) encode: fn(Bytes, &mut Vec<u8>) -> Option<()>,
 }
 
@@ -118,7 +118,7 @@ pub(super) fn without_version(path: &str) -> Option<&str> {
 
 pub(super) fn find(path: &str) -> Option<&'static JsonMethod> {
     let path = without_version(path)?;
-    // Some calls on leases have an older path too.
+    // Some lease calls also have a legacy path.
     let path = path.strip_prefix("kv/").filter(|rest| rest.starts_with("lease/")).unwrap_or(path);
     METHODS.iter().find(|method| method.path == path)
 }
@@ -135,7 +135,7 @@ fn decode_leniently(
         if let Some(Ok(frame)) = normalized(json).as_deref().map(decode) {
             return Ok(frame);
         }
-        let text = why.to_string().replace(NO_INTEGER, "expected an integer of 64 bits");
+        let text = why.to_string().replace(NO_INTEGER, "expected a 64-bit integer");
         Err(Status::invalid_argument(format!("invalid JSON request: {text:.TEXT_CHARS_MAX$}")))
     })
 }
@@ -144,10 +144,11 @@ fn encode<M: Message + Default + Serialize>(message: Bytes, out: &mut Vec<u8>) -
     serde_json::to_writer(out, &M::decode(message).ok()?).ok()
 }
 
-/// Removes the forms that etcd accepts and the generated code does not: `null` for a field that is not set, `30.0` for an
-/// integer, and line breaks in a key or value, which the program `base64` writes. `None` if there is none.
+/// Rewrites JSON that etcd accepts but the generated decoder does not: `null` for an unset field,
+/// `30.0` for an integer, and the line breaks that the `base64` tool inserts in a key or value.
+/// Returns `None` if there is nothing to rewrite.
 fn normalized(json: &[u8]) -> Option<Vec<u8>> {
-    /// Returns whether it changed anything.
+    /// Returns true if the value was changed.
     fn normalize(value: &mut Value) -> bool {
         match value {
             Value::Object(fields) => {
@@ -164,7 +165,7 @@ fn normalized(json: &[u8]) -> Option<Vec<u8>> {
             }
             Value::Array(items) => items.iter_mut().fold(false, |any, it| normalize(it) | any),
             Value::Number(number) if number.is_f64() => {
-                // Larger ones may have been rounded.
+                // Larger numbers may already have been rounded.
                 let exact = number.as_f64().filter(|it| it.fract() == 0.0 && it.abs() < 9e15);
                 exact.map(|it| *value = (it as i64).into()).is_some()
             }

@@ -1,7 +1,8 @@
-//! Serves etcd's JSON API under `/v3/` (docs/decisions/0059-json-gateway.md).
+//! Serves the etcd JSON API under `/v3/` (docs/decisions/0059-json-gateway.md).
 //!
-//! Each call is translated to gRPC and sent over an HTTP/2 connection in memory, which the host serves like that of the
-//! same client from the network. Rights, budgets, retries and the audit log therefore cannot differ from those of gRPC.
+//! Each call is translated to gRPC and sent over an in-memory HTTP/2 connection. The host (the
+//! server or the proxy) serves it like a network connection from the same client, so permissions,
+//! budgets, retries and auditing work exactly as they do for gRPC.
 
 mod allowance;
 mod call;
@@ -25,15 +26,16 @@ use tokio::io::{DuplexStream, duplex};
 use tokio::sync::Mutex;
 use tonic::Status;
 
-/// What the connection in memory buffers each way, and its flow-control windows for responses.
+/// The buffer size of the in-memory connection in each direction, and its flow control windows for
+/// responses.
 const PIPE_BYTES: usize = 64 << 10;
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
-/// The gateway of one client connection.
+/// The JSON gateway for one client connection.
 pub struct Gateway {
     serve_grpc: Box<dyn Fn(DuplexStream) + Send + Sync>,
-    /// Opened at the first call.
+    /// The in-memory connection, which is opened on the first call.
     connection: Mutex<Option<SendRequest<Bytes>>>,
 }
 
@@ -43,19 +45,21 @@ impl fmt::Debug for Gateway {
     }
 }
 
-/// Whether a request with this path is for the gateway.
+/// Returns true if this path belongs to the gateway.
 #[must_use]
 pub fn has_path(path: &str) -> bool {
     methods::without_version(path).is_some()
 }
 
 impl Gateway {
-    /// `serve_grpc` must start a task that serves gRPC on the stream, for the client of this connection.
+    /// Creates a gateway. `serve_grpc` must spawn a task that serves gRPC on the given stream, on
+    /// behalf of this connection's client.
     pub fn new(serve_grpc: impl Fn(DuplexStream) + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self { serve_grpc: Box::new(serve_grpc), connection: Mutex::default() })
     }
 
-    /// Serves one request that has passed [`crate::guard::Guard`]. Dropping the future or the body of its response cancels the call.
+    /// Serves a request that has passed [`crate::guard::Guard`]. Dropping the future or the
+    /// response body cancels the call.
     pub fn serve(
         self: Arc<Self>,
         parts: Parts,
@@ -90,7 +94,8 @@ impl Gateway {
         }
     }
 
-    /// The connection to the host. The host closes one that has had no known caller for a while.
+    /// Returns the connection to the host, reconnecting if necessary. The host closes a connection
+    /// that stays unauthenticated for too long.
     async fn connect(&self) -> Result<SendRequest<Bytes>, h2::Error> {
         let mut connection = self.connection.lock().await;
         if let Some(open) = connection.clone()

@@ -1,4 +1,5 @@
-//! Turns the responses and errors of a gRPC call into JSON, in the forms that etcd's gateway has.
+//! Converts the responses and errors of a gRPC call into JSON, in the same format as the etcd
+//! gateway.
 
 use super::allowance::Allowance;
 use super::methods::JsonMethod;
@@ -16,24 +17,25 @@ use serde_json::json;
 use std::convert::Infallible;
 use tonic::{Code, Status};
 
-/// The largest response, in gRPC's encoding. It is converted as a whole.
+/// Maximum size of a response in protobuf encoding. Each response is converted in one piece.
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
-/// The memory of that conversion for each of its bytes: encoded, decoded and as JSON.
+/// The memory needed per byte of a response during conversion, for its encoded, decoded and JSON
+/// forms.
 const CONVERSION_FACTOR: usize = 4;
 
-/// A larger response is converted on a blocking thread.
+/// Responses larger than this are converted on a blocking thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// The body of a response.
+/// An HTTP response body.
 pub type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 
-/// A body that is in memory.
+/// Creates a response body from bytes in memory.
 pub fn whole(bytes: Bytes) -> ResponseBody {
     Full::new(bytes).boxed_unsync()
 }
 
-/// The responses of one call.
+/// Reads the response messages of one call.
 pub(super) struct JsonResponses {
     body: RecvStream,
     unread: Bytes,
@@ -50,7 +52,7 @@ impl JsonResponses {
         Self { body, unread: Bytes::new(), method, allowance }
     }
 
-    /// The JSON of the next response; `None` after the last one of a call that has succeeded.
+    /// Returns the next response as JSON, or `None` once the call has completed successfully.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(head) = self.take(HEAD_BYTES).await? else {
             let trailers = self.body.trailers().await.map_err(broken)?;
@@ -60,23 +62,26 @@ impl JsonResponses {
         let reserved = (length <= MESSAGE_BYTES_MAX)
             .then(|| self.allowance.try_reserve(length * CONVERSION_FACTOR));
         let converting = reserved.flatten().ok_or_else(|| too_large(length))?;
-        let message =
-            self.take(length).await?.ok_or_else(|| broken("it ended within a message"))?;
+        let message = self
+            .take(length)
+            .await?
+            .ok_or_else(|| broken("the stream ended in the middle of a message"))?;
         let method = self.method;
         let json = match length > INLINE_BYTES_MAX {
             true => task::blocking(move || to_json(method, message))
                 .await
-                .ok_or_else(|| broken("the server stops"))?,
+                .ok_or_else(|| broken("the server is shutting down"))?,
             false => to_json(method, message),
         };
-        let json = json.ok_or_else(|| Status::internal("the response has no JSON form"))?;
+        let json =
+            json.ok_or_else(|| Status::internal("failed to convert the response to JSON"))?;
         drop(converting);
         let reserved =
             self.allowance.try_reserve(json.capacity()).ok_or_else(|| too_large(length))?;
         Ok(Some(guarded(json.into(), reserved)))
     }
 
-    /// The next bytes; `None` if there are fewer.
+    /// Reads exactly `length` bytes, or returns `None` if the stream ends first.
     async fn take(&mut self, length: usize) -> Result<Option<Bytes>, Status> {
         let mut all = Vec::new();
         loop {
@@ -95,7 +100,7 @@ impl JsonResponses {
     }
 }
 
-/// Each response of a stream is one line.
+/// Converts a response to JSON. In a stream, each response is one line.
 fn to_json(method: &JsonMethod, message: Bytes) -> Option<Vec<u8>> {
     let (start, end) =
         if method.has_response_stream() { ("{\"result\":", "}\n") } else { ("", "") };
@@ -106,25 +111,27 @@ fn to_json(method: &JsonMethod, message: Bytes) -> Option<Vec<u8>> {
     Some(json)
 }
 
-/// The error in the headers or trailers of a call, if any.
+/// Returns the error in a call's headers or trailers, if any.
 pub(super) fn failure(headers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
 }
 
-/// The host has reset the call. These two errors have the code that does not promise that nothing was changed.
+/// Returns the error for a call that the host has reset. Like [`too_large`], it uses a code that
+/// does not promise that the call had no effect.
 pub(super) fn broken(why: impl std::fmt::Display) -> Status {
-    Cause::OutcomeUnknown
-        .unavailable(format!("the call broke off, and may have been executed: {why}"))
+    Cause::OutcomeUnknown.unavailable(format!(
+        "the call was interrupted and may or may not have been executed: {why}"
+    ))
 }
 
 fn too_large(length: usize) -> Status {
     Cause::OutcomeUnknown.unavailable(format!(
-        "the call was executed, but the JSON gateway has no memory for its response of {length} bytes; request fewer \
-         keys, or use gRPC"
+        "the call was executed, but the JSON gateway does not have enough memory for its \
+         response of {length} bytes; request fewer keys, or use gRPC"
     ))
 }
 
-/// A response with this JSON.
+/// Builds a response with a JSON body.
 pub(super) fn response(body: ResponseBody) -> Response<ResponseBody> {
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -139,14 +146,15 @@ pub(super) fn error(why: &Status, is_stream: bool) -> Response<ResponseBody> {
     response
 }
 
-/// An error whose HTTP status does not follow from its code.
+/// Builds an error response with an explicit HTTP status, instead of the one derived from its code.
 pub(crate) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> {
     let mut response = error(why, false);
     *response.status_mut() = http;
     response
 }
 
-/// It has the fields of etcd 3.5 and those of later versions, because clients read either.
+/// Formats an error as JSON. It includes the fields of both etcd 3.5 and later versions, because
+/// clients may read either.
 pub(super) fn error_json(why: &Status, is_stream: bool) -> Bytes {
     let code = why.code() as i32;
     let message = why.message();

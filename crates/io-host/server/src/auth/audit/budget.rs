@@ -1,15 +1,16 @@
-//! Limits the bytes that callers without permission can add to the audit log.
+//! Limits how many bytes unauthorized callers can add to the audit log.
 //!
-//! A few bytes of HTTP/2 can repeat a request whose line has kilobytes. Each source therefore has a rate, and all
-//! sources of a kind have one together. Users and addresses are separate kinds, so that unauthenticated callers cannot hide what a
-//! user tries.
+//! An attacker can repeat a request with a few bytes of HTTP/2, while each repetition adds
+//! kilobytes to the log. Each source therefore has its own rate limit, and all sources of one kind
+//! share a second limit. Users and addresses are separate kinds, so that a flood from
+//! unauthenticated callers cannot hide a user's denied requests.
 
 use base::Time;
 use ingress::network::Network;
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// A token bucket: its size, and its refill per second, in bytes.
+/// The capacity of a token bucket in bytes, and its refill rate in bytes per second.
 #[derive(Clone, Copy)]
 struct Rate {
     burst: u64,
@@ -19,12 +20,13 @@ struct Rate {
 const OF_ONE: Rate = Rate { burst: 64 << 10, per_second: 1 << 10 };
 const OF_ALL: Rate = Rate { burst: 1 << 20, per_second: 16 << 10 };
 
-/// Sources that are remembered. Those whose buckets are full again are dropped to make room.
+/// Maximum number of tracked sources. At the limit, sources whose buckets have refilled are
+/// evicted.
 const SOURCES_MAX: usize = 16_384;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// Who is charged for a line.
+/// The user or address that an audit line is charged to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Source {
     User(String),
@@ -37,7 +39,7 @@ impl Source {
     }
 }
 
-/// The buckets of all sources.
+/// The token buckets of all sources.
 #[derive(Debug, Default)]
 pub(super) struct LineBudget {
     sources: HashMap<Source, Bucket>,
@@ -45,7 +47,7 @@ pub(super) struct LineBudget {
     addresses: Bucket,
 }
 
-/// The time at which a bucket is full again, in nanoseconds.
+/// A token bucket, represented by the time in nanoseconds at which it will be full again.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket(u64);
 
@@ -66,7 +68,8 @@ impl Bucket {
 }
 
 impl LineBudget {
-    /// Makes a line and charges for it, unless the budget is spent. The last line may overdraw it.
+    /// Builds a line and charges it to `source`, or returns `None` if the budget is exhausted. The
+    /// last line may overdraw the budget.
     pub(super) fn spend(
         &mut self,
         source: &Source,
@@ -98,14 +101,14 @@ impl LineBudget {
 mod tests {
     use super::*;
 
-    /// The KiB that a source can write at once.
+    /// Writes 1 KiB lines until the budget is exhausted, and returns how many were accepted.
     fn flood(budget: &mut LineBudget, source: &Source, seconds: u64) -> usize {
         let now = Time(seconds * NANOS_PER_SECOND);
         std::iter::from_fn(|| budget.spend(source, now, || "x".repeat(1024))).count()
     }
 
     #[test]
-    fn audit_budget_is_per_source_and_addresses_cannot_use_up_that_of_users() {
+    fn audit_budget_is_per_source_and_addresses_cannot_exhaust_the_user_budget() {
         let mut budget = LineBudget::default();
         let address = |last| Source::address(Some([192, 0, 2, last].into()));
         assert_eq!(flood(&mut budget, &address(0), 0), 64);

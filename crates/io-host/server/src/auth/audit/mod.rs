@@ -1,8 +1,9 @@
-//! The audit log: one JSON line per operation, with the user, source address, keys and result.
+//! The audit log, which has one JSON line per operation with the user, source address, keys and
+//! result.
 //!
-//! It never contains a value, a password or a token. A dedicated thread writes the lines. Lines that do not fit in
-//! its queue, or in the budget for callers without permission, are counted, and the next line reports how many are
-//! missing.
+//! The log never contains values, passwords or tokens. Lines are written by a dedicated thread. A
+//! line is dropped if that thread's queue is full or if an unauthorized caller has exhausted its
+//! budget. The next line reports how many were dropped.
 
 mod budget;
 
@@ -37,9 +38,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// Bytes of the lines that wait to be written.
+/// Maximum total size of the lines queued for the writer thread.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// Limits on the key ranges listed in one line, and on the bytes of each name.
+/// Maximum number of key ranges listed in one line. `NAME_BYTES_MAX` limits the length of each
+/// name.
 const KEYS_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 256;
 
@@ -55,10 +57,10 @@ pub(crate) struct Audit {
     budget: Mutex<LineBudget>,
 }
 
-/// Lines that could not be written.
+/// Counts the lines that could not be written.
 #[derive(Debug)]
 struct Lost {
-    /// Lost lines that no later line has reported yet.
+    /// The number of lost lines that have not been reported in a later line yet.
     unreported: AtomicU64,
     all: Counter,
 }
@@ -70,8 +72,8 @@ impl Lost {
     }
 }
 
-/// An operation whose result is not known yet. Dropping it logs an unknown result, because a cancelled request
-/// may still take effect.
+/// The audit record of an operation in progress. If it is dropped, the result is logged as unknown,
+/// because a cancelled request may still take effect.
 #[derive(Debug)]
 pub(crate) struct PendingAudit {
     audit: Arc<Audit>,
@@ -79,19 +81,20 @@ pub(crate) struct PendingAudit {
 }
 
 impl PendingAudit {
-    /// Names the operation, for a request that only checks the permission for it.
+    /// Overrides the operation name. Used when the request is only the permission check for another
+    /// operation.
     pub(crate) fn rename(&mut self, verb: &str, target: &str) {
         if let Some(record) = &mut self.record {
             record.operation = format!("{verb} {}", truncate(target.as_bytes())).trim_end().into();
         }
     }
 
-    /// Has the operation logged whatever the policy selects, as all administration is.
+    /// Logs the operation regardless of the audit policy, like all administrative operations.
     pub(crate) fn log_always(&mut self) {
         self.record.iter_mut().for_each(|it| it.wanted = true);
     }
 
-    /// Adds the keys that the revocation of a lease deletes.
+    /// Adds the keys that are deleted by revoking a lease.
     pub(crate) fn add_deleted(&mut self, keys: Vec<Bytes>) {
         if let Some(record) = &mut self.record {
             record.keys.extend(keys.into_iter().map(KeyRange::One));
@@ -118,18 +121,19 @@ struct AuditRecord {
     user: Option<String>,
     from: Option<IpAddr>,
     operation: String,
-    /// The keyspace, unless it is `default`.
+    /// The keyspace, or `None` for `default`.
     keyspace: Option<KeyspaceId>,
     keys: Vec<KeyRange>,
     leases: Vec<i64>,
-    /// Whether it is logged even if it succeeds.
+    /// True if the operation is logged even when it succeeds.
     wanted: bool,
-    /// Whether the caller has not proved who it is. `user` is then only what it claims.
+    /// True if the caller has not authenticated. In that case, `user` is only the name that it
+    /// claimed.
     is_unauthenticated: bool,
 }
 
 impl Audit {
-    /// Opens the log and starts its thread. `all` counts the lines that are lost.
+    /// Opens the log and starts the writer thread. `all` is the metric that counts lost lines.
     pub(crate) fn open(
         policy: AuditConfig,
         authenticator: Arc<Authenticator>,
@@ -166,8 +170,9 @@ impl Audit {
         (Self { policy, authenticator, lines, waiting_bytes, lost, budget }, written)
     }
 
-    /// The lease that a request revokes, if its line needs the lease's keys. An unauthenticated caller must not be able to make the
-    /// node read them.
+    /// Returns the lease that `request` revokes, if the audit record needs the lease's keys.
+    /// Returns `None` for unauthenticated callers, so that they cannot make the node read those
+    /// keys.
     pub(crate) fn revoked_lease(&self, request: &Request) -> Option<i64> {
         let Body::Write(command) = &request.body else { return None };
         command
@@ -179,7 +184,7 @@ impl Audit {
         matches!(caller, Caller::Anonymous) && self.authenticator.is_enabled()
     }
 
-    /// Describes a request, to be logged once its result is known.
+    /// Starts the record for a request. It is logged once the result is known.
     pub(crate) fn record(self: &Arc<Self>, request: &Request) -> Option<PendingAudit> {
         let (name, kind) = operation(&request.body);
         self.begin(&request.caller, request.from, request.keyspace, name, kind, |need| {
@@ -191,7 +196,7 @@ impl Audit {
         })
     }
 
-    /// Describes a request to open a watch.
+    /// Starts the record for a request that opens a watch.
     pub(crate) fn record_watch(
         self: &Arc<Self>,
         open: &WatchOpen,
@@ -226,12 +231,12 @@ impl Audit {
             Need::Keys(range, access) => {
                 *ranges.entry(range.into_owned()).or_insert(false) |= access.write
             }
-            // 0 stands for all leases.
+            // Lease ID 0 means all leases.
             Need::Session(id, _) => leases.extend(Some(id).filter(|id| *id != 0)),
             Need::Root => is_for_root = true,
             _ => {}
         });
-        // Keys that are written come first, because the list of a refused request may be cut short.
+        // List written keys first, because the list may be truncated for a rejected request.
         let (written, read): (Vec<_>, Vec<_>) = ranges.into_iter().partition(|(_, write)| *write);
         let mut record = Box::new(AuditRecord {
             user,
@@ -247,7 +252,7 @@ impl Audit {
         Some(PendingAudit { audit: Arc::clone(self), record: Some(record) })
     }
 
-    /// Whether the policy asks for this operation even if it succeeds.
+    /// Returns true if the policy requires logging this operation even when it succeeds.
     fn selects(&self, kind: &OperationKind, record: &AuditRecord) -> bool {
         let AuditConfig { reads, writes, prefix, .. } = &self.policy;
         let is_audited =
@@ -275,7 +280,7 @@ impl Audit {
         self.end(record, result);
     }
 
-    /// Logs a call or a TLS handshake that was refused before its caller was known.
+    /// Logs a call or TLS handshake that was rejected before the caller was identified.
     pub(crate) fn unauthenticated(&self, operation: &str, from: IpAddr, why: &str) {
         let operation = truncate(operation.as_bytes());
         let record = AuditRecord {
@@ -301,7 +306,8 @@ impl Audit {
             }
             _ => (is_refused || record.is_unauthenticated).then(|| Source::address(record.from)),
         };
-        // An unauthenticated caller may use none of its keys, so one line is enough. Otherwise padding must hide no key.
+        // An unauthenticated caller cannot access any key, so one line is enough. For other
+        // callers, list every key, so that padding a request cannot hide one.
         let listed = match source {
             Some(Source::Address(_)) => 1,
             _ => record.keys.len().max(record.leases.len()).max(1),
@@ -311,7 +317,8 @@ impl Audit {
         }
     }
 
-    /// Queues a line, which is made from the number of missing lines before it. `source` is charged for it.
+    /// Builds a line and queues it for writing, charging it to `source`. The closure receives the
+    /// number of lines lost since the previous line.
     fn queue(&self, source: Option<&Source>, line: impl FnOnce(u64) -> String) {
         if self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX {
             return self.lost.add();
@@ -329,7 +336,7 @@ impl Audit {
         }
     }
 
-    /// The line with the keys and leases from position `skip` on.
+    /// Formats one line of a record, omitting the first `skip` keys and leases.
     fn line(record: &AuditRecord, skip: usize, result: &str, missing: u64) -> String {
         let AuditRecord { user, from, operation, keyspace, keys, leases, .. } = record;
         let more_keys = keys.len().saturating_sub(skip + KEYS_MAX);
@@ -366,7 +373,7 @@ enum OperationKind {
     Write,
 }
 
-/// The name and kind of a request.
+/// Returns the operation name and kind of a request.
 fn operation(body: &Body) -> (String, OperationKind) {
     use OperationKind::{Administration, Read, Write};
     match body {
@@ -421,7 +428,8 @@ fn shorten(text: &str) -> String {
     }
 }
 
-/// The name of a command, with its target unless that is keys or leases.
+/// Returns the name of a command and its target. Keys and leases are omitted, because they have
+/// their own fields.
 fn describe_command(command: &Command) -> String {
     match command {
         Command::Etcd(KvCommand::Compact(compact)) => format!("Compact {}", compact.revision.0),
@@ -502,12 +510,13 @@ fn describe_keyspace_change(change: &KeyspaceChange) -> String {
     }
 }
 
-/// Requests carry only the id of a keyspace. The line of its creation has the name too.
+/// Formats a keyspace ID. Requests do not carry the keyspace name, but the `CreateKeyspace` line
+/// maps the ID to it.
 fn format_keyspace(id: KeyspaceId) -> String {
     if id == KeyspaceId::DEFAULT { "default".to_owned() } else { format!("{:x}", id.0) }
 }
 
-/// Describes a change of users or roles, omitting secrets.
+/// Describes a change to users or roles, omitting secrets.
 fn describe_users_change(change: &UsersChange) -> String {
     use UsersChange::*;
     let (verb, names): (&str, &[&Bytes]) = match change {
@@ -560,7 +569,8 @@ struct LogFile {
 }
 
 impl LogFile {
-    /// Creates the file readable by its owner only, because it reveals who reads which keys.
+    /// Opens the file. A new file is readable only by its owner, because it reveals which users
+    /// access which keys.
     fn open(path: PathBuf) -> io::Result<Self> {
         let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
         Ok(Self { path, file })
@@ -670,14 +680,14 @@ mod tests {
             let record = audit
                 .record_watch(&open, None)
                 .and_then(|mut it| it.record.take())
-                .expect("a client asks");
+                .expect("client requests are audited");
             (Vec::from_iter(record.keys.iter().map(format_range)), record.wanted)
         };
         assert_eq!(record(KeyRange::One("a1".into())), (vec!["a1".to_owned()], true));
         assert_eq!(
             record(KeyRange::One("b1".into())),
             (vec!["b1".to_owned()], false),
-            "it does not begin so"
+            "the key does not have the prefix"
         );
         assert!(record(KeyRange::From("0".into())).1, "the range covers the prefix");
     }
@@ -693,7 +703,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_handshakes_and_logins_beyond_the_budget_are_counted_and_not_written() {
+    fn rejected_handshakes_and_logins_over_the_budget_are_counted_but_not_written() {
         let (audit, written) = audit();
         let from = [192, 0, 2, 1].into();
         for number in 0..5_000 {
@@ -704,10 +714,11 @@ mod tests {
         assert!((1..5_000).contains(&lines), "{lines} lines");
         assert_eq!(lines + audit.lost.all.get(), 10_000);
         audit.login("ann", from, Ok(()));
-        assert!(written.try_recv().unwrap().contains("ann"), "what succeeds is never left out");
+        assert!(written.try_recv().unwrap().contains("ann"), "a successful login is never dropped");
     }
 
-    /// Sixteen reads at the beginning of a transaction kept its write out of the line.
+    /// Regression test: 16 reads at the start of a transaction pushed its write out of the audit
+    /// line.
     #[test]
     fn txn_with_many_keys_is_audited_on_continuation_lines() {
         let (audit, written) = audit();
@@ -732,7 +743,11 @@ mod tests {
         let done = lines(Ok(()));
         assert!(done[0].contains(r#""more_keys":5"#) && done[0].contains(r#""keyspace":"9""#));
         assert!(done.len() == 2 && done[1].contains("secret") && done[1].contains("continued"));
-        assert_eq!(lines(Err(&Status::PERMISSION_DENIED)).len(), 1, "the caller has no user");
+        assert_eq!(
+            lines(Err(&Status::PERMISSION_DENIED)).len(),
+            1,
+            "the caller is unauthenticated"
+        );
     }
 
     #[test]

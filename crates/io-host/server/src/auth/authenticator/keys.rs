@@ -1,4 +1,4 @@
-//! Reads the keys that sign and verify JSON Web Tokens, in the forms that OpenSSL writes.
+//! Loads the keys that sign and verify JSON Web Tokens, in the formats that OpenSSL writes.
 
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
@@ -12,12 +12,12 @@ use std::path::Path;
 const METHODS: &str =
     "RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA, HS256, HS384 and HS512";
 
-const NEW_SECRET: &str = "`openssl rand -hex 32 > FILE` makes one";
+const NEW_SECRET: &str = "generate one with `openssl rand -hex 32 > FILE`";
 
-/// Any message serves to try a key.
+/// An arbitrary message that is signed to test a key pair.
 const PROBE: &[u8] = b"probe";
 
-/// The operator's keys.
+/// The JWT keys configured by the operator.
 pub(in crate::auth) struct JwtKeys {
     /// `None` on a node that only verifies tokens.
     pub(in crate::auth) sign: Option<EncodingKey>,
@@ -26,8 +26,8 @@ pub(in crate::auth) struct JwtKeys {
 }
 
 impl JwtKeys {
-    /// Reads the keys and checks that they fit the method and each other, so that a mistake stops the start and not
-    /// the first login.
+    /// Loads the keys and checks that they match the signing method and each other, so that a
+    /// misconfiguration is reported at startup instead of at the first login.
     pub(in crate::auth) fn read(
         method: &str,
         private: Option<&Path>,
@@ -46,30 +46,32 @@ impl JwtKeys {
         let (sign, derived) = pair.unzip();
         let Some(path) = public else {
             let verify =
-                derived.ok_or(format!("{method} needs priv-key=FILE, pub-key=FILE or both"))?;
+                derived.ok_or(format!("{method} requires priv-key=FILE, pub-key=FILE or both"))?;
             return Ok(Self { sign, verify, algorithm });
         };
         let wrong = |what: &str| {
             let path = path.display();
             format!(
-                "pub-key {path} {what}; `openssl pkey -in PRIVATE-KEY -pubout` writes the right one"
+                "pub-key {path} {what}; derive the public key with `openssl pkey -in \
+                 PRIVATE-KEY -pubout`"
             )
         };
         let verify = public_key(algorithm, &read(path)?)
-            .ok_or_else(|| wrong(&format!("holds no public key for {method} in PEM")))?;
+            .ok_or_else(|| wrong(&format!("does not contain a PEM public key for {method}")))?;
         if sign.as_ref().is_some_and(|sign| !fit(sign, &verify, algorithm)) {
-            return Err(wrong("does not belong to priv-key"));
+            return Err(wrong("does not match priv-key"));
         }
         Ok(Self { sign, verify, algorithm })
     }
 }
 
-/// Whoever knows the secret of an HMAC can sign, so nothing that is public may serve as one.
+/// Loads an HMAC secret. Anyone who has the secret can sign tokens, so public keys and certificates
+/// are rejected.
 fn secret(method: &str, private: Option<&Path>) -> Result<Vec<u8>, String> {
     let path = private.ok_or_else(|| {
         format!(
-            "{method} needs a shared secret, not a public key: set priv-key=FILE \
-             ({NEW_SECRET}), or choose a sign-method with a key pair, such as RS256"
+            "{method} requires a shared secret, not a public key: set priv-key=FILE \
+             ({NEW_SECRET}), or choose a sign-method that uses a key pair, such as RS256"
         )
     })?;
     let secret = read(path)?;
@@ -78,13 +80,14 @@ fn secret(method: &str, private: Option<&Path>) -> Result<Vec<u8>, String> {
     if is_public && !text.contains("PRIVATE KEY-----") || text.trim().is_empty() {
         let path = path.display();
         return Err(format!(
-            "priv-key {path} is empty or public, and {method} needs a secret: {NEW_SECRET}"
+            "priv-key {path} is empty or contains a public key, but {method} requires a secret; \
+             {NEW_SECRET}"
         ));
     }
     Ok(secret)
 }
 
-/// A private key and the public key that follows from it.
+/// Loads a private key and derives its public key.
 fn key_pair(
     method: &str,
     algorithm: Algorithm,
@@ -102,8 +105,8 @@ fn key_pair(
             _ => "RSA -pkeyopt rsa_keygen_bits:2048",
         };
         format!(
-            "priv-key {} holds no unencrypted private key for {method} in PEM; \
-             `openssl genpkey -algorithm {kind}` makes one",
+            "priv-key {} does not contain an unencrypted PEM private key for {method}; generate \
+             one with `openssl genpkey -algorithm {kind}`",
             path.display()
         )
     })
@@ -116,7 +119,8 @@ fn private_key(algorithm: Algorithm, pem: &[u8]) -> Option<EncodingKey> {
         Algorithm::EdDSA => return EncodingKey::from_ed_pem(pem).ok(),
         _ => return EncodingKey::from_rsa_pem(pem).ok(),
     };
-    // `openssl ecparam -genkey` writes SEC 1 after a block of parameters; the library reads only PKCS #8.
+    // `openssl ecparam -genkey` writes a parameters block followed by a SEC 1 key, but the JWT
+    // library only reads PKCS #8.
     let der = PrivateKeyDer::from_pem_slice(pem).ok()?;
     let pair = EcdsaKeyPair::from_private_key_der(curve, der.secret_der()).ok()?;
     Some(EncodingKey::from_ec_der(pair.to_pkcs8v1().ok()?.as_ref()))
@@ -136,5 +140,5 @@ fn fit(sign: &EncodingKey, verify: &DecodingKey, algorithm: Algorithm) -> bool {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|why| format!("{}: {why}", path.display()))
+    std::fs::read(path).map_err(|why| format!("cannot read {}: {why}", path.display()))
 }

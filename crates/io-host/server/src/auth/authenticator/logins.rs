@@ -21,47 +21,50 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
 
-/// Limits on running hashes, on waiting logins, and on waiting logins per address.
+/// Limits on concurrent hash computations, on queued logins, and on queued logins per address.
 const HASHES_AT_ONCE: usize = 1;
 const WAITING_MAX: usize = 1024;
 const WAITING_FROM_ONE_MAX: usize = 256;
 
-/// After so many wrong passwords for a user from one address there is one attempt in this time.
+/// After this many failed logins for a user from one address, attempts are limited to one per
+/// `PAUSE`.
 const FREE_FAILURES: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long an attempt may wait behind others for the same user.
+/// How long an attempt may wait behind other attempts for the same user.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// How many pairs of user and address have their failures tracked.
+/// Maximum number of (user, address) pairs whose failures are tracked.
 const FAILURES_MAX: usize = 16_384;
 
-/// For how long, and for how many passwords, the result of a check is used again.
+/// The lifetime of an entry in the cache of password checks. `REMEMBERED_MAX` is the capacity of
+/// the cache.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 const REMEMBERED_MAX: usize = 16_384;
 
-/// Whether the result of a check may be used again.
+/// Controls whether the result of a password check is cached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Memory {
-    /// The client gets a token, and seldom logs in.
+    /// Do not cache the result. The client receives a token, so it rarely logs in.
     Forget,
-    /// The client sends its password on every connection. When a node restarts, all such clients do so at once.
+    /// Cache the result. The client sends its password on every connection, and all such clients
+    /// reconnect at once when a node restarts.
     Remember,
 }
 
-/// An attempt to log in.
+/// A login attempt.
 pub(crate) struct Attempt<'a> {
     pub(crate) name: &'a str,
     pub(crate) password: String,
     pub(crate) memory: Memory,
 }
 
-/// Why a login has failed.
+/// The reason why a login failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LoginError {
     /// The password is wrong, or the user does not exist.
     WrongPassword,
     /// The user has no password.
     NoPassword,
-    /// The password cannot be checked now.
+    /// The password cannot be checked at the moment.
     Undecided(Status),
 }
 
@@ -81,7 +84,7 @@ impl From<LoginError> for Status {
     }
 }
 
-/// Failures are counted for each user and network.
+/// The user and source network under which failed logins are counted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Claimant {
     name: String,
@@ -97,7 +100,8 @@ pub(crate) struct Logins {
     /// Each address runs one check at a time, so that it cannot starve the others.
     queues: Mutex<HashMap<Network, AddressQueue>>,
     failures: Mutex<HashMap<Claimant, Failures>>,
-    /// Whether a password was right, and when, by a hash of the name, the user's hash and the password.
+    /// Cached check results with their timestamps, keyed by a hash of the user name, the stored
+    /// password hash and the submitted password.
     remembered: Mutex<HashMap<ChunkId, (bool, Instant)>>,
     salt: u64,
 }
@@ -171,7 +175,8 @@ impl Logins {
         {
             Some((is_right, _)) => is_right,
             None => {
-                // It counts at once: a client that does not wait has still learnt that its guess was not remembered.
+                // Count a failure up front. A client that disconnects early has still learned that
+                // its guess was not in the cache.
                 self.fail(who.clone());
                 let is_right = self.verify(password, hash).await?;
                 if memory == Memory::Remember {
@@ -183,7 +188,8 @@ impl Logins {
         is_right.then(|| _ = self.failures.lock().remove(&who)).ok_or(LoginError::WrongPassword)
     }
 
-    /// Applies the same rate limit to a proof that was checked elsewhere. Its result may be shown only if this succeeds.
+    /// Applies the login rate limit to a proof that was verified elsewhere. The caller may reveal
+    /// the result to the client only if this returns `Ok`.
     pub(crate) async fn limit_proof(
         &self,
         name: &str,
@@ -191,12 +197,13 @@ impl Logins {
         is_right: bool,
     ) -> Result<(), Status> {
         let from = Network::from(from);
-        // Its own counter, because a right proof must not reset that of the user's password.
+        // Use a separate counter, because a valid proof must not reset the failure count of the
+        // user's password.
         let who = Claimant { name: format!("\0{:?}", content_id(name.as_bytes())), from };
         let record = || {
             if is_right { _ = self.failures.lock().remove(&who) } else { self.fail(who.clone()) }
         };
-        // It needs no hash, so it joins the queue of those only while there is a pause.
+        // A proof needs no hashing, so it only has to queue while it is being throttled.
         if self.pause(&who) <= Instant::now() {
             record();
         } else {
@@ -220,7 +227,7 @@ impl Logins {
             }
             sleep_until(until).await;
             let turn = slot.turn.acquire().await.map_err(|_| Status::STOPPED)?;
-            // Others may have failed since.
+            // Other attempts may have failed in the meantime.
             if self.pause(who) <= Instant::now() {
                 return Ok(turn);
             }
@@ -237,7 +244,8 @@ impl Logins {
         self.workers.run(same).await.ok_or(Status::STOPPED)?.map_err(|why| broken(&why))
     }
 
-    /// Wrong passwords make room for right ones, and never the other way round.
+    /// Caches the result of a check. If the cache is full, wrong passwords and expired entries are
+    /// evicted, so that guesses cannot displace correct passwords.
     fn remember(&self, key: ChunkId, is_right: bool) {
         let mut remembered = self.remembered.lock();
         if remembered.len() >= REMEMBERED_MAX {
@@ -248,7 +256,7 @@ impl Logins {
         }
     }
 
-    /// The earliest time of the next attempt for this user and address.
+    /// Returns the earliest time of the next attempt for this user and address.
     fn pause(&self, who: &Claimant) -> Instant {
         self.failures.lock().get(who).map_or_else(Instant::now, |failures| failures.until)
     }
@@ -266,7 +274,7 @@ impl Logins {
         }
     }
 
-    /// Joins the queue of this address, unless it is full.
+    /// Joins the login queue for this address. Fails if the queue is full.
     fn enqueue(&self, from: Network) -> Result<QueueSlot<'_>, Status> {
         let waits = self.waiting.try_acquire().map_err(|_| Status::TOO_MANY_LOGINS)?;
         let mut queues = self.queues.lock();
@@ -293,7 +301,7 @@ impl Drop for QueueSlot<'_> {
 }
 
 fn broken(why: &bcrypt::BcryptError) -> Status {
-    Status::new(Code::Internal, format!("password: {why}"))
+    Status::new(Code::Internal, format!("failed to hash the password: {why}"))
 }
 
 #[cfg(test)]
@@ -330,10 +338,11 @@ mod tests {
         assert!(refused.len() > 90, "{}", refused.len());
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
         assert_eq!(check("bob", "s3cret \u{1f511}", None).await, Err(Status::AUTH_FAILED));
-        assert_eq!(check("eve", "s3cret \u{1f511}", Some(&hash)).await, Ok(()), "others go on");
+        assert_eq!(check("eve", "s3cret \u{1f511}", Some(&hash)).await, Ok(()), "not throttled");
     }
 
-    /// Clients that reconnected together waited for each other's hashes until their sessions had expired.
+    /// Regression test: clients that reconnected at the same time queued for password hashing until
+    /// their sessions expired.
     #[tokio::test]
     async fn cached_password_skips_hashing_and_an_abandoned_guess_counts() {
         let logins = Logins::new(4, Handle::current());
@@ -359,16 +368,17 @@ mod tests {
             assert_eq!(check("wrong", &old).await, Err(Status::AUTH_FAILED));
         }
         assert_eq!(check("right", &old).await, Ok(()));
-        // The user has another password now.
+        // The user's password has changed.
         assert!(
             tokio::time::timeout(Duration::from_millis(20), check("right", &new)).await.is_err()
         );
         assert_eq!(logins.failures.lock().len(), 1);
     }
 
-    /// A thousand wrong SASL passwords were checked in eight seconds.
+    /// Regression test: SASL logins were not throttled, so 1,000 wrong passwords could be tried in
+    /// eight seconds.
     #[tokio::test(start_paused = true)]
-    async fn wrong_proofs_delay_the_next_one_also_if_that_is_right() {
+    async fn failed_proofs_throttle_the_next_attempt_even_if_it_is_valid() {
         let logins = Logins::new(4, Handle::current());
         let from = IpAddr::from([10, 0, 0, 1]);
         let start = Instant::now();

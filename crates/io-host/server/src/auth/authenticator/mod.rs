@@ -1,5 +1,5 @@
-//! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
-//! may do.
+//! Identifies the caller from a token or a client certificate. The lane later checks that the user
+//! still exists and has the required permissions.
 
 mod keys;
 pub(crate) mod logins;
@@ -28,14 +28,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// Size of the token cache. Verifying a token takes longer than a put.
+/// Capacity of the token cache. Tokens are cached because verifying one takes longer than a put.
 const TOKENS_MAX: usize = 16_384;
 
-/// Longer than any token that we issue.
+/// Maximum token size. This is larger than any token that the cluster issues.
 const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// How far in the future a token may have been issued, because its issuer's clock is known only roughly. Tokens from
-/// a clock that was far ahead and has been corrected are refused; they would live too long.
+/// How far in the future a token's issue time may be, since the issuer's clock is only known
+/// approximately. Beyond this, the token was issued by a clock that ran far ahead and has since
+/// been corrected. Such a token is rejected, because it would stay valid for too long.
 const ISSUED_AHEAD_SECONDS_MAX: u64 = 60;
 
 /// Issues tokens and identifies callers. Shared by all connections.
@@ -43,29 +44,31 @@ pub(crate) struct Authenticator {
     cluster: ClusterId,
     me: NodeId,
     clocks: Arc<PeerClocks>,
-    /// Whether the common name of a client's certificate is a user.
+    /// True if the common name of a client certificate identifies a user.
     has_certificate_users: bool,
-    /// The operator's keys. Without them, the cluster's secret signs and verifies tokens.
+    /// The JWT keys configured by the operator. If `None`, tokens are signed and verified with the
+    /// cluster's secret.
     keys: Option<JwtKeys>,
     ttl: Duration,
     state: RwLock<AuthState>,
     changed: Notify,
-    /// The level that the lane enforces without users, once it knows that.
+    /// The protection level that the lane enforces while authentication is disabled, or `None` if
+    /// it is not known yet.
     pub(in crate::auth) protection: watch::Sender<Option<Protection>>,
 }
 
-/// The cluster's authentication settings and the tokens verified under them.
+/// The cluster's authentication settings, and a cache of the tokens that were verified with them.
 #[derive(Default)]
 struct AuthState {
     identity: Identity,
     tokens: HashMap<Bytes, VerifiedToken>,
 }
 
-/// A token that was verified.
+/// An entry in the token cache.
 struct VerifiedToken {
     name: Bytes,
     revision: u64,
-    /// Expiry, in milliseconds of uptime.
+    /// The expiry time, in milliseconds of uptime.
     expires_ms: AtomicU64,
 }
 
@@ -74,23 +77,27 @@ struct VerifiedToken {
 struct Claims {
     username: String,
     revision: u64,
-    /// Expiry, in seconds since 1970.
+    /// The expiry time, in seconds since the Unix epoch.
     exp: u64,
-    /// The issuing cluster, since several may share keys. Optional in tokens signed by an operator's service.
+    /// The issuing cluster, since several clusters may share keys. Optional in externally issued
+    /// tokens.
     cluster: Option<String>,
-    /// The start of its validity, in seconds since 1970. Only an operator's service sets it.
+    /// The time at which the token becomes valid, in seconds since the Unix epoch. Only set in
+    /// externally issued tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     nbf: Option<u64>,
-    /// Absent in tokens signed by an operator's service, whose times are compared with this node's clock.
+    /// The issuing node and time. Absent in externally issued tokens, whose times are compared with
+    /// the local clock.
     trimaran: Option<Issue>,
 }
 
-/// Which node issued a token, and when. All times in the token are by that node's clock.
+/// The node that issued a token, and the issue time. All times in the token refer to that node's
+/// clock.
 #[derive(Serialize, Deserialize)]
 struct Issue {
-    /// In hexadecimal, because many JSON readers round large numbers.
+    /// The node ID, as a hexadecimal string because many JSON parsers round large numbers.
     node: String,
-    /// In seconds since 1970.
+    /// The issue time, in seconds since the Unix epoch.
     at: u64,
 }
 
@@ -101,7 +108,7 @@ impl std::fmt::Debug for Authenticator {
 }
 
 impl Authenticator {
-    /// Authentication is disabled until the lane enables it.
+    /// Creates an authenticator. Authentication is disabled until the lane enables it.
     pub(crate) fn new(cluster: ClusterId, kind: &TokenKind) -> Result<Self, ServerError> {
         let (keys, ttl) = match kind {
             TokenKind::Simple(ttl) => (None, *ttl),
@@ -123,17 +130,18 @@ impl Authenticator {
         })
     }
 
-    /// Sets this node's id, and the clocks by which the tokens of other nodes expire.
+    /// Sets this node's ID and the peer clocks, which are used to expire tokens issued by other
+    /// nodes.
     pub(crate) fn with_clocks(self, me: NodeId, clocks: Arc<PeerClocks>) -> Self {
         Self { me, clocks, ..self }
     }
 
-    /// Sets whether the common name of a client's certificate is a user.
+    /// Sets whether the common name of a client certificate identifies a user.
     pub(crate) fn with_certificate_users(self, has_certificate_users: bool) -> Self {
         Self { has_certificate_users, ..self }
     }
 
-    /// Whether this node knows that authentication is enabled.
+    /// Returns true if this node has seen that authentication is enabled.
     pub(in crate::auth) fn is_enabled(&self) -> bool {
         self.state.read().identity.enabled
     }
@@ -144,18 +152,19 @@ impl Authenticator {
         self.changed.notify_one();
     }
 
-    /// Installs a new level from the lane.
+    /// Installs a new protection level from the lane.
     pub(crate) fn set_protection(&self, level: Option<Protection>) {
         self.protection.send_replace(level);
         self.changed.notify_one();
     }
 
-    /// Completes when the settings have changed since the last call. For one waiter only.
+    /// Waits until the settings have changed since the last call. Supports only a single waiter.
     pub(in crate::auth) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// Identifies the caller by its token or, without one, by the common name of its certificate or by its socket.
+    /// Identifies the caller by its token. Without a token, falls back to the common name of the
+    /// client certificate, and then to the admin socket.
     pub(in crate::auth) fn authenticate(
         &self,
         origin: &Origin,
@@ -211,7 +220,7 @@ impl Authenticator {
         if state.tokens.len() >= TOKENS_MAX {
             state.tokens.retain(|_, token| token.expires_ms.load(Ordering::Relaxed) > now);
         }
-        // The key may have been replaced meanwhile.
+        // Do not cache the token if the key was replaced during verification.
         if state.tokens.len() < TOKENS_MAX && state.identity == verified_with {
             let token =
                 VerifiedToken { name, revision, expires_ms: self.extended(expires_ms, now).into() };
@@ -220,7 +229,8 @@ impl Authenticator {
         Ok(caller)
     }
 
-    /// How long a token stays valid, by the clock of its issuer. `None` if it is not valid now.
+    /// Returns the remaining lifetime of a token according to its issuer's clock, or `None` if the
+    /// token has expired or is not valid yet.
     fn time_left_ms(&self, claims: &Claims, now: Moment) -> Option<u64> {
         let issue = claims.trimaran.as_ref();
         let issuer = issue.and_then(|it| u64::from_str_radix(&it.node, 16).ok()).map(NodeId);
@@ -230,7 +240,7 @@ impl Authenticator {
         (begins.is_none_or(|it| it <= now_ms / 1_000) && left_ms > 0).then_some(left_ms)
     }
 
-    /// The caller of a cached token, unless it has expired.
+    /// Returns the caller for a cached token, or `None` if the token has expired.
     fn reuse_token(&self, token: &VerifiedToken, now: u64) -> Option<Caller> {
         let expires_ms = token.expires_ms.load(Ordering::Relaxed);
         if expires_ms <= now {
@@ -243,7 +253,8 @@ impl Authenticator {
         Some(Caller::User { name: token.name.clone(), since: token.revision })
     }
 
-    /// Using a simple token extends its lifetime.
+    /// Returns the new expiry time of a token that was just used. Only simple tokens are extended
+    /// by use.
     fn extended(&self, expires_ms: u64, now: u64) -> u64 {
         match self.keys {
             None => expires_ms.max(now.saturating_add(millis(self.ttl))),
@@ -272,18 +283,18 @@ impl Authenticator {
                 encode(&Header::new(*algorithm), &claims, key)
             }
             Some(_) => {
-                // The text is etcd's.
+                // This matches etcd's error message.
                 let text = "auth: token signing attempted with verify-only key".into();
                 return Err(Status { code: Code::Unknown, cause: Cause::LoginFailed, text });
             }
         };
-        made.map_err(|_| Status::new(Code::Internal, "the token cannot be signed"))
+        made.map_err(|_| Status::new(Code::Internal, "failed to sign the token"))
     }
 
     fn verify(&self, token: &[u8]) -> Option<Claims> {
         let validation = |algorithm| {
             let mut validation = Validation::new(algorithm);
-            // Expiry is checked only in `of_token`.
+            // Expiry is checked in `of_token` instead.
             validation.validate_exp = false;
             validation.validate_aud = false;
             validation
@@ -299,14 +310,15 @@ impl Authenticator {
         claims.cluster.as_ref().is_none_or(|it| *it == self.cluster.to_string()).then_some(claims)
     }
 
-    /// The signing secret. A cluster restored from a backup has none at first.
+    /// Returns the signing secret. A cluster that was restored from a backup initially has none.
     fn secret(&self) -> Option<Vec<u8>> {
         let AuthState { identity, .. } = &*self.state.read();
         let secret = [&identity.secret[..], &self.cluster.0.to_le_bytes()].concat();
         (!identity.secret.is_empty()).then_some(secret)
     }
 
-    /// Whether tokens cannot be signed before the cluster has a secret.
+    /// Returns true if tokens are signed with the cluster's secret and that secret does not exist
+    /// yet.
     pub(in crate::auth) fn lacks_secret(&self) -> bool {
         self.keys.is_none() && self.secret().is_none()
     }
@@ -353,7 +365,7 @@ mod tests {
         assert_eq!(elsewhere.caller_at(Moment::now, &headers(&token), None), invalid);
         for minutes in [50, 100] {
             let used = here.caller_at(later(minutes), &headers(&token), None);
-            assert_eq!(used, ann, "it was used less than an hour before");
+            assert_eq!(used, ann, "the token was used within the last hour");
         }
         assert_eq!(here.caller_at(later(161), &headers(&token), None), invalid);
         for other in [token[1..].to_owned(), token.replace('.', ""), "x".repeat(1 << 16)] {
@@ -363,7 +375,7 @@ mod tests {
         assert_eq!(
             here.caller_at(Moment::now, &headers(&token), None),
             invalid,
-            "users were switched on again"
+            "re-enabling authentication invalidates tokens"
         );
     }
 
@@ -381,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_expires_by_the_clock_of_its_issuer() {
+    fn token_expiry_uses_the_issuers_clock() {
         let issuer = authenticator(1, HOUR).with_clocks(NodeId(7), Arc::default());
         let token = headers(&issuer.token("ann", 7).expect("a token"));
         let is_valid = |issuer_ms, minutes, own_ms| {
@@ -397,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_names_a_user_if_there_is_no_token() {
+    fn certificate_identifies_the_user_if_there_is_no_token() {
         let authenticator = authenticator(1, HOUR);
         assert_eq!(
             authenticator.caller_at(Moment::now, &HeaderMap::new(), Some("bob")),

@@ -1,4 +1,5 @@
-//! Reports this node's level and listeners, from which `doctor` derives what a caller without credentials can do.
+//! Reports this node's protection level and listeners. `doctor` uses the report to determine what a
+//! caller without credentials can do.
 
 use crate::auth::gate::{Gate, level_of};
 use crate::transport::listen::Listeners;
@@ -12,19 +13,20 @@ use proto::trimaranpb::{Exposure, ListenerReport, SettingWarning};
 use std::sync::{Arc, Weak};
 use tls::Role;
 
-/// A file may have any number of unknown keys. The log names all of them.
+/// Maximum number of warnings in a report, since a configuration file can have any number of
+/// unknown keys. All warnings are still logged.
 const WARNINGS_MAX: usize = 32;
 const SETTING_CHARS_MAX: usize = 512;
 
-/// What a node knows of its exposure from its start.
+/// The part of the exposure report that is determined at startup.
 #[derive(Default, Debug)]
 pub(crate) struct OwnExposure {
     configured: Exposure,
-    /// Its default token can change while the node runs.
+    /// The embedded agent, whose default token can change at runtime.
     agent: Weak<Runtime>,
-    /// Whether a port beyond loopback serves clients that show no certificate.
+    /// True if a non-loopback port accepts clients without a certificate.
     pub(crate) has_unverified_clients: bool,
-    /// The same for peers.
+    /// True if a non-loopback port accepts peers without a certificate.
     pub(crate) has_unverified_peers: bool,
 }
 
@@ -48,7 +50,8 @@ impl OwnExposure {
         };
         let agent = agent.map(Arc::downgrade).unwrap_or_default();
         let mut own = Self { configured, agent, ..Self::default() };
-        // A new kind of listener does not compile until it is reported.
+        // Destructure exhaustively, so that a new kind of listener causes a compile error until it
+        // is reported here.
         let Listeners {
             client,
             http,
@@ -114,7 +117,7 @@ impl OwnExposure {
         });
     }
 
-    /// `None` while the node cannot know its level.
+    /// Builds the report, or returns `None` if the protection level is not known yet.
     pub(crate) fn report(&self, gate: &Gate, memory: AclMemory) -> Option<Exposure> {
         let mut report = self.configured.clone();
         report.set_enforced(level_of(gate.known_protection()?));

@@ -1,4 +1,4 @@
-//! Rotates the keys of this node's files at an administrator's request.
+//! Rotates this node's encryption keys at an administrator's request.
 
 use super::{Dispatcher, NodeKeys};
 use crate::auth::call::Call;
@@ -30,19 +30,20 @@ fn to_wire(status: &EncryptionStatus) -> EncryptionState {
 }
 
 impl Dispatcher {
-    /// Lets it rotate the node's keys, if there are any.
+    /// Enables key rotation, if the node is encrypted.
     pub(crate) fn with_keys(mut self, config: &ServerConfig, agent_files: Store) -> Self {
         let keys = |source| NodeKeys { source, agent_files, turn: Arc::default() }.into();
         self.keys = config.key_source.clone().map(keys);
         self
     }
 
-    /// The encryption of this node's files. It shows no secret, so every front end may ask.
+    /// Returns the encryption state of this node's files. It contains no secrets, so no permission
+    /// is required.
     pub(crate) fn encryption(&self) -> EncryptionState {
         to_wire(&self.node_view.encryption.borrow())
     }
 
-    /// Reads the master keys again, and returns once no file needs another than the first.
+    /// Reloads the master keys, and waits until all files depend only on the first key.
     pub(crate) async fn rotate_keys(
         &self,
         call: &Call,
@@ -53,12 +54,14 @@ impl Dispatcher {
     }
 
     async fn rotate_alone(&self, renews_data_key: bool) -> Result<EncryptionState, Status> {
-        let advice = "this member is not encrypted; restart it with --encryption-key-file";
+        let advice =
+            "encryption is not enabled on this member; restart it with --encryption-key-file";
         let keys = self.keys.clone().ok_or_else(|| refusal(advice))?;
         let turn = Arc::clone(&keys.turn).try_lock_owned();
-        let turn = turn.map_err(|_| refusal("this member is changing its keys already"))?;
+        let turn =
+            turn.map_err(|_| refusal("a key rotation is already in progress on this member"))?;
         let dispatcher = self.clone();
-        // It goes on if the caller hangs up.
+        // The rotation continues even if the caller disconnects.
         let rotation = task::uncancelled(async move {
             let result = dispatcher.rotate(keys, renews_data_key).await;
             drop(turn);
@@ -75,13 +78,15 @@ impl Dispatcher {
         let in_use = self.node_view.encryption.borrow().master_key;
         let prepare = move || {
             let master = keys.source.load().map_err(refusal)?;
-            // Otherwise a crash before the end would leave files that a start cannot open.
+            // The key in use must still be listed. Otherwise, a crash during the rotation would
+            // leave files that cannot be opened after a restart.
             let MasterKeys { current, former } = &master;
             if let Some(id) =
                 in_use.filter(|id| former.iter().chain([current]).all(|it| it.id() != *id))
             {
                 return Err(refusal(format!(
-                    "the keys lack {id}, which is in use; put it after the new one"
+                    "master key {id} is still in use but is no longer listed; list it after the \
+                     new key"
                 )));
             }
             keys.agent_files.seal_under(&master).map_err(refusal)?;

@@ -1,5 +1,5 @@
-//! Submits requests from the front ends to the lane. Each request gets an id and one response, and is forgotten if its
-//! client leaves.
+//! Submits requests from the front ends to the lane. Each request gets an ID and exactly one
+//! response, and is discarded if its client disconnects.
 
 pub(crate) mod exposure;
 mod keys;
@@ -42,11 +42,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Semaphore, oneshot, watch};
 
-/// Revocations that read or hold the keys of a lease for the audit log at one time, and how many keys do not count.
+/// Maximum number of lease revocations that may concurrently read or hold a lease's keys for the
+/// audit log. Once read, lists of up to `KEY_LIST_FREE` keys do not count towards the limit.
 const KEY_LISTS_MAX: usize = 32;
 const KEY_LIST_FREE: usize = 64;
 
-/// The services' shared handle to the node.
+/// A handle to the node, shared by all services.
 #[derive(Clone)]
 pub(crate) struct Dispatcher {
     pub(super) inbox: Arc<Inbox>,
@@ -56,7 +57,7 @@ pub(crate) struct Dispatcher {
     metrics: Arc<Metrics>,
     next: Arc<AtomicU64>,
     closing: watch::Receiver<bool>,
-    /// Limits the lists of keys that are held for the audit log.
+    /// Limits the number of key lists that are held in memory for the audit log.
     key_lists: Arc<Semaphore>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) leaders: Leaders,
@@ -65,14 +66,15 @@ pub(crate) struct Dispatcher {
     pub(crate) peer_tls: Arc<PeerTls>,
 }
 
-// Trait objects hold a dispatcher, so a derived form would be compiled, with that of every request.
+// Dispatchers are held by trait objects, so a derived `Debug` would be compiled into the binary,
+// along with the `Debug` code of every request type.
 impl fmt::Debug for Dispatcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Dispatcher")
     }
 }
 
-/// What a rotation of the keys needs beside the lane.
+/// The state that key rotation needs outside the lane.
 #[derive(Debug)]
 struct NodeKeys {
     source: KeySource,
@@ -81,7 +83,7 @@ struct NodeKeys {
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Requests that are submitted together, so that the lane wakes once.
+/// Requests that are submitted together, so that the lane is woken only once.
 #[derive(Debug, Default)]
 pub(crate) struct Batch(Vec<InboxItem>);
 
@@ -105,7 +107,7 @@ impl Dispatcher {
         closing: watch::Receiver<bool>,
     ) -> Self {
         Self {
-            // Start at a random value, so that ids from an earlier incarnation are not reused.
+            // Start at a random value, so that IDs from an earlier incarnation are not reused.
             next: Arc::new(AtomicU64::new(clock::random() >> 2)),
             key_lists: Arc::new(Semaphore::new(KEY_LISTS_MAX)),
             gate: Arc::new(gate),
@@ -121,7 +123,8 @@ impl Dispatcher {
         }
     }
 
-    /// The health of a keyspace, as this node knows it. It shows no key and no user, so every front end may ask.
+    /// Returns this node's view of a keyspace's health. It contains no keys or users, so no
+    /// permission is required.
     pub(crate) async fn keyspace_status(
         &self,
         keyspace: KeyspaceId,
@@ -132,7 +135,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends a request to the lane and awaits the response. If the future is dropped, the lane forgets the request.
+    /// Sends a request to the lane and waits for the response. If the future is dropped, the lane
+    /// discards the request.
     pub(crate) async fn request(
         &self,
         request: Authenticated<Request>,
@@ -140,7 +144,7 @@ impl Dispatcher {
         self.try_request(request, 0).await.map_err(Status::from)
     }
 
-    /// Sends a request of etcd's KV or Lease service.
+    /// Sends a request from the etcd KV or Lease service.
     pub(crate) async fn kv(
         &self,
         call: &Call,
@@ -149,7 +153,7 @@ impl Dispatcher {
         self.etcd(call.kv(request)).await
     }
 
-    /// Sends a command or a query to a keyspace of etcd's data model.
+    /// Sends a command or query to an etcd keyspace.
     pub(crate) async fn etcd(
         &self,
         request: Authenticated<Request>,
@@ -160,7 +164,7 @@ impl Dispatcher {
         }
     }
 
-    /// Sends a request whose response says only whether it was done.
+    /// Sends a request whose response only indicates success or failure.
     pub(crate) async fn perform(&self, call: &Call, body: Body) -> Result<(), Status> {
         match self.request(call.request(body)).await?.0 {
             Response::Done | Response::Members(_) => Ok(()),
@@ -180,7 +184,7 @@ impl Dispatcher {
         }
     }
 
-    /// The status of this node and its replica of the call's keyspace.
+    /// Returns the status of this node and of its replica of the call's keyspace.
     pub(crate) async fn status(
         &self,
         call: &Call,
@@ -192,7 +196,8 @@ impl Dispatcher {
         Ok((status, header))
     }
 
-    /// Like [`Self::request`], with the node's own error type. The request counts `bytes` towards the lane's limit.
+    /// Like [`Self::request`], but returns the node's own error type. The request counts as `bytes`
+    /// towards the lane's limit.
     pub(crate) async fn try_request(
         &self,
         request: Authenticated<Request>,
@@ -204,7 +209,7 @@ impl Dispatcher {
             && let Some(lease) = self.gate.audit().and_then(|audit| audit.revoked_lease(&request))
         {
             let turn = self.key_lists.acquire().await;
-            // A revocation whose keys cannot be logged is not submitted.
+            // Do not submit a revocation whose keys cannot be logged.
             let keys = self.keys_of(request.keyspace, lease).await;
             let keys = keys.inspect_err(|why| record.end(Err(&Status::from(*why))))?;
             _turn = (keys.len() > KEY_LIST_FREE).then_some(turn);
@@ -214,7 +219,7 @@ impl Dispatcher {
         Ok((response, self.header_in(served.map_or(NO_TERM, |it| it.term))))
     }
 
-    /// The keys that are attached to a lease, in all shards.
+    /// Returns the keys attached to a lease, across all shards.
     async fn keys_of(&self, keyspace: KeyspaceId, id: i64) -> Result<Vec<Bytes>, RequestError> {
         let query = Query::Lease(LeaseQuery { id, renew: false });
         match self.round_trip(Call::of_node(keyspace).read(query), 0, None).await? {
@@ -225,7 +230,8 @@ impl Dispatcher {
         }
     }
 
-    /// Submits a request, awaits its response and logs the result in `record`. Also says which state has responded.
+    /// Submits a request, waits for the response and logs the result in `record`. Also returns the
+    /// position of the state that served the request.
     pub(super) async fn round_trip(
         &self,
         request: Authenticated<Request>,
@@ -251,7 +257,8 @@ impl Dispatcher {
         }
     }
 
-    /// Has the missing values of a scan or a snapshot read. They are in memory while the result is held.
+    /// Loads the values that a scan or snapshot needs from disk. They stay in memory until the
+    /// result is dropped.
     pub(crate) async fn load_values(&self, needs: ValueNeeds) -> Result<ValueNeeds, RequestError> {
         if needs.is_met() {
             return Ok(needs);
@@ -267,7 +274,8 @@ impl Dispatcher {
         }
     }
 
-    /// If the future is dropped, the lane forgets the request.
+    /// Waits for the response to a request. If the future is dropped, the lane discards the
+    /// request.
     async fn response_to(
         &self,
         id: RequestId,
@@ -279,7 +287,7 @@ impl Dispatcher {
         outcome.unwrap_or(LaneResponse::STOPPED)
     }
 
-    /// Adds a request to `batch`. Its response goes to `responses`.
+    /// Adds a request to `batch`. The response will be delivered to `responses`.
     pub(crate) fn prepare(
         &self,
         batch: &mut Batch,
@@ -294,7 +302,8 @@ impl Dispatcher {
         id
     }
 
-    /// Submits the requests of `batch`. Returns those that did not fit.
+    /// Submits the requests in `batch`. Returns the IDs of those that did not fit in the lane's
+    /// inbox.
     pub(crate) fn submit(&self, execution: Execution, batch: &mut Batch) -> Vec<RequestId> {
         self.inbox.push_requests(execution, &mut batch.0);
         let id = |item| if let InboxItem::Request { id, .. } = item { Some(id) } else { None };
@@ -306,8 +315,8 @@ impl Dispatcher {
         self.inbox.push(InboxItem::Forget(id));
     }
 
-    /// Checks that the caller has this right, for operations that the lane does not perform. The audit log names
-    /// the operation by `verb` and `target`.
+    /// Checks that the caller has a permission, for an operation that is performed outside the
+    /// lane. `verb` and `target` name the operation in the audit log.
     pub(crate) async fn permit(
         &self,
         call: &Call,
@@ -319,7 +328,8 @@ impl Dispatcher {
         self.authorize(request, record).await
     }
 
-    /// Does administrative `work` outside the lane, if `query` permits it to the caller. The audit log always gets its result.
+    /// Runs the administrative operation `work` outside the lane, if `query` authorizes the caller.
+    /// The result is always audited.
     pub(crate) async fn administer<T>(
         &self,
         call: &Call,
@@ -330,7 +340,8 @@ impl Dispatcher {
     ) -> Result<T, Status> {
         let (request, mut record) = self.authorization(call, query, verb, target);
         record.iter_mut().for_each(PendingAudit::log_always);
-        // The lane of a node that waits for the confirmation of its move may answer nothing.
+        // Do not consult the lane for an administrator. It may not respond while the node waits for
+        // its move to be confirmed.
         let verdict = match call.caller() {
             node::event::Caller::Administrator => Ok(()),
             _ => self.authorize(request, None).await,
@@ -345,7 +356,7 @@ impl Dispatcher {
         result
     }
 
-    /// The request that checks a permission, and the audit record of the operation.
+    /// Builds the request that checks a permission, and the audit record for the operation.
     fn authorization(
         &self,
         call: &Call,
@@ -370,7 +381,8 @@ impl Dispatcher {
         }
     }
 
-    /// This node's level and listeners. `None` while it cannot trust its metadata: a read of that would wait for a leader.
+    /// Returns this node's protection level and listeners. Returns `None` while the local metadata
+    /// cannot be trusted, because reading it would block until there is a leader.
     pub(crate) async fn report_exposure(&self) -> Option<proto::trimaranpb::Exposure> {
         self.gate.known_protection()?;
         let read = Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Acls);
@@ -388,12 +400,12 @@ impl Dispatcher {
         &self.node_view
     }
 
-    /// The header of a response that does not come from the lane.
+    /// Returns the header for a response that does not come from the lane.
     pub(crate) fn header(&self) -> Header {
         self.node_view.header()
     }
 
-    /// The header of a response produced in this term.
+    /// Returns the header for a response that was produced in `term`.
     pub(crate) fn header_in(&self, term: u64) -> Header {
         self.node_view.header_in(term)
     }
@@ -419,8 +431,8 @@ impl Dispatcher {
         }
     }
 
-    /// Requests a progress notification for each shard of these watches. It is sent after their events, if all in that
-    /// shard are up to date.
+    /// Requests a progress notification for each shard of these watches. The notification follows
+    /// their events, and is only sent if all of the watches in that shard are up to date.
     pub(crate) fn progress(&self, all: Vec<WatchKey>) {
         self.inbox.push(InboxItem::Event(Event::Progress { all }));
     }
@@ -429,7 +441,7 @@ impl Dispatcher {
         self.inbox.push(InboxItem::Unwatch(key));
     }
 
-    /// Completes when the server stops.
+    /// Returns a future that completes when the server shuts down.
     pub(crate) fn closing(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut closing = self.closing.clone();
         // A closed channel also means shutdown.
@@ -464,7 +476,7 @@ pub(crate) mod tests {
     use std::time::Duration;
     use tokio::time::timeout;
 
-    /// A dispatcher that no lane serves, and the switch that closes it.
+    /// Returns a dispatcher without a running lane, and the sender that shuts it down.
     pub(crate) fn without_lane(config: &ServerConfig) -> (Dispatcher, watch::Sender<bool>) {
         let starter = crate::lane::starter::Starter::new(&ServerConfig::new("n", "")).unwrap();
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1), starter.into()));
@@ -495,7 +507,7 @@ pub(crate) mod tests {
     async fn dropped_request_is_cancelled_in_the_lane() {
         let (dispatcher, inbox, _open) = dispatcher();
         let mut asking = Box::pin(dispatcher.request(status()));
-        tokio::select! { biased; _ = &mut asking => panic!("nobody answers"), () = async {} => {} }
+        tokio::select! { biased; _ = &mut asking => panic!("no lane is running"), () = async {} => {} }
         drop(asking);
         let items = taken(&inbox);
         let [InboxItem::Request { id: request, .. }, InboxItem::Forget(forgotten)] =
@@ -506,7 +518,8 @@ pub(crate) mod tests {
         assert_eq!(request, forgotten);
     }
 
-    /// A user without rights could make the node hold a list of all keys of a lease for each of its requests.
+    /// Regression test: a user without permissions could make the node hold a lease's entire key
+    /// list for each of its requests.
     #[tokio::test]
     async fn concurrent_key_lookups_for_audited_revocations_are_bounded() {
         let policy =
@@ -559,7 +572,7 @@ pub(crate) mod tests {
             )
             .await
             .is_ok(),
-            "who comes later waits no more"
+            "a later waiter returns immediately"
         );
     }
 

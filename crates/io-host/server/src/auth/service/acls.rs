@@ -1,7 +1,9 @@
-//! Keeps Consul's ACLs as strict as this node's configuration and the cluster's memory of them. [`AclSetup`] decides how.
+//! Keeps Consul ACLs at least as strict as this node's configuration and the ACL state recorded in
+//! the metadata require. [`AclSetup`] decides which changes are needed.
 //!
-//! A check holds for one group of the keyspace. Each request with a token names that group, so the lane refuses it if the
-//! keyspace has been removed, restored or recovered since, however long the request was held.
+//! A check is only valid for the group that held the keyspace at the time. Every request with a
+//! token names that group, so the lane rejects the request if the keyspace has since been removed,
+//! restored or recovered, no matter how long the request was delayed.
 //!
 //! [`AclSetup`]: api::consul::AclSetup
 
@@ -29,28 +31,30 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-/// How often a request is sent: after a new group, a replica that is behind, or a lost leader.
+/// Maximum number of attempts for a request. Retries are needed if the group changed, the replica
+/// is behind, or the leader was lost.
 const ATTEMPTS_MAX: usize = 3;
-/// How long a node waits for what it may never learn: its level, or the ACLs of a keyspace that has lost its replicas.
+/// Timeout for lookups that may never complete: the protection level, and the ACLs of a keyspace
+/// that has lost its replicas.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The ACLs of Consul's keyspace, as one node has checked them.
+/// Checks and sets up the ACLs of the Consul keyspace, and caches the result for this node.
 #[derive(Debug)]
 pub(crate) struct AclKeeper {
     dispatcher: Dispatcher,
     checked: Mutex<Option<CheckedStates>>,
-    /// The last attempt. The one in flight holds the lock.
+    /// The most recent setup attempt. An attempt holds the lock while it is in flight.
     attempt: Arc<tokio::sync::Mutex<Option<AclAttempt>>>,
 }
 
-/// An attempt to set up the ACLs. Its outcome holds for the requests that had arrived when it began.
+/// An attempt to set up the ACLs. Its outcome applies to all requests that arrived before it began.
 #[derive(Clone, Copy, Debug)]
 struct AclAttempt {
     began_at: base::Time,
     outcome: Result<AclStep, RequestError>,
 }
 
-/// A response of the keyspace, and the state that has made it.
+/// A response from the keyspace, with the group and log index at which it was served.
 pub(super) struct PlacedResponse {
     response: consul::Response,
     at: node::event::Served,
@@ -67,7 +71,8 @@ impl AclKeeper {
         Self { dispatcher, checked: Mutex::default(), attempt: Arc::default() }
     }
 
-    /// Makes the stored ACLs as strict as they must be, as far as this node can. Returns the step that is left.
+    /// Tightens the stored ACLs as required, to the extent that this node can. Returns the
+    /// remaining step.
     pub(crate) async fn set_up(&self) -> Result<AclStep, RequestError> {
         let checked = *self.checked.lock();
         if let Some(checked) = checked
@@ -75,11 +80,12 @@ impl AclKeeper {
         {
             return Ok(AclStep::Serve(checked));
         }
-        // It is large, and most requests do not need it.
+        // Box the future, because it is large and most requests never get here.
         Box::pin(self.check()).await
     }
 
-    /// Whether the last check still holds, as far as this node has seen.
+    /// Returns true if the ACLs have been checked and this node has not seen anything that
+    /// invalidates the check.
     pub(crate) fn is_checked(&self) -> bool {
         self.checked.lock().is_some()
     }
@@ -89,9 +95,9 @@ impl AclKeeper {
         Ok(default_policy_in(&stored.response) == Some(DefaultPolicy::Deny))
     }
 
-    /// Like [`Self::set_up`], but it relies on no earlier check.
+    /// Like [`Self::set_up`], but ignores the cached result.
     pub(crate) async fn check(&self) -> Result<AclStep, RequestError> {
-        // The node's own copies serve without a quorum too.
+        // Read from the local replicas, so that this works without a quorum.
         let state = read_state(&self.dispatcher, Consistency::EVENTUAL).await?;
         let mut step = self.dispatcher.settings.acls.step(&state);
         if !matches!(step, AclStep::Serve(_)) {
@@ -110,7 +116,8 @@ impl AclKeeper {
         if let Some(attempt) = last.filter(|it| it.began_at > arrived_at) {
             return attempt.outcome;
         }
-        // A task holds the lock, because a proposal stays in flight when its caller times out.
+        // Hold the lock in a separate task, because a proposal stays in flight even if its caller
+        // times out.
         let dispatcher = self.dispatcher.clone();
         let attempt = task::uncancelled(async move {
             let began_at = clock::now();
@@ -121,7 +128,8 @@ impl AclKeeper {
         attempt.await.ok_or(Unavailable::NoLeader)?
     }
 
-    /// Submits a request with a token to a state whose ACLs are strict enough.
+    /// Submits a request that has a token, ensuring that it is served by a state whose ACLs have
+    /// been checked.
     pub(super) async fn submit_checked(
         &self,
         mut request: Authenticated<Request>,
@@ -147,18 +155,19 @@ impl AclKeeper {
         Err(Unavailable::Rebuilding.into())
     }
 
-    /// The state in whose group a caller may bootstrap the ACLs, or the reply that says why it may not.
+    /// Checks whether a caller may bootstrap the ACLs. Returns the state whose group the bootstrap
+    /// must be submitted to, or the rejection.
     pub(crate) async fn check_bootstrap(
         &self,
         is_by_user: bool,
     ) -> Result<Result<AclState, Reply>, RequestError> {
         let dispatcher = &self.dispatcher;
         let state = read_state(dispatcher, Consistency::LINEARIZABLE).await?;
-        // The configured token comes first.
+        // A configured initial management token takes precedence.
         if matches!(dispatcher.settings.acls.step(&state), AclStep::Bootstrap(_)) {
             self.attempt().await?;
         }
-        // The lane publishes the level only after the response to that read.
+        // The lane publishes the protection level only after it has responded to the read above.
         let mut level = dispatcher.gate.protection_changes();
         if timeout(LOOKUP_TIMEOUT, level.wait_for(Option::is_some)).await.is_err() {
             return Err(Unavailable::NoLeader.into());
@@ -167,13 +176,14 @@ impl AclKeeper {
         Ok(check.refusal(&state, &dispatcher.settings.admin_socket).map_or(Ok(state), Err))
     }
 
-    /// Whether the cluster is open, and this node has no `--open`.
+    /// Returns true if the cluster is open although this node was not started with `--open`.
     pub(crate) fn is_open_by_default(&self) -> bool {
         let gate = &self.dispatcher.gate;
         gate.protection() == Protection::Open && !gate.requires_users() && !gate.access.is_open
     }
 
-    /// Submits a bootstrap or a change of the default policy, and has the metadata remember it before the response.
+    /// Submits an ACL bootstrap or a default policy change, and records it in the metadata before
+    /// responding.
     pub(super) async fn change(
         &self,
         call: &Call,
@@ -190,7 +200,8 @@ impl AclKeeper {
             }
             submit(dispatcher, request.in_group(state.group), 0).await?
         } else {
-            // In a group that the metadata has not seen with `deny`, the new `allow` would count as a restored one.
+            // Record the current state first. Unless the metadata has seen this group with `deny`,
+            // the new `allow` would be mistaken for a policy restored from a backup.
             take_step(dispatcher).await?;
             if is_by_user {
                 submit(dispatcher, request, 0).await?
@@ -203,7 +214,8 @@ impl AclKeeper {
         }
         *self.checked.lock() = None;
         for _ in 0..ATTEMPTS_MAX {
-            // The entry is written even if the memory agrees, so that no earlier report can follow it.
+            // Write the entry even if the metadata already agrees, so that an older report cannot
+            // be applied after it.
             if let Ok(state) = read_state(dispatcher, Consistency::LINEARIZABLE).await
                 && let Some(seen) = state.seen().filter(|it| it.group == placed.at.group)
                 && remember(dispatcher, seen).await.is_ok()
@@ -212,16 +224,19 @@ impl AclKeeper {
             }
         }
         if is_bootstrap {
-            // The response has the only copy of the secret. `remember_stored` runs on a timer, and before a removal or a rebuild.
-            warn!("the metadata has not recorded the bootstrap of the ACLs yet");
+            // Respond anyway, because the response has the only copy of the secret.
+            // `remember_stored` will record the bootstrap later: it runs periodically, and before a
+            // removal or rebuild.
+            warn!("the ACL bootstrap has not been recorded in the metadata yet");
             return Ok(placed);
         }
         Err(UnknownOutcome::OutcomeLost.into())
     }
 }
 
-/// Closes the cluster before it gets ACLs, unless this node has `--open`. Users alone would not do: they can be disabled, or
-/// left out of a restore. The change needs root's rights, as a bootstrap and an upload do.
+/// Closes the cluster before ACLs are added to it, unless this node was started with `--open`.
+/// Authentication alone is not enough, because it can be disabled and a restore can omit the users.
+/// Like a bootstrap or an upload, this requires root permissions.
 pub(crate) async fn close_for_acls(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -238,8 +253,8 @@ pub(crate) async fn close_for_acls(
     }
 }
 
-/// Has the metadata remember ACLs that it has missed: those from cluster version 1, from a backup, or from before a crash.
-/// Returns whether the keyspace is known to have ACLs.
+/// Records ACLs that the metadata does not know about, because they date from cluster version 1,
+/// from a backup, or from just before a crash. Returns true if the keyspace is known to have ACLs.
 pub(crate) async fn remember_stored(dispatcher: &Dispatcher) -> bool {
     if CONSUL.exists(dispatcher).await != Ok(true) {
         return false;
@@ -252,7 +267,7 @@ pub(crate) async fn remember_stored(dispatcher: &Dispatcher) -> bool {
     state.stored.is_some()
 }
 
-/// Submits a request to the keyspace, whatever ACLs that has.
+/// Submits a request to the keyspace without checking the state of its ACLs.
 pub(super) async fn submit(
     dispatcher: &Dispatcher,
     request: Authenticated<Request>,
@@ -267,7 +282,8 @@ pub(super) async fn submit(
     }
 }
 
-/// Makes the changes that are due, and has the result remembered. Returns the step that is left.
+/// Applies any required ACL changes and records the result in the metadata. Returns the remaining
+/// step.
 async fn take_step(dispatcher: &Dispatcher) -> Result<AclStep, RequestError> {
     let setup = dispatcher.settings.acls;
     for _ in 0..ATTEMPTS_MAX {
@@ -275,8 +291,11 @@ async fn take_step(dispatcher: &Dispatcher) -> Result<AclStep, RequestError> {
         match setup.step(&state) {
             AclStep::StoreDeny => {
                 if write(dispatcher, Action::SetDefaultPolicy(DefaultPolicy::Deny)).await? {
-                    let origin = if setup.denies() { "configured" } else { "remembered" };
-                    warn!("stored the {origin} default ACL policy deny in place of allow");
+                    let origin = if setup.denies() { "configured" } else { "previously recorded" };
+                    warn!(
+                        "changed the default ACL policy from allow to deny to match the \
+                         {origin} policy"
+                    );
                 }
             }
             AclStep::Bootstrap(secret) => {
@@ -303,7 +322,8 @@ async fn take_step(dispatcher: &Dispatcher) -> Result<AclStep, RequestError> {
     Err(Unavailable::RightsChanged.into())
 }
 
-/// The memory is read last: a copy of the metadata that has led to a group has all reports about the groups before it.
+/// Reads the stored ACL policy and the metadata's record of it. The metadata is read last: once a
+/// metadata replica has routed a request to a group, it has all reports about the earlier groups.
 async fn read_state(dispatcher: &Dispatcher, level: Consistency) -> Result<AclState, RequestError> {
     let PlacedResponse { response, at } = read_policy(dispatcher, level).await?;
     let memory = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Acls), level).await;
@@ -321,7 +341,8 @@ async fn read_policy(
     submit(dispatcher, request.with(level), 0).await.map_err(without_effect)
 }
 
-/// Returns false if the change was refused, as a second bootstrap is.
+/// Writes an ACL change as the node. Returns false if the change was rejected, for example because
+/// it is a second bootstrap.
 async fn write(dispatcher: &Dispatcher, action: Action) -> Result<bool, RequestError> {
     let request = Call::of_node(CONSUL.id()).request(Body::Write(Command::from(action).into()));
     Ok(submit(dispatcher, request, 0).await?.response.refusal().is_none())
@@ -336,10 +357,11 @@ async fn remember(dispatcher: &Dispatcher, seen: SeenAcls) -> Result<(), Request
     }
 }
 
-/// The error for a client whose own request has not been submitted.
+/// Converts an error from an internal request into one that tells the client that its own request
+/// was not submitted.
 fn without_effect(why: RequestError) -> RequestError {
     match why {
-        // A new cluster has no version in its first moments.
+        // A new cluster briefly has no cluster version.
         RequestError::Unknown(_) | RequestError::Bad(BadRequest::NeedsUpgrade) => {
             Unavailable::NoLeader.into()
         }

@@ -1,5 +1,6 @@
-//! The way to Consul's keyspace: it finds out whose token a request has, and submits requests with that token. What
-//! the node does with its own rights is a fixed list here.
+//! Access to the Consul keyspace. This module resolves a request's token and submits the request
+//! with that token. It also contains the fixed set of operations that run with the node's own
+//! permissions.
 
 use super::acls::{AclKeeper, submit};
 use super::setup::{KeyspaceSetup, MemberList};
@@ -29,7 +30,7 @@ use node::event::{
 use parking_lot::{Mutex, MutexGuard};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Consul's keyspace, as one node reaches it.
+/// This node's handle to the Consul keyspace.
 #[derive(Debug)]
 pub(crate) struct ConsulKeyspace {
     pub(crate) dispatcher: Dispatcher,
@@ -38,17 +39,18 @@ pub(crate) struct ConsulKeyspace {
     pub(crate) acls: AclKeeper,
 }
 
-/// A caller of Consul's API. Only this file can choose its token, which replaces that of each query and command.
+/// A caller of the Consul API. Only this module can set the caller's token, which overrides the
+/// token in each query and command.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsulCaller {
     call: Call,
-    /// `None` for a user.
+    /// The caller's ACL token, or `None` if the caller is a Trimaran user.
     token: Option<CallerToken>,
 }
 
 #[derive(Clone, Debug)]
 struct CallerToken {
-    /// Empty for the anonymous token.
+    /// The secret as sent by the client. Empty for the anonymous token.
     text: String,
     secret: Secret,
     holder: Holder,
@@ -65,17 +67,18 @@ impl ConsulCaller {
         &self.call
     }
 
-    /// The secret of its token, which is empty for the anonymous one; `None` for a user.
+    /// Returns the token's secret, which is empty for the anonymous token, or `None` if the caller
+    /// is a user.
     pub(crate) fn secret_text(&self) -> Option<&str> {
         self.token.as_ref().map(|it| it.text.as_str())
     }
 
-    /// The default policy of the ACLs, as the lookup of its token has shown it.
+    /// Returns the default ACL policy that was seen when the token was looked up.
     pub(crate) fn default_policy(&self) -> Option<DefaultPolicy> {
         self.token.as_ref()?.holder.default_policy
     }
 
-    /// Whether it is not known to have any right.
+    /// Returns true if the caller's token is not known to grant any permission.
     pub(crate) fn has_no_rights(&self) -> bool {
         self.token.as_ref().is_some_and(|it| it.holder.has_no_rights())
     }
@@ -85,8 +88,10 @@ impl ConsulCaller {
     }
 }
 
-/// Whether the token with this secret may add a server. A server receives all data, so `operator:write` is not enough.
-/// With `acl:write`, the holder could give itself access to that data anyway.
+/// Returns true if the token with this secret may add a server.
+///
+/// A server receives all data, so `operator:write` is not enough. The token also needs `acl:write`,
+/// with which its holder could grant itself access to that data anyway.
 pub(crate) async fn may_add_server(dispatcher: &Dispatcher, secret: &str) -> bool {
     let query = Query { token: Some(Secret::of(secret)), read: Read::OwnToken };
     let request = Call::of_node(CONSUL.id()).read(query).with(Consistency::LINEARIZABLE);
@@ -116,7 +121,8 @@ impl ConsulKeyspace {
         self.tokenless.lock()
     }
 
-    /// The caller of a request, as far as this node remembers. Pass it to [`Self::confirm`] before using it.
+    /// Identifies the caller of a request from cached token information. The result must be passed
+    /// to [`Self::confirm`] before it is used.
     pub(crate) fn recognize(
         &self,
         origin: &Origin,
@@ -124,7 +130,8 @@ impl ConsulKeyspace {
         uri: &Uri,
     ) -> Result<ConsulCaller, Status> {
         let secret = api::consul::secret_in(uri.query(), |name| headers.get(name)?.to_str().ok());
-        // The token of a user is a JSON Web Token. Without any token, a certificate may name one.
+        // A user's token is a JSON Web Token. If there is no token, a client certificate may
+        // identify the user.
         let call = if self.dispatcher.gate.requires_users()
             && (secret.is_empty() || secret.contains('.'))
         {
@@ -148,7 +155,7 @@ impl ConsulKeyspace {
         })
     }
 
-    /// The same for a caller at this address that cannot show more than a secret, such as a DNS client.
+    /// Like [`Self::recognize`], for a caller that can only present a secret, such as a DNS client.
     pub(crate) fn recognize_secret(
         &self,
         from: IpAddr,
@@ -165,8 +172,8 @@ impl ConsulKeyspace {
         ConsulCaller::of_token(call, CallerToken { text, secret, holder })
     }
 
-    /// Checks a caller's token, and if the request `writes`, that it may write something. A refusal is audited under
-    /// the name `operation`.
+    /// Validates the caller's token. If `writes` is true, also checks that the token has at least
+    /// one write permission. A rejection is audited under the name `operation`.
     pub(crate) async fn confirm(
         &self,
         caller: &mut ConsulCaller,
@@ -205,7 +212,8 @@ impl ConsulKeyspace {
         }
     }
 
-    /// Reads a token with its rules, also while the keyspace lacks the ACLs that it must have.
+    /// Reads a token and its rules. This works even if the keyspace's ACLs have not been set up
+    /// yet.
     pub(crate) async fn look_up(
         &self,
         secret: Secret,
@@ -216,7 +224,7 @@ impl ConsulKeyspace {
         Ok(Served::from(submit(&self.dispatcher, request, 0).await?).response)
     }
 
-    /// Reads with the caller's rights.
+    /// Performs a read with the caller's permissions.
     pub(crate) async fn read(
         &self,
         caller: &ConsulCaller,
@@ -226,8 +234,8 @@ impl ConsulKeyspace {
         self.read_by(&caller.call, Query { token: caller.secret(), read }, level).await
     }
 
-    /// Writes a command of about so many bytes with the caller's rights. That of a token which may write nothing does
-    /// not reach the log.
+    /// Submits a command of approximately `bytes` bytes with the caller's permissions. If the token
+    /// has no write permission at all, the command is rejected before it reaches the log.
     pub(crate) async fn write(
         &self,
         caller: &ConsulCaller,
@@ -240,9 +248,10 @@ impl ConsulKeyspace {
         self.write_by(&caller.call, Command { token: caller.secret(), ..command }, bytes).await
     }
 
-    /// Reads this node's copy for a caller that [`Self::confirm`] has accepted. The state checks the token, so the
-    /// holder of one is served as the node is: unaudited, and also while the users cannot be confirmed for lack of a
-    /// leader.
+    /// Reads from the local replica for a caller that [`Self::confirm`] has accepted.
+    ///
+    /// The state machine checks the token itself, so a read with a token runs as the node. It is
+    /// not audited, and it succeeds even when users cannot be confirmed because there is no leader.
     pub(crate) async fn read_for_dns(
         &self,
         caller: &ConsulCaller,
@@ -257,8 +266,9 @@ impl ConsulKeyspace {
         self.read_by(&call, query, Consistency::EVENTUAL).await.map(|it| it.response)
     }
 
-    /// Begins the audit record of a request that changes this node's agent, with the keys that its ids have in the
-    /// catalog. The agent's later calls do not show who has asked for the change.
+    /// Starts the audit record for a request that modifies the embedded agent, listing the catalog
+    /// keys of the affected IDs. This is audited here because the agent's later calls do not
+    /// identify the original caller.
     pub(crate) fn audit_local(
         &self,
         caller: &ConsulCaller,
@@ -298,7 +308,8 @@ impl ConsulKeyspace {
         Some(record)
     }
 
-    /// Makes a call of this node's own agent. That of a token is checked and audited like a request with that token.
+    /// Executes a call from the embedded agent. A call with a token is authorized and audited like
+    /// any other request with that token.
     pub(crate) async fn call_for_agent(
         &self,
         owner: Owner,
@@ -328,7 +339,8 @@ impl ConsulKeyspace {
                 }
                 Step::Write(command) => exchange.on_result(self.write_by(&by, *command, 0).await),
                 Step::Reply(reply) => return reply,
-                // An agent needs no headers, and makes neither blocking queries nor calls about the cluster.
+                // An agent does not need response headers, and never makes blocking queries or
+                // cluster management calls.
                 Step::FindContact
                 | Step::Wait(_)
                 | Step::DescribeCluster
@@ -360,7 +372,8 @@ impl ConsulKeyspace {
         self.submit(call.request(Body::Write(command.into())), has_token, bytes).await
     }
 
-    /// The rights of users and of the node depend neither on the bootstrap nor on the default policy.
+    /// Submits a request, checking the ACL state only if the request has a token. The permissions
+    /// of users and of the node do not depend on the bootstrap or the default policy.
     async fn submit(
         &self,
         request: Authenticated<Request>,
@@ -373,12 +386,12 @@ impl ConsulKeyspace {
         Ok(submit(&self.dispatcher, request, bytes).await?.into())
     }
 
-    /// The members, and the leader and the voters of the keyspace, as this node knows them.
+    /// Returns this node's view of the members, and of the keyspace's leader and voters.
     pub(crate) async fn cluster(&self) -> Result<Cluster, RequestError> {
         self.members_by(self.dispatcher.keyspace_status(CONSUL.id()).await.ok()).await
     }
 
-    /// The members as the metadata and this status of the keyspace describe them.
+    /// Builds the cluster description from the metadata and the given keyspace status.
     pub(super) async fn members_by(
         &self,
         status: Option<node::event::KeyspaceStatus>,
@@ -393,7 +406,8 @@ impl ConsulKeyspace {
     }
 }
 
-/// The set-up of Consul's keyspace, which lists the members as the instances of the service `consul`.
+/// Returns the setup for the Consul keyspace, which registers the members as instances of the
+/// `consul` service.
 pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
     let list = MemberList {
         query: || Query::from(Cluster::registered()).into(),
@@ -417,7 +431,8 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
 fn member(member: &Member, status: Option<&node::event::KeyspaceStatus>) -> Option<ClusterMember> {
     let url: Uri = member.peer_urls.first().filter(|_| !member.name.is_empty())?.parse().ok()?;
     let is_voter = status.is_some_and(|it| it.voters.contains(&member.id));
-    // A member that is heard may still be unreachable, as after a change of its address.
+    // A member whose heartbeats arrive may still be unreachable, for example after its address has
+    // changed.
     let is_unreached = status.is_some_and(|it| it.unreached.contains(&member.id));
     Some(ClusterMember {
         id: member.id.0,

@@ -1,4 +1,5 @@
-//! Removes servers for Consul's `leave`, `force-leave` and `remove-peer`, and waits until that is done.
+//! Removes servers for the Consul `leave`, `force-leave` and `remove-peer` commands, and waits for
+//! the removal to complete.
 
 use super::consul::{ConsulCaller, ConsulKeyspace};
 use crate::auth::call::Call;
@@ -9,20 +10,21 @@ use node::event::{BlockedChange, Body, MemberChange, MemberError, RequestError, 
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long a removal is waited for. Kubernetes kills a process 30 s after its SIGTERM.
+/// How long to wait for a removal. Kubernetes kills a process 30 s after sending SIGTERM.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// For so long a server that was just killed may still count as alive.
+/// How long a server may still be considered alive after it was killed.
 const DETECTION_TIME: Duration = Duration::from_secs(6);
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often a server that is leaving asks what its departure waits for.
+/// How often a leaving server checks what is blocking its removal.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl ConsulKeyspace {
-    /// Has this node removed if `kept` running servers stay.
+    /// Removes this node from the cluster, provided that at least `kept` running servers remain.
     pub(crate) async fn leave(&self, kept: usize) -> Result<Departure, Reply> {
         let node = self.dispatcher.header().member_id;
         let call = Call::of_node(KeyspaceId::DEFAULT);
-        // This node's view may be old, so it only spares a request that has no chance. The metadata decides.
+        // The local view may be stale, so it is only used to skip a request that cannot succeed.
+        // The metadata group makes the decision.
         if self.cluster().await?.departure(node.0, kept)? == Departure::Stop {
             return Ok(Departure::Stop);
         }
@@ -31,16 +33,19 @@ impl ConsulKeyspace {
         let retire = async {
             let change = MemberChange::Retire { node, kept: kept as u64 };
             match self.change(&call, &change, &mut blocked).await {
-                // Others have left meanwhile, and more may be about to stop. A stop could take the quorum.
+                // Other servers have left in the meantime, and more may be about to stop. Stopping
+                // this one could break the quorum.
                 Ok(Response::Unchanged(MemberError::TooFewStarted)) => {
                     return Err(Reply::error(
                         500,
-                        "The server stays a member, because too few others vote; SIGTERM stops it",
+                        "Cannot leave the cluster: too few other voters would remain; send \
+                         SIGTERM to stop the server without removing it",
                     ));
                 }
                 outcome => check(outcome)?,
             }
-            // The departure has begun. Repeating the request changes nothing, but reveals what it waits for.
+            // The removal has started. Repeating the request has no effect, but reports what is
+            // blocking it.
             loop {
                 sleep(RECHECK_INTERVAL).await;
                 _ = self.change(&call, &change, &mut blocked).await;
@@ -54,14 +59,16 @@ impl ConsulKeyspace {
         Err(self.unfinished(blocked).await)
     }
 
-    /// Removes a server for a caller whom the ACLs, if there are any, permit that. Returns whether there was such a server.
+    /// Removes a server on behalf of a caller that has already passed the ACL check, if ACLs are
+    /// enabled. Returns false if there is no such server.
     pub(crate) async fn remove_server(
         &self,
         caller: &ConsulCaller,
         server: &NamedServer,
     ) -> Result<bool, Reply> {
         let began = Instant::now();
-        // Only the metadata may say that a server has failed: this node alone may be cut off from it.
+        // Only trust the metadata to report a server as failed, because this node may be the only
+        // one that cannot reach it.
         let node = loop {
             match server.find(&self.members_by(None).await?) {
                 Ok(Some(id)) => break NodeId(id),
@@ -81,7 +88,8 @@ impl ConsulKeyspace {
         Err(self.unfinished(blocked).await)
     }
 
-    /// Repeats a change until its outcome is final. `blocked` holds what the last attempt has waited for.
+    /// Retries a membership change until its outcome is final. Sets `blocked` to whatever blocked
+    /// the last attempt.
     async fn change(
         &self,
         call: &Call,
@@ -104,35 +112,37 @@ impl ConsulKeyspace {
         }
     }
 
-    /// The reply if a removal has taken too long.
+    /// Builds the reply for a removal that timed out.
     async fn unfinished(&self, blocked: Option<BlockedChange>) -> Reply {
-        let mut text = "The removal is not done, and may be under way; ".to_owned();
+        let mut text = "The removal has not completed and may still be in progress; ".to_owned();
         if let Some(blocked) = blocked {
             return Reply::error(500, format!("{text}{blocked}"));
         }
-        text += "repeat the call, or see `trimaran status`";
-        // A removal that would leave no running majority is rejected without naming a member.
+        text += "retry the request, or check `trimaran status`";
+        // A removal that would leave no running majority is rejected without naming a member, so
+        // list the failed ones here.
         let members = self.members_by(None).await.map(|it| it.members).unwrap_or_default();
         let failed = members.iter().filter(|it| !it.is_present && !it.is_replaced);
         let failed: Vec<&str> = failed.map(|it| it.name.as_str()).collect();
         if !failed.is_empty() {
-            text += &format!(". These servers do not respond: {}", failed.join(", "));
+            text += &format!(". These servers are not responding: {}", failed.join(", "));
         }
         Reply::error(500, text)
     }
 
-    /// Waits until this node has halted, which it does only when its removal is done.
+    /// Waits until this node has halted, which happens only once its removal is complete.
     async fn removed(&self) {
         _ = self.dispatcher.node_view().is_removed.subscribe().wait_for(|it| *it).await;
     }
 }
 
-/// A member that is unknown was removed by an earlier attempt.
+/// Converts the outcome of a removal into a reply. An unknown member counts as success, because an
+/// earlier attempt has removed it.
 fn check(outcome: Result<Response, RequestError>) -> Result<(), Reply> {
     match outcome? {
         Response::Unchanged(why) if why != MemberError::Unknown => Err(Reply::error(
             500,
-            format!("The server stays a member: {}", member_status(why).text),
+            format!("Failed to remove the server: {}", member_status(why).text),
         )),
         _ => Ok(()),
     }

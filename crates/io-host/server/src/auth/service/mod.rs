@@ -1,6 +1,9 @@
-//! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use; `setup` does that for their first client. `zookeeper`,
-//! `consul` and `acls` have what else the node does for those clients with its own rights. Only `read_for_dns` takes an operation from a
-//! front end and runs it with those rights: a read, which the state checks against the caller's token.
+//! Manages the keyspaces that ZooKeeper and Consul clients use.
+//!
+//! `setup` creates a keyspace when its first client arrives. `zookeeper`, `consul` and `acls`
+//! contain the other operations that the node performs for those clients with its own permissions.
+//! `read_for_dns` is the only one that accepts an operation from a front end. That operation is a
+//! read, which the state machine checks against the caller's token.
 
 pub(crate) mod acls;
 pub(crate) mod consul;
@@ -19,12 +22,12 @@ use node::event::{
     BadRequest, Body, Caller, Consistency, Member, RequestError, Response, StateQuery,
 };
 
-/// The keyspace of one API.
+/// Describes the keyspace that backs the ZooKeeper or Consul API.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ServiceKeyspace {
     name: &'static str,
     service: ServiceKind,
-    /// A read that shows whether the keyspace is ready.
+    /// Builds the query that is used to check whether the keyspace is ready.
     probe: fn() -> StateQuery,
 }
 
@@ -42,7 +45,7 @@ pub(crate) const CONSUL: ServiceKeyspace = ServiceKeyspace {
     },
 };
 
-/// A request of the node itself.
+/// Sends a request with the node's own permissions.
 pub(super) async fn ask(
     dispatcher: &Dispatcher,
     keyspace: KeyspaceId,
@@ -78,7 +81,8 @@ impl ServiceKeyspace {
         KeyspaceId::named(self.name)
     }
 
-    /// Whether it exists, as far as this node knows. A node that does not follow the metadata cannot tell that, and fails.
+    /// Returns true if the keyspace exists according to the local metadata. Fails if this node is
+    /// not following the metadata group, because it cannot tell in that case.
     pub(crate) async fn exists(self, dispatcher: &Dispatcher) -> Result<bool, NoKeyspace> {
         let all = Body::Read(StateQuery::Keyspaces);
         let Ok(Response::Keyspaces(all)) =
@@ -98,7 +102,8 @@ impl ServiceKeyspace {
         }
     }
 
-    /// Checks that it serves a linearizable read, if it exists. A probe does not create it.
+    /// Checks that the keyspace can serve a linearizable read. Succeeds without creating the
+    /// keyspace if it does not exist.
     pub(crate) async fn check_ready(self, dispatcher: &Dispatcher) -> Result<(), String> {
         if !self.exists(dispatcher).await.map_err(|why| why.to_string())? {
             return Ok(());
@@ -107,8 +112,8 @@ impl ServiceKeyspace {
         dispatcher.request(read).await.map(drop).map_err(|why| why.text.into_owned())
     }
 
-    /// Asks the metadata to create it, with the rights of the caller, who is anonymous if there is no `call`. It is no error
-    /// if it exists already.
+    /// Creates the keyspace with the caller's permissions, or anonymously if `call` is `None`.
+    /// Succeeds if the keyspace already exists.
     async fn create(self, dispatcher: &Dispatcher, call: Option<&Call>) -> Result<(), NoKeyspace> {
         let new = NewKeyspace {
             name: self.name.into(),
@@ -123,7 +128,7 @@ impl ServiceKeyspace {
         let request = call.request(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
         let created = tokio::select! {
             created = dispatcher.try_request(request, 0) => created,
-            // The clients that wait for the keyspace should try another node.
+            // Fail early, so that clients waiting for the keyspace can try another node.
             () = dispatcher.leaders.leader_lost(KeyspaceId::METADATA, None) => return Err(NoKeyspace::Unavailable(self.name)),
         };
         match created.map(|(response, _)| response) {

@@ -1,4 +1,5 @@
-//! Creates the keyspace of an API for its first client, and keeps the members listed in it. [`Setup`] decides when.
+//! Creates an API's keyspace when its first client arrives, and keeps the member list in that
+//! keyspace up to date. [`Setup`] decides when to do so.
 
 use super::{ServiceKeyspace, ask};
 use crate::auth::call::Call;
@@ -12,26 +13,27 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-/// How a data model stores the list of the members.
+/// Describes how a data model stores the member list.
 #[derive(Debug)]
 pub(super) struct MemberList {
     pub(super) query: fn() -> StateQuery,
     /// The query for the members in the metadata.
     pub(super) members: StateQuery,
-    /// The writes that are due after these responses to the two queries, if any. Only the last one must succeed.
+    /// Given the responses to the two queries, returns the writes that bring the stored list up to
+    /// date, or `None` if it is current. Only the last write has to succeed.
     pub(super) update: fn(&ServiceResponse, &Response) -> Option<Vec<Body>>,
-    /// How often a node compares the two.
+    /// How often the stored list is compared with the metadata.
     pub(super) interval: Duration,
 }
 
-/// The keyspace of one API, as one node sets it up.
+/// Sets up the keyspace of one API on this node.
 #[derive(Debug)]
 pub(crate) struct KeyspaceSetup {
     dispatcher: Dispatcher,
     keyspace: ServiceKeyspace,
     list: MemberList,
     state: Mutex<Setup>,
-    /// Held during an attempt.
+    /// Held while a setup attempt is in progress.
     attempting: tokio::sync::Mutex<()>,
 }
 
@@ -50,12 +52,13 @@ impl KeyspaceSetup {
         }
     }
 
-    /// Whether the keyspace exists, as far as this node knows; false if it cannot tell.
+    /// Returns true if the keyspace is known to exist.
     pub(crate) async fn exists(&self) -> bool {
         self.keyspace.exists(&self.dispatcher).await == Ok(true)
     }
 
-    /// Creates the keyspace unless it exists, with the rights of the caller, who is anonymous if there is no `call`.
+    /// Creates the keyspace if it does not exist, with the caller's permissions, or anonymously if
+    /// `call` is `None`.
     pub(crate) async fn prepare(&self, call: Option<&Call>) -> Result<(), NoKeyspace> {
         if let Some(result) = self.state.lock().known(clock::now()) {
             return result;
@@ -64,18 +67,18 @@ impl KeyspaceSetup {
         if let Some(result) = self.state.lock().known(clock::now()) {
             return result;
         }
-        // It is large, and most requests do not need it.
+        // Box the future, because it is large and most requests never get here.
         let result = Box::pin(self.attempt(call)).await;
         self.state.lock().on_ended(clock::now(), result);
-        result.inspect_err(|why| warn!(%why, "cannot serve the clients of a keyspace"))
+        result.inspect_err(|why| warn!(%why, "failed to set up keyspace"))
     }
 
-    /// Notes that the keyspace was deleted. The next client creates it again.
+    /// Records that the keyspace was deleted. The next client will create it again.
     pub(crate) fn on_deleted(&self) {
         self.state.lock().on_deleted();
     }
 
-    /// Keeps the stored list of the members current, at the times when it `is_needed`.
+    /// Periodically updates the stored member list, whenever `is_needed` returns true.
     pub(crate) async fn keep_members_listed(&self, is_needed: impl Fn() -> bool) {
         loop {
             sleep(self.list.interval).await;
@@ -85,7 +88,7 @@ impl KeyspaceSetup {
         }
     }
 
-    /// Updates the stored list of the members once, and waits at most one interval for that.
+    /// Updates the stored member list once, waiting at most one interval.
     pub(crate) async fn catch_up(&self) {
         let _ = timeout(self.list.interval, self.list_members(Consistency::EVENTUAL)).await;
     }
@@ -100,12 +103,13 @@ impl KeyspaceSetup {
             SetupStep::List(listing) => listing,
             SetupStep::Done(result) => return result,
         };
-        // After a failure, the next round of `keep_members_listed` tries again.
+        // If this fails, the next iteration of `keep_members_listed` retries.
         let _ = timeout(listing.timeout, self.list_members(listing.level)).await;
         Ok(())
     }
 
-    /// Returns whether the stored list was current; `None` if that is unknown. If it was not, it may be now.
+    /// Updates the stored member list if necessary. Returns whether it was already up to date, or
+    /// `None` if that could not be determined.
     pub(super) async fn list_members(&self, level: Consistency) -> Option<bool> {
         let Self { dispatcher, keyspace, list, .. } = self;
         let stored = ask(dispatcher, keyspace.id(), Body::Read((list.query)()), level).await;
@@ -115,7 +119,7 @@ impl KeyspaceSetup {
         if (list.update)(&stored, &members(Consistency::EVENTUAL).await.ok()?).is_none() {
             return Some(true);
         }
-        // This node's list may be the one that is old.
+        // The local metadata may be the stale side, so confirm with a linearizable read.
         let update = (list.update)(&stored, &members(Consistency::LINEARIZABLE).await.ok()?)?;
         for write in update {
             match ask(dispatcher, keyspace.id(), write, Consistency::LINEARIZABLE).await {

@@ -1,5 +1,5 @@
-//! What the node does with its own rights for ZooKeeper's clients: it lists the members in their keyspace and changes them,
-//! reports on it, and finds out whether a client is a user.
+//! Operations that the node performs for ZooKeeper clients with its own permissions: publishing and
+//! changing the membership, reporting keyspace statistics, and authenticating clients as users.
 
 use super::setup::{KeyspaceSetup, MemberList};
 use super::{ZOOKEEPER, ask, members, servers};
@@ -31,10 +31,11 @@ use zookeeper::{
     Code, Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport,
 };
 
-/// A scrape or a monitor waits no longer for the keyspace. After a restart, even a local read may need a leader.
+/// How long a metrics scrape or monitoring command waits for the keyspace. After a restart, even a
+/// local read may need a leader.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a `reconfig` looks whether it is complete.
+/// How often a `reconfig` polls for completion.
 const RECONFIG_POLL: Duration = Duration::from_millis(50);
 
 pub(crate) fn keyspace() -> KeyspaceId {
@@ -50,7 +51,7 @@ async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
     }
 }
 
-/// The set-up of ZooKeeper's keyspace, which lists the members in `/zookeeper/config`.
+/// Returns the setup for the ZooKeeper keyspace, which lists the members in `/zookeeper/config`.
 pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
     let list = MemberList {
         query: || {
@@ -76,8 +77,9 @@ pub(crate) fn setup(dispatcher: &Dispatcher) -> KeyspaceSetup {
     KeyspaceSetup::new(dispatcher, ZOOKEEPER, list)
 }
 
-/// Changes the members for a client that the ACL of `/zookeeper/config` permits to, and waits until that znode shows the result.
-/// The servers at the peer URLs in `running` have then joined. `None` if the outcome is unknown.
+/// Changes the membership for a client that the ACL of `/zookeeper/config` has authorized. Waits
+/// until that znode shows the result and the servers with the peer URLs in `running` have joined.
+/// Returns `None` if the outcome is unknown.
 pub(crate) async fn reconfigure(
     dispatcher: &Dispatcher,
     setup: &KeyspaceSetup,
@@ -99,7 +101,7 @@ pub(crate) async fn reconfigure(
         Err(_) => return None,
         Ok((response, _)) => {
             if let Response::Blocked(blocked) = response {
-                warn!(why = &*blocked_status(&blocked).text, "a reconfig is not complete");
+                warn!(why = &*blocked_status(&blocked).text, "reconfig is blocked");
             }
             return timeout(RECONFIG_WAIT_MAX, reconfigured(dispatcher, setup, &change, running))
                 .await
@@ -107,8 +109,8 @@ pub(crate) async fn reconfigure(
                 .map(Ok);
         }
     };
-    // The client gets only the code.
-    warn!(why = &*why.text, "refused a reconfig");
+    // The client only receives the error code, so log the reason.
+    warn!(why = &*why.text, "rejected reconfig");
     Some(Err(code))
 }
 
@@ -127,7 +129,8 @@ async fn reconfigured(
     change: &Reconfiguration,
     running: &[String],
 ) {
-    // The metadata cannot tell a server that has waited for this change from one that is stopped.
+    // The metadata cannot distinguish a stopped server from one that is running and waiting for
+    // this change, so rely on `running`.
     let is_awaited =
         |it: &Member| !it.has_started() && it.peer_urls.iter().any(|url| running.contains(url));
     loop {
@@ -142,7 +145,7 @@ async fn reconfigured(
     }
 }
 
-/// The figures of this node, and its first `clients_max` connections.
+/// Returns this node's ZooKeeper statistics and its first `clients_max` connections.
 pub(crate) async fn report(dispatcher: &Dispatcher, clients_max: usize) -> Report {
     let keyspace = timeout(REPORT_TIMEOUT, keyspace_report(dispatcher)).await.ok().flatten();
     let watches = watches(dispatcher, 0).await;
@@ -158,7 +161,7 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
         return None;
     };
     let me = dispatcher.header().member_id;
-    // ZooKeeper's monitors take every follower for a voter.
+    // ZooKeeper monitoring tools assume that every follower can vote.
     let is_ready = !status.lacks_vote && !status.lacks_space;
     let leads = status.leader.filter(|_| is_ready).map(|leader| leader == me);
     let followers = status
@@ -188,13 +191,15 @@ async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchReport {
     }
 }
 
-/// What only root may see of the keyspace, for a caller that is known to be root.
+/// Access to keyspace information that is restricted to root. Holding this value proves that the
+/// caller was authorized.
 #[derive(Debug)]
 pub(crate) struct RootView<'a>(&'a Dispatcher);
 
 impl<'a> RootView<'a> {
-    /// Checks the caller of a four-letter word. Without users, the list of enabled words alone decides. A word has no login, so only a certificate
-    /// can name a user.
+    /// Authorizes the caller of a four-letter word. If authentication is disabled, only the list of
+    /// enabled words restricts access. Four-letter words have no login step, so a user can only be
+    /// identified by a client certificate.
     pub(crate) async fn of(
         dispatcher: &'a Dispatcher,
         origin: &Origin,
@@ -206,12 +211,13 @@ impl<'a> RootView<'a> {
         Some(Self(dispatcher))
     }
 
-    /// Counts the watches of this node's clients, and lists those that take the first `bytes_max` of memory.
+    /// Counts the watches of this node's clients, and lists as many as fit in `bytes_max` bytes of
+    /// memory.
     pub(crate) async fn watches(&self, bytes_max: usize) -> WatchReport {
         watches(self.0, bytes_max).await
     }
 
-    /// The first sessions and their first ephemeral znodes, whatever their ACLs say.
+    /// Lists up to `most` sessions and their ephemeral znodes, ignoring ACLs.
     pub(crate) async fn sessions(&self, most: usize) -> Vec<SessionSummary> {
         let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
         let most = most as u64;
@@ -223,7 +229,9 @@ impl<'a> RootView<'a> {
     }
 }
 
-/// The call of the user that a client has proven to be; `None` if it has not. Fails if that cannot be decided now.
+/// Authenticates a client as a user, and returns the call with that user as its caller. Returns
+/// `None` if the credentials do not authenticate a user, or an error if they cannot be checked at
+/// the moment.
 pub(crate) async fn log_in(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -233,7 +241,7 @@ pub(crate) async fn log_in(
     if let Proof::Sasl { is_right } = proof {
         dispatcher.gate.logins.limit_proof(&name, from, is_right).await?;
     }
-    // A user stays that user.
+    // A client that is already authenticated keeps its identity.
     if !dispatcher.gate.is_unauthenticated(call) {
         return Ok(None);
     }

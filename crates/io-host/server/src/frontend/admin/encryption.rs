@@ -1,4 +1,4 @@
-//! The Encryption service: rotates the keys of the node that answers.
+//! The Encryption service, which rotates the keys of the node that receives the call.
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;

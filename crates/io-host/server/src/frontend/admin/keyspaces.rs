@@ -31,7 +31,8 @@ pub(super) fn new_keyspace(request: wire::CreateKeyspaceRequest) -> Result<NewKe
     let protocol = parse_protocol(&protocol)?;
     let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
     let partition = from_wire(partition.unwrap_or_default()).ok_or_else(|| {
-        let why = "invalid partition; use a delimiter of one byte and a depth of 0 to 255";
+        let why = "invalid partition: the delimiter must be a single byte, and the depth must be \
+             between 0 and 255";
         Status::new(Code::InvalidArgument, why)
     })?;
     let service = service_named(&name);
@@ -145,7 +146,7 @@ pub(super) async fn apply(
     respond(dispatcher, call, call.request(Body::ChangeKeyspaces(change)), false).await
 }
 
-/// Runs a request whose response lists the keyspaces, and adds the state of this node.
+/// Runs a request whose response lists the keyspaces, and adds this node's state to the response.
 async fn respond(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -161,7 +162,8 @@ async fn respond(
     let event::Response::Shards(held) = dispatcher.request(shards).await?.0 else {
         return Err(Status::WRONG_RESPONSE);
     };
-    // This node has applied the change. If it needed a leader now, a change that is done could look failed.
+    // Read locally, since this node has already applied the change. A read that needs a leader
+    // could make a successful change appear to have failed.
     let drained = call.read(StateQuery::Drained).with(Consistency::EVENTUAL);
     let event::Response::Drained(drained) = dispatcher.request(drained).await?.0 else {
         return Err(Status::WRONG_RESPONSE);
@@ -180,14 +182,15 @@ async fn respond(
     else {
         return Err(Status::WRONG_RESPONSE);
     };
-    // Without a leader a restarted member cannot tell whether it votes, and the missing leader is what matters.
+    // Without a leader, a restarted member cannot tell whether it can vote. Do not report it as
+    // joining, because the missing leader is the real problem.
     let joining = status.non_voting || status.lacks_vote && status.leader.is_some();
     let own = own_report(dispatcher, held).await;
     let spare = status.spare.map(|it| wire::CopySize { disk: it.disk, memory: it.memory });
     Ok(wire::KeyspacesResponse { keyspaces, drained, current, joining, rebuild, spare, ..own })
 }
 
-/// What this node reports of its replicas, its ports and its keys.
+/// Reports this node's replicas, listeners and encryption state.
 pub(in crate::frontend) async fn own_report(
     dispatcher: &Dispatcher,
     replicas: Vec<ShardStatus>,

@@ -1,5 +1,5 @@
-//! The gRPC services that are not etcd's: keyspaces, upgrades, encryption, events and health. Uses `grpc`.
-//! `socket` accepts the callers of the administration socket, and uses `peer`.
+//! The gRPC services that are not part of the etcd API: keyspaces, upgrades, encryption, events and
+//! health. Uses `grpc`. `socket` accepts connections on the admin socket, and uses `peer`.
 
 pub(crate) mod encryption;
 pub(crate) mod events;

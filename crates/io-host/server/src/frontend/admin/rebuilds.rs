@@ -1,4 +1,4 @@
-//! The calls of the Keyspaces service that give a keyspace new shards.
+//! The Keyspaces service calls that rebuild a keyspace on new shards.
 
 use super::keyspaces::{KeyspacesResult, apply, new_keyspace};
 use super::rebuild_messages::plan_from_wire;
@@ -20,7 +20,7 @@ pub(crate) async fn begin_rebuild(
     request: wire::BeginRebuildRequest,
 ) -> KeyspacesResult {
     let change = rebuild_change(request, false)?;
-    // This node cannot know yet whether the upload has ACLs.
+    // The upload may contain ACLs, which this node cannot know yet, so close the cluster first.
     if let KeyspaceChange::BeginRebuild(new, plan, _) = &change
         && new.service.has_acls()
         && plan.upload.is_some()
@@ -60,7 +60,7 @@ pub(crate) async fn upload(
     call: &Call,
     request: wire::UploadRequest,
 ) -> Result<wire::UploadResponse, Status> {
-    // A page takes more memory when it is decoded.
+    // Authorize before decoding, because a decoded page takes more memory than the request.
     dispatcher.permit(call, model::Need::Root, "Upload", "").await?;
     let page = base::codec::decode(&request.page).map_err(|_| Status::INVALID_ITEM)?;
     let upload = Box::new(Upload { rebuild: Index(request.rebuild), page });

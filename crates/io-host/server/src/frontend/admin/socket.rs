@@ -1,4 +1,4 @@
-//! Accepts the callers of the administration socket, and leads each to the member that it asks for.
+//! Accepts connections on the admin socket, and routes each one to the member that it requests.
 
 use crate::peer::tunnel::{AdminConnection, Tunnels};
 use crate::transport::admin_socket::{
@@ -21,7 +21,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::warn;
 
-/// The callers that have sent no preamble yet, or use a tunnel. `doctor` has a few connections to each member.
+/// Maximum number of connections that are waiting for a preamble or using a tunnel. `doctor` opens
+/// a few connections per member.
 const CALLERS_MAX: usize = 8 * base::limits::MEMBERS_MAX;
 
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,19 +30,21 @@ const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 struct SocketService {
     tunnels: Arc<Tunnels>,
-    /// As far as the configuration determines it.
+    /// The part of the node description that comes from the configuration.
     description: NodeDescription,
     callers: Semaphore,
 }
 
-/// Listens until the node closes. A node whose file system has no sockets runs without one.
+/// Serves the admin socket until the node shuts down. If the file system does not support Unix
+/// sockets, the node runs without one.
 pub(crate) fn serve_socket(config: &ServerConfig, listeners: &Listeners, tunnels: Arc<Tunnels>) {
     let (listener, file) = match admin_socket::bind(&config.data_dir) {
         Ok(bound) => bound,
         Err(why) => {
             return warn!(
                 %why,
-                "cannot create the administration socket in the data directory; use that of another member, or the user root"
+                "failed to create the administration socket in the data directory; use another member's \
+                 socket, or authenticate as root"
             );
         }
     };
@@ -67,10 +70,11 @@ pub(crate) fn serve_socket(config: &ServerConfig, listeners: &Listeners, tunnels
 
 impl SocketService {
     async fn serve(&self, mut socket: TcpStream, from: SocketAddr) -> io::Result<()> {
-        // Somebody may have changed the mode of the file, as Kubernetes does for `fsGroup`.
+        // Do not rely on the file mode, which may have been changed. Kubernetes does that for
+        // `fsGroup`.
         let user = admin_socket::user_of(&socket)?;
         if user != 0 && user != geteuid().as_raw() {
-            warn!(user, "refused another Unix user at the administration socket");
+            warn!(user, "rejected another Unix user on the administration socket");
             return Ok(());
         }
         let _caller = self.callers.try_acquire().map_err(io::Error::other)?;
@@ -102,7 +106,8 @@ impl SocketService {
         let dispatcher = &self.tunnels.probe.dispatcher;
         let has_users = dispatcher.gate.requires_users();
         let is_moving = dispatcher.node_view().starter.machine().unrecorded_urls().is_some();
-        // An emptied node may have yet to learn of users, so not knowing must not make a command an administrator.
+        // A wiped node may not have learned about the users yet. An unknown level must not cause a
+        // command to run as an administrator, so fall back to the configured level.
         let level = dispatcher.gate.known_protection().unwrap_or(dispatcher.gate.access.level());
         let is_closed = level != Protection::Open;
         NodeDescription {
@@ -113,10 +118,12 @@ impl SocketService {
         }
     }
 
-    /// All members may advertise `localhost`, which is then this one.
+    /// Finds the member with this client address. Prefers this node, since all members may
+    /// advertise `localhost`.
     async fn member_at(&self, address: &str) -> Option<NodeId> {
         let (_, mut members) = self.tunnels.probe.members().await.ok()?;
-        // `NAME=URL` is the port of another keyspace, for which the socket cannot stand in.
+        // Skip `NAME=URL` entries. They are the ports of other keyspaces, which the socket cannot
+        // substitute for.
         let is_wanted = |url: &String| !url.contains('=') && address_of(url) == address;
         members.retain(|it| it.client_urls.iter().any(is_wanted));
         members.iter().map(|it| it.id).min_by_key(|id| *id != self.me())

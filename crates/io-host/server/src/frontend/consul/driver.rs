@@ -1,4 +1,4 @@
-//! Performs the steps of an [`Exchange`], which makes all decisions.
+//! Performs the I/O for an [`Exchange`], the state machine that handles one Consul request.
 
 use super::service::ConsulService;
 use crate::auth::dispatcher::Dispatcher;
@@ -16,47 +16,48 @@ use node::event::{RequestError, WatchEvent};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// More than this is converted to or from JSON on a thread of low priority. The threads of the sockets also carry the
-/// heartbeats between nodes.
+/// Maximum size of data that is converted to or from JSON inline. Larger data is converted on a
+/// low-priority thread, because the socket threads also carry the heartbeats between nodes.
 pub(super) const INLINE_BYTES_MAX: usize = 32 << 10;
 
-/// The same for a single pair. Its JSON is nearly all Base64, which costs less than two changes of the thread.
+/// The inline limit for a single key-value pair. Its JSON is almost entirely Base64, which is
+/// cheaper to encode than switching threads twice.
 const INLINE_PAIR_BYTES_MAX: usize = 128 << 10;
 
-/// A reply of this size is sent whatever the budget says.
+/// Replies up to this size are sent even if the budget is exhausted.
 pub(super) const SHORT_REPLY_BYTES_MAX: usize = 1 << 10;
-/// How long a read waits for the memory of its result.
+/// How long a read waits for memory to hold its result.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The driver of one request whose caller is confirmed.
+/// Drives one request whose caller has been authenticated.
 pub(super) struct Driver<'a> {
     pub(super) service: &'a ConsulService,
     pub(super) caller: &'a ConsulCaller,
     pub(super) share: &'a Share,
-    /// The size of the request's body.
+    /// The size of the request body, in bytes.
     pub(super) bytes: usize,
 }
 
-/// The end of an exchange.
+/// The result of a finished exchange.
 pub(super) struct Ended {
     pub(super) reply: Reply,
-    /// Whether a write was applied, and has used up its number.
+    /// True if a write was applied, which consumes the request's sequence number.
     pub(super) has_written: bool,
-    /// The memory of the reply; `None` for a refusal, which is short.
+    /// The memory charged for the reply. `None` for a rejection, which is always short.
     pub(super) charge: Option<Charge>,
 }
 
-/// What an exchange holds and has done so far.
+/// The resources and effects of an exchange in progress.
 struct Progress {
-    /// For its reply.
+    /// The memory charged for the reply.
     charge: Charge,
     written: Option<Written>,
 }
 
-/// A write that was applied.
+/// The kind of write that was applied.
 #[derive(Clone, Copy)]
 enum Written {
-    /// A transaction that has succeeded. Its reply can leave out the results.
+    /// A successful transaction, whose results can be omitted from the reply.
     Transaction,
     Other,
 }
@@ -81,10 +82,12 @@ impl From<Reply> for Ended {
 }
 
 impl Progress {
-    /// Charges the reply, of which `covered` bytes fit for certain. Returns whether it fits.
+    /// Charges the reply to the budget, and returns false if it does not fit. The first `covered`
+    /// bytes are already reserved.
     fn charge_reply(&mut self, bytes: usize, covered: usize) -> bool {
         let bytes = bytes.min(self.charge.pool().account.item_max());
-        // A short reply may be an error, which must not be replaced by another one.
+        // Always allow a short reply. It may be an error, which must not be masked by a budget
+        // error.
         if bytes <= covered.max(self.charge.bytes()) + SHORT_REPLY_BYTES_MAX {
             self.charge.resize(bytes);
             return true;
@@ -96,7 +99,8 @@ impl Progress {
         Ended { reply, has_written: self.written.is_some(), charge: Some(self.charge) }
     }
 
-    /// A write cannot be taken back, so only a read is refused.
+    /// Ends an exchange whose reply does not fit in the budget. Only reads are rejected, because a
+    /// write cannot be undone.
     fn end_without_memory(self) -> Ended {
         let reply = match self.written {
             None => RequestError::from(Unavailable::TooManyRequests).into(),
@@ -107,7 +111,8 @@ impl Progress {
     }
 }
 
-/// The memory for a result and its JSON, or `None` if it is small enough to be converted on this thread.
+/// Returns the memory needed for a result and its JSON, or `None` if the result is small enough to
+/// convert inline.
 fn memory_to_convert(result: &Result<Served, RequestError>) -> Option<usize> {
     let bytes = result.as_ref().ok()?.response.bytes() as usize;
     // Base64 makes a value a third larger.
@@ -129,7 +134,7 @@ impl Driver<'_> {
                     self.read(&mut exchange, query.read, level, &mut progress).await
                 }
                 Step::Write(command) => self.write(&mut exchange, *command, &mut progress).await,
-                // It is large, and most requests do not need it.
+                // Box the future, because it is large and most requests never get here.
                 Step::Wait(wait) => {
                     let next = exchange.on_wait_ended(Box::pin(self.wait(wait, deadline)).await);
                     if matches!(next, Step::Read { .. })
@@ -157,7 +162,7 @@ impl Driver<'_> {
         }
     }
 
-    /// `None` if no memory for the result becomes free in time.
+    /// Performs a read. Returns `None` if it times out waiting for memory for the result.
     async fn read(
         &self,
         exchange: &mut Exchange,
@@ -175,7 +180,8 @@ impl Driver<'_> {
         let reserved = match account.try_take(bytes) {
             Some(reserved) => reserved,
             None => {
-                // No budget would count the result while it waits, so it is read again afterwards.
+                // Drop the result and read again later, because no budget would account for it
+                // while waiting.
                 drop(result);
                 let mut reserved = timeout(MEMORY_WAIT_MAX, account.take(bytes)).await.ok()??;
                 result = fetch(read).await;
@@ -186,7 +192,7 @@ impl Driver<'_> {
         self.convert(exchange, result, reserved, progress).await
     }
 
-    /// `None` if there is no memory for the result.
+    /// Performs a write. Returns `None` if there is no memory for the result.
     async fn write(
         &self,
         exchange: &mut Exchange,
@@ -203,15 +209,15 @@ impl Driver<'_> {
         let Some(bytes) = memory_to_convert(&result) else {
             return Some(exchange.on_result(result));
         };
-        // It does not queue behind the reads that wait for memory.
+        // Do not queue behind reads that are waiting for memory.
         let account = &self.share.output.account;
         let mut reserved = account.nothing();
         reserved.try_resize(bytes.min(account.item_max())).then_some(())?;
         self.convert(exchange, result, reserved, progress).await
     }
 
-    /// Passes a large result to the exchange on another thread. The reservations bound the queue for those threads, and
-    /// each caller's part of it.
+    /// Passes a large result to the exchange on a converter thread. The memory reservations bound
+    /// the converter queue, and each caller's share of it.
     async fn convert(
         &self,
         exchange: &mut Exchange,
@@ -228,7 +234,8 @@ impl Driver<'_> {
         progress.charge_reply(exchange.reply_bytes(&step), reserved.amount()).then_some(step)
     }
 
-    /// Notices that the keyspace was deleted. The next request creates it again.
+    /// Detects from a result that the keyspace was deleted, so that the next request creates it
+    /// again.
     fn observe(&self, result: Result<Served, RequestError>) -> Result<Served, RequestError> {
         if matches!(result, Err(RequestError::Bad(BadRequest::NoSuchKeyspace))) {
             self.service.setup.on_deleted();

@@ -1,4 +1,5 @@
-//! The agent that a node embeds: its way to the keyspace, and the requests that are for it.
+//! Hosts the embedded Consul agent: connects it to the keyspace, and serves the requests addressed
+//! to it.
 
 use super::service::ConsulService;
 use crate::auth::service::acls::remember_stored;
@@ -24,13 +25,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::warn;
 
-/// How often the agent's address is compared with the member's, until it has one and afterwards.
+/// How often the agent's address is synchronized with the member's address: before the member is
+/// known, and afterwards.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the keyspace and its ACLs are compared with the files.
+/// How often the keyspace and its ACLs are checked against the configuration files.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Opens the agent of a node that serves Consul's clients. It blocks.
+/// Opens the embedded agent, if this node serves the Consul API. This function blocks.
 pub(crate) fn open_agent(
     config: &ServerConfig,
     store: &Store,
@@ -70,7 +72,7 @@ impl ConsulService {
         }
     }
 
-    /// Gives the agent the member's address.
+    /// Keeps the agent's address in sync with the member's address.
     async fn follow_member(&self) {
         let me = self.dispatcher().header().member_id.0;
         loop {
@@ -81,14 +83,15 @@ impl ConsulService {
             };
             if self.agent.inspect(|it| it.node().address != own.host) {
                 self.agent.move_to(node_at(&self.node, &own.host));
-                // The catalog refuses the heartbeats until it has the new address.
+                // The catalog rejects the agent's heartbeats until it has the new address.
                 self.setup.catch_up().await;
             }
             sleep(ADDRESS_INTERVAL).await;
         }
     }
 
-    /// An agent with files or services counts as a client, and creates the keyspace once.
+    /// Periodically reviews the ACLs. Also creates the keyspace once if the agent has configuration
+    /// files, services or checks, since it then counts as a client.
     async fn follow_files(&self) {
         while self.agent.inspect(|it| it.node().address.is_empty()) {
             sleep(FIRST_INTERVAL).await;
@@ -107,20 +110,22 @@ impl ConsulService {
         }
     }
 
-    /// Sets up the ACLs and has them remembered. Returns a warning about them. After a failure, the next round tries again.
+    /// Sets up the ACLs and records them in the metadata. Returns a warning if their state needs
+    /// attention. Failures are retried on the next call.
     async fn review_acls(&self) -> Option<String> {
         self.setup.exists().await.then_some(())?;
         let acls = &self.keyspace.acls;
         if let Ok(step @ AclStep::AwaitAdministrator) = acls.check().await {
             let refusal = step.refusal(&self.dispatcher().settings.admin_socket)?;
             return Some(format!(
-                "Consul's clients get: {}",
+                "rejecting Consul requests: {}",
                 String::from_utf8_lossy(&refusal.body)
             ));
         }
         if remember_stored(self.dispatcher()).await && acls.is_open_by_default() {
-            let warning = "Consul's data has ACLs, but the cluster is open, so anybody can back it up or delete it; \
-                           restart with acl.enabled or --consul-acl-default-policy to close it, or with --open or TRIMARAN_OPEN=true";
+            let warning = "the Consul keyspace has ACLs, but the cluster is open, so anyone can back it \
+                 up or delete it; restart with acl.enabled or --consul-acl-default-policy to \
+                 close the cluster, or with --open or TRIMARAN_OPEN=true to keep it open";
             return Some(warning.into());
         }
         self.settings.acl_default_policy?;
@@ -128,7 +133,7 @@ impl ConsulService {
         default_policy_warning(&self.settings, &response)
     }
 
-    /// Serves and audits a request of a confirmed caller.
+    /// Serves and audits an agent request from an authenticated caller.
     pub(super) async fn serve_local(&self, local: Local, caller: &ConsulCaller) -> Reply {
         let record = self.keyspace.audit_local(caller, &self.node, &local);
         let reply = self.perform(local, caller).await.unwrap_or_else(|reply| reply);
@@ -146,7 +151,8 @@ impl ConsulService {
     }
 
     async fn perform(&self, local: Local, caller: &ConsulCaller) -> Result<Reply, Reply> {
-        // The keyspace may have been created for this request.
+        // The keyspace may have just been created for this request, so let the agent retry
+        // immediately.
         if self.agent.inspect(|it| matches!(it.contact(), Contact::Lost(CallError::NoKeyspace))) {
             self.agent.hurry();
         }
@@ -162,7 +168,7 @@ impl ConsulService {
             Local::View(view) => self.agent.view(view, || self.permit(caller, false)).await?,
             Local::Update { id, outcome } => self.agent.update(&id, outcome, &permit.await?).await,
             Local::Change(change) => {
-                // A user's login ends, so what it has registered is the node's own.
+                // A user's login expires, so registrations made by a user are owned by the agent.
                 let owner = caller.secret_text().map_or(Owner::Agent, |it| Owner::Token(it.into()));
                 self.agent.change(change, Caller { permit: permit.await?, owner }).await
             }
@@ -176,7 +182,8 @@ impl ConsulService {
         })
     }
 
-    /// A write is judged by the leader's copy of the rules if there is a leader: TTLs must run without one too.
+    /// Looks up the caller's permissions. Writes use the leader's copy of the rules if possible,
+    /// but fall back to the local copy, because TTL checks must keep working without a leader.
     async fn permit(&self, caller: &ConsulCaller, writes: bool) -> Result<Permit, Reply> {
         self.check_expiry(caller).await?;
         let read = Read::OwnRights { node: self.node.clone(), writes };
@@ -190,7 +197,8 @@ impl ConsulService {
         };
         let response = match current {
             Some(Ok(served)) => served.response,
-            // The state checks a token, so it needs no confirmed copy of the users.
+            // The state machine checks the token itself, so this read does not need confirmed user
+            // data.
             _ if caller.secret_text().is_some() => {
                 self.keyspace.read_for_dns(caller, read.clone()).await?
             }
@@ -205,7 +213,7 @@ impl ConsulService {
     async fn control(&self, control: Control) -> Result<(), Reply> {
         let outcome = match control {
             Control::Reload => self.agent.reload().await.map(drop),
-            // A member's own node needs none.
+            // The embedded agent does not need an agent token.
             Control::SetAgentToken(_) => Ok(()),
             Control::SetDefaultToken(secret) => {
                 self.agent.learn(|it| it.default_token = secret).await
@@ -216,7 +224,9 @@ impl ConsulService {
         outcome.map_err(|why| Reply::error(500, why))
     }
 
-    /// A server that has just begun to hang counts as alive for a while, so only those count that answer now.
+    /// Checks that the other servers would keep a quorum if this one stopped. A server that has
+    /// just hung is still considered alive for a while, so only servers that respond to a ping are
+    /// counted.
     async fn check_stop(&self) -> Result<(), Reply> {
         let dispatcher = &self.keyspace.dispatcher;
         let me = dispatcher.header().member_id;
@@ -230,18 +240,21 @@ impl ConsulService {
             cluster.can_stop(me.0, |id| answered.contains(&NodeId(id)))
         };
         if !suffice(&ping_members(&dispatcher.peer_tls, &others, suffice).await) {
-            let why = "The other servers would have no quorum: too few answer and stay. Repeat the call, or stop this server with SIGTERM";
+            let why = "Cannot leave the cluster: the other servers would have no quorum, because too \
+                 few of them are responding. Retry the request, or stop this server with SIGTERM";
             return Err(Reply::error(500, why));
         }
         Ok(())
     }
 
-    /// A removed node stops by itself.
+    /// Leaves the cluster or stops the server. A node that is removed stops automatically.
     async fn leave(&self) -> Result<(), Reply> {
-        let refusal = "A server does not leave by this call; use `trimaran member remove`";
+        let refusal = "This server cannot leave the cluster through the Consul API; use `trimaran member \
+             remove`";
         let kept = self.servers_kept.ok_or_else(|| Reply::error(501, refusal))?;
         if self.keyspace.leave(kept).await? == Departure::Stop {
-            // Before the others are asked, so that of two servers that leave together at least one learns of the other.
+            // Announce the stop before pinging the others, so that if two servers leave at once, at
+            // least one learns about the other.
             let request = self.keyspace.dispatcher.node_view().stop_requests.subscribe();
             self.check_stop().await?;
             std::mem::forget(request);

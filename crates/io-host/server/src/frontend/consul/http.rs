@@ -1,4 +1,4 @@
-//! Serves one request of Consul's HTTP API.
+//! Serves a request to the Consul HTTP API.
 
 use super::driver::{Driver, Ended, INLINE_BYTES_MAX, SHORT_REPLY_BYTES_MAX};
 use super::service::ConsulService;
@@ -28,27 +28,29 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long the body of a request may take.
+/// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// So much of a body that is too large is read and dropped, so that its client gets to read the error.
+/// How much of an oversized body is read and discarded, so that the client can finish sending and
+/// read the error.
 const DISCARDED_BYTES_MAX: usize = 64 << 20;
 
-/// The same for a request whose caller is refused.
+/// How much of the body is read and discarded when the caller is rejected.
 const REFUSED_BYTES_MAX: usize = 1 << 20;
 
-/// The memory of a blocking query: its task and its watch.
+/// The memory charged for a blocking query, which covers its task and its watch.
 const BLOCKING_BYTES: usize = 16 << 10;
 
 const BOOTSTRAP_PATH: &str = "/v1/acl/bootstrap";
 
-/// A request whose body is unread.
+/// A request whose body has not been read yet.
 struct Incoming {
     parts: Parts,
     body: RequestBody,
-    /// Whether it comes from another host, or has been forwarded. Only a request for the agent can count as local.
+    /// True if the request comes from another host or was forwarded. Only agent requests can be
+    /// local.
     is_remote: bool,
-    /// Whether its connection is over loopback.
+    /// True if the request arrived over a loopback connection.
     is_over_loopback: bool,
 }
 
@@ -57,8 +59,9 @@ fn busy() -> Reply {
 }
 
 impl ConsulService {
-    /// Gives a request without a token the default token of the node's agent, if that has one. In a cluster with users
-    /// a certificate may name the caller, so there is none.
+    /// Adds the embedded agent's default token, if any, to a request that has no token. This is
+    /// skipped if authentication is enabled, because a client certificate may then identify the
+    /// caller.
     pub(in crate::frontend) fn with_default_token(&self, mut parts: Parts) -> Parts {
         let default = self.agent.default_token();
         let header = |name: &str| parts.headers.get(name)?.to_str().ok();
@@ -72,7 +75,8 @@ impl ConsulService {
         parts
     }
 
-    /// Routes a request. Returns the share that its connection counts towards, and its response.
+    /// Routes a request. Returns the budget share that the connection is charged to, and the
+    /// response future.
     pub(in crate::frontend) fn route(
         self: &Arc<Self>,
         origin: &Origin,
@@ -95,7 +99,8 @@ impl ConsulService {
             }
         };
         let mut share = self.share_of(&caller, origin, shares);
-        // Also for a caller without rights: its long polls must not count as probes.
+        // Do this even for a caller without permissions, so that its long polls are not counted as
+        // probes.
         let counted = Some(Arc::clone(&share));
         let addresses = [origin.from, origin.caller_address(&parts.headers)];
         let is_remote = !consul_api::is_local(parts.uri.path())
@@ -119,7 +124,8 @@ impl ConsulService {
             let ended = service.serve(&caller, &share, request).await.unwrap_or_else(Ended::from);
             let reply = ended.reply.with_default_policy(caller.default_policy());
             let mut response = respond(reply, ended.charge);
-            // A request may need no entry in the log. The agent then uses its number again.
+            // Only echo the sequence number after a write. If the request needed no log entry, the
+            // agent reuses the number.
             if ended.has_written {
                 caller.call().echo_number(response.headers_mut());
             }
@@ -135,7 +141,7 @@ impl ConsulService {
         }
     }
 
-    /// Checks the caller's token as far as the head of its request allows.
+    /// Validates the caller's token, as far as possible without reading the request body.
     async fn confirm(&self, caller: &mut ConsulCaller, parts: &Parts) -> Result<(), Reply> {
         let refusal =
             consul_api::refusal_without_write_right(parts.method.as_str(), parts.uri.path());
@@ -146,11 +152,12 @@ impl ConsulService {
         })
     }
 
-    /// Refuses a token that has expired while its request has waited. The state may notice that late, after an outage.
+    /// Rejects a token that expired while its request was blocked. After an outage, the state
+    /// machine may be late to notice the expiry.
     pub(super) async fn check_expiry(&self, caller: &ConsulCaller) -> Result<(), Reply> {
         match self.keyspace.confirm(&mut caller.clone(), consul_api::PREFIX, false).await {
             Err(why) if why == Forbidden::TokenInvalid.into() => Err(why.into()),
-            // The read that follows checks everything else.
+            // The subsequent read checks everything else.
             _ => Ok(()),
         }
     }
@@ -164,8 +171,7 @@ impl ConsulService {
         let mut charge = share.calls.nothing();
         let bytes_max = consul_api::body_bytes_max(parts.uri.path(), &self.settings);
         let body = timeout(BODY_TIMEOUT, read_body(body, bytes_max, &mut charge)).await;
-        let body =
-            body.map_err(|_| Reply::error(408, "The request's body did not arrive in time"))??;
+        let body = body.map_err(|_| Reply::error(408, "Timed out reading the request body"))??;
         let context = Context {
             settings: Arc::clone(&self.settings),
             node: agent_in(&parts.headers).unwrap_or_else(|| self.node.clone()),
@@ -180,11 +186,12 @@ impl ConsulService {
             || share.watches.try_charge(BLOCKING_BYTES + 4 * target_bytes).map_err(|_| busy());
         if consul_api::is_local(parts.uri.path()) {
             let local = self.decode(consul_api::route_local, &parts, body, context).await?;
-            // The client port listens beyond the host also where the operator has kept Consul's API on loopback.
+            // Check the connection as well, because the client port is reachable from other hosts
+            // even if the Consul API is bound to loopback.
             if (is_remote || !is_over_loopback) && matches!(local, Local::Control(Control::Leave)) {
                 return Err(Reply::error(
                     403,
-                    "Permission denied: a server leaves only at a request over loopback",
+                    "Permission denied: a leave request must be sent to the server over loopback",
                 ));
             }
             self.prepare(caller, parts.uri.path()).await?;
@@ -220,7 +227,7 @@ impl ConsulService {
             ended = driver.run(exchange, step) => ended,
             reply = self.agent.cut_off(), if consul_api::needs_leader(parts.method.as_str(), target) => return Err(reply),
         };
-        // The request may have been the first to find that the keyspace was replaced.
+        // This request may be the first to discover that the keyspace was replaced.
         if ended.reply.status == 403
             && !ended.has_written
             && (!self.keyspace.acls.is_checked() || parts.uri.path() == BOOTSTRAP_PATH)
@@ -244,7 +251,8 @@ impl ConsulService {
         refusal?.map_or(Ok(()), Err)
     }
 
-    /// Explains why the keyspace does not serve a request with the ACLs that it has now.
+    /// Returns the rejection to send if the current ACL state prevents the keyspace from serving
+    /// the request.
     async fn refusal_for_acls(
         &self,
         caller: &ConsulCaller,
@@ -263,7 +271,8 @@ impl ConsulService {
         Ok(acls.set_up().await?.refusal(&settings.admin_socket))
     }
 
-    /// The value of a key is not parsed, so only other large bodies leave the thread.
+    /// Decodes a request, on a converter thread if the body is large. KV values are not parsed, so
+    /// they are always handled inline.
     async fn decode<T: Send + 'static>(
         &self,
         route: fn(&str, &str, Bytes, &Context) -> Result<T, Reply>,
@@ -282,7 +291,7 @@ impl ConsulService {
     }
 }
 
-/// The node of the agent that has forwarded a request.
+/// Returns the node name of the agent that forwarded the request, if any.
 fn agent_in(headers: &HeaderMap) -> Option<String> {
     let name = str::from_utf8(headers.get(consul_api::AGENT_HEADER)?.as_bytes()).ok();
     name.filter(|it| (1..=NODE_NAME_BYTES_MAX).contains(&it.len())).map(Into::into)
@@ -298,10 +307,10 @@ async fn read_body(
     while bytes < DISCARDED_BYTES_MAX
         && let Some(piece) = body.next_piece().await
     {
-        let piece = piece.ok_or_else(|| Reply::error(400, "The request's body is incomplete"))?;
+        let piece = piece.ok_or_else(|| Reply::error(400, "Incomplete request body"))?;
         bytes += piece.len();
         if bytes <= bytes_max {
-            // The command and its log entry are copies of it.
+            // Charge twice the size, because the command and its log entry each hold a copy.
             charge.try_resize(2 * bytes).map_err(|_| busy())?;
             all.extend_from_slice(&piece);
         }
@@ -309,7 +318,8 @@ async fn read_body(
     if bytes > all.len() { Err(Reply::too_large(bytes, bytes_max)) } else { Ok(all.freeze()) }
 }
 
-/// Reads and drops the body of a refused request, so that its client gets to read the error.
+/// Reads and discards the body of a rejected request, so that the client can finish sending and
+/// read the error.
 async fn discard(mut body: RequestBody) {
     let read = async {
         let mut bytes = 0;

@@ -1,5 +1,5 @@
-//! Answers `consul members` at a server that has no cluster yet. Health checks call it, and the other servers may be
-//! started only once it passes.
+//! Serves `consul members` on a server that has not joined a cluster yet. Health checks use this
+//! command, and a deployment may start the other servers only after the check passes.
 
 use super::http::head_and_body;
 use crate::lane::node_view::NodeView;
@@ -21,13 +21,13 @@ use std::path::PathBuf;
 use tls::Stream;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-/// The limit on the head of a request.
+/// Maximum size of a request's headers.
 const HEAD_BYTES_MAX: u32 = 16 << 10;
 
-/// Requests at once on one connection.
+/// Maximum number of concurrent requests per connection.
 const STREAMS_MAX: u32 = 16;
 
-/// What a server can say from its settings alone.
+/// Serves a member list that contains only this server, built from its configuration.
 #[derive(Debug)]
 pub(crate) struct LoneServer {
     members: Response<Bytes>,
@@ -49,7 +49,8 @@ impl LoneServer {
         }
     }
 
-    /// The response to a request for the members, if the lane runs and still waits for the other founders.
+    /// Responds to a member list request if the lane is running but still waiting for the other
+    /// initial members. Returns `None` otherwise.
     pub(in crate::frontend) fn answer_as_founder(
         &self,
         parts: &Parts,
@@ -60,11 +61,12 @@ impl LoneServer {
             .then(|| self.members.clone())
     }
 
-    /// Serves a connection at a node that runs no lane. The caller enforces a timeout.
+    /// Serves a connection before the lane has started. The caller must enforce a timeout.
     pub(crate) async fn serve(&self, stream: Stream) -> Option<()> {
         let is_secure = stream.is_secure();
         let mut stream = BufReader::new(stream);
-        // Each connection ends after its first response, so that a client's next request can reach the lane.
+        // Close the connection after the first response, so that the client's next request can
+        // reach the lane once it runs.
         if !stream.fill_buf().await.ok()?.starts_with(b"PRI ") {
             let service =
                 service_fn(|it| ok::<_, Infallible>(self.answer(it, is_secure).map(whole)));
@@ -84,7 +86,8 @@ impl LoneServer {
         }
     }
 
-    /// All other requests fail, so no probe takes the server for ready.
+    /// Responds to a member list request. All other requests fail, so that no readiness probe can
+    /// pass.
     fn answer<B>(&self, request: Request<B>, is_secure: bool) -> Response<Bytes> {
         let (parts, _) = request.into_parts();
         let refusal = match self.guard.check(&parts, Target::Api, is_secure) {

@@ -1,5 +1,8 @@
-//! Serves Consul's clients. `http` is the API below `/v1/`, and `driver` performs the steps of its calls; `embedded` is the node's agent,
-//! and `dns` answers queries. `service` has what they share. `lone` answers before the node has a cluster.
+//! Serves Consul clients.
+//!
+//! `http` implements the API under `/v1/`, and `driver` performs the I/O for each call. `embedded`
+//! hosts the node's agent, and `dns` serves DNS queries. `service` holds their shared state. `lone`
+//! serves requests before the node has joined a cluster.
 
 mod dns;
 mod driver;
@@ -23,7 +26,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// Starts what runs in the background. Returns the HTTP API, if the node serves it.
+/// Starts the background tasks. Returns the HTTP API service, if this node serves it.
 pub(super) fn start(
     tasks: &mut JoinSet<()>,
     sockets: Vec<DnsSockets>,

@@ -1,4 +1,4 @@
-//! What a node's listeners for Consul's clients share.
+//! State shared by a node's Consul listeners.
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::consul::ConsulKeyspace;
@@ -8,16 +8,16 @@ use agent_runtime::Runtime;
 use config::ConsulSettings;
 use std::sync::Arc;
 
-/// Consul's side of a node.
+/// The Consul API service of a node.
 #[derive(Debug)]
 pub(in crate::frontend) struct ConsulService {
     pub(super) keyspace: ConsulKeyspace,
     pub(super) settings: Arc<ConsulSettings>,
-    /// They convert large requests and replies.
+    /// Worker threads that convert large requests and replies.
     pub(super) converters: Converters,
     pub(super) setup: KeyspaceSetup,
     pub(super) agent: Arc<Runtime>,
-    /// The name of the agent's node.
+    /// The agent's node name.
     pub(super) node: String,
     pub(super) servers_kept: Option<usize>,
 }

@@ -1,5 +1,5 @@
-//! Serves the dashboard under `/ui`. The crate `dashboard` has its files and rules. Uses `etcd` and `admin` for the messages of
-//! a report, and `peer` to ask the other members.
+//! Serves the dashboard under `/ui`. The `dashboard` crate contains its files and logic. Uses
+//! `etcd` and `admin` to build reports, and `peer` to query the other members.
 
 mod report;
 mod survey;
@@ -25,7 +25,8 @@ use std::time::Duration;
 use survey::Surveyor;
 use tokio::time::Instant;
 
-/// How long the check of a caller's rights may wait, for example while the node cannot confirm its copy of the users.
+/// Timeout for checking a caller's permissions. The check can block, for example while the node
+/// cannot confirm that its user data is current.
 const RIGHTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The dashboard of one node.
@@ -39,7 +40,7 @@ pub(crate) struct Dashboard {
 }
 
 impl Dashboard {
-    /// `None` if it is turned off.
+    /// Creates the dashboard, or returns `None` if it is disabled.
     pub(crate) fn new(
         config: &ServerConfig,
         probe: Probe,
@@ -54,7 +55,8 @@ impl Dashboard {
         Some(Self { site, name: config.name.clone(), endpoints, surveyor })
     }
 
-    /// Says who calls at the listener of this keyspace. `call` is `None` for an unauthenticated caller.
+    /// Describes the caller's session on the listener for `keyspace`. `call` is `None` for an
+    /// unauthenticated caller.
     pub(super) async fn session(
         &self,
         dispatcher: &Dispatcher,
@@ -75,7 +77,7 @@ impl Dashboard {
         if let Some(call) = call
             && let Caller::User { name, .. } = call.caller().clone()
         {
-            // The user may have been deleted, or have a new password.
+            // The user may have been deleted or changed their password since logging in.
             let refusal = check_user(dispatcher, call).await.err().map(|(status, _)| status);
             is_confirmed = refusal != Some(StatusCode::SERVICE_UNAVAILABLE);
             user = (refusal.is_none() || !is_confirmed)
@@ -95,7 +97,7 @@ impl Dashboard {
         site::json(session.to_string())
     }
 
-    /// The view of the cluster, which any user may see, like the calls that `status` and `events` make.
+    /// Returns the cluster overview. Like `status` and `events`, it is available to any user.
     pub(super) async fn cluster(&self, dispatcher: &Dispatcher, call: Call) -> Response<Bytes> {
         if let Err((status, why)) = check_user(dispatcher, call).await {
             return site::error(status, &why);
@@ -107,7 +109,7 @@ impl Dashboard {
     }
 }
 
-/// Checks that the caller is a user, if it must be one.
+/// Checks that the caller is a valid user, if authentication is enabled.
 async fn check_user(dispatcher: &Dispatcher, call: Call) -> Result<(), (StatusCode, String)> {
     let call = call.until(Some(Instant::now() + RIGHTS_TIMEOUT));
     dispatcher.permit(&call, Need::User, "Dashboard", "").await.map_err(|why| {

@@ -1,4 +1,5 @@
-//! Makes this node's report for the dashboards of all members, and takes the samples for it.
+//! Builds the report that this node provides to the dashboard of any member, and collects the
+//! samples for it.
 
 use crate::auth::probe::Probe;
 use crate::frontend::admin::keyspaces;
@@ -11,10 +12,12 @@ use futures_util::future::{BoxFuture, FutureExt};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Most lines of the metrics begin like this, and `doctor` reads none of them.
+/// Prefixes of metrics lines that are omitted from the report. They make up most of the output, and
+/// `doctor` does not use them.
 const UNUSED_METRICS: [&str; 4] = ["#", "grpc_", "etcd_network_", "trimaran_peer_queue"];
 
-/// Adding up the size of all replicas costs more than a sample, so it is done only every so many seconds.
+/// How often the total size of all replicas is computed, in seconds. It is more expensive than the
+/// rest of a sample.
 const SIZE_EVERY: u64 = 5;
 
 impl Reporter for Probe {
@@ -52,7 +55,7 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
     })
 }
 
-/// Ends a sample at each full second of the clock, for as long as the node runs.
+/// Records a sample at every full wall-clock second, for as long as the node runs.
 pub(crate) async fn keep_sampling(probe: Probe) {
     let mut bytes = None;
     loop {

@@ -1,5 +1,6 @@
-//! Asks all members for their reports when a page wants a view and the last one is old. All pages share that work, and there is
-//! none while no page is open.
+//! Collects reports from all members to build the cluster overview. A survey only runs when a page
+//! requests the overview and the cached one has expired. All open pages share the result, and
+//! nothing runs while no page is open.
 
 use super::report::report;
 use crate::auth::probe::Probe;
@@ -19,17 +20,18 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// A page that asks once in an interval gets a new view each time, also if its timer is a little early.
+/// The cache expires this much early, so that a page polling once per interval gets a fresh view
+/// even if its timer fires slightly early.
 const TOLERANCE: Duration = Duration::from_millis(100);
 
-/// How long an error is served before the node tries again.
+/// How long an error is cached before the survey is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Surveyor {
     probe: Probe,
     peers: Arc<PeerConnections>,
-    /// Locked during a survey.
+    /// The cached view. The lock is held during a survey.
     last: Arc<Mutex<Option<CachedView>>>,
 }
 
@@ -37,7 +39,7 @@ pub(super) struct Surveyor {
 struct CachedView {
     view: Result<Bytes, String>,
     valid_until: Instant,
-    /// The revision at which the next survey compares hashes; 0 for none.
+    /// The revision at which the next survey compares hashes, or 0 to skip the comparison.
     hash_revision: u64,
 }
 
@@ -46,13 +48,14 @@ impl Surveyor {
         Self { probe, peers, last: Arc::default() }
     }
 
-    /// The JSON view of the cluster.
+    /// Returns the cluster overview as JSON.
     pub(super) async fn view(self: Arc<Self>) -> Result<Bytes, String> {
         let mut last = Arc::clone(&self.last).lock_owned().await;
         if let Some(cached) = last.as_ref().filter(|it| Instant::now() < it.valid_until) {
             return cached.view.clone();
         }
-        // A task, so that a caller cannot cause one survey after the other by going away.
+        // Run the survey in its own task, so that a caller cannot trigger back-to-back surveys by
+        // disconnecting.
         let refresh = task::uncancelled(async move {
             let refreshed = self.refresh(last.as_ref().map_or(0, |it| it.hash_revision)).await;
             let failed = |why| CachedView {
@@ -62,13 +65,13 @@ impl Surveyor {
             };
             last.insert(refreshed.unwrap_or_else(failed)).view.clone()
         });
-        refresh.await.ok_or("the node stops")?
+        refresh.await.ok_or("this member is shutting down")?
     }
 
     async fn refresh(&self, hash_revision: u64) -> Result<CachedView, String> {
         let mut survey = timeout(REPORT_TIMEOUT, self.own_knowledge())
             .await
-            .map_err(|_| "the node is busy")??;
+            .map_err(|_| "this member is too busy to respond")??;
         let report_of = async |id: u64| {
             let report = match id == survey.me {
                 true => timeout(REPORT_TIMEOUT, report(&self.probe, hash_revision)).await.ok()?,
@@ -81,8 +84,9 @@ impl Surveyor {
         survey.reports.extend(reports.into_iter().flatten());
         let hash_revision = survey.common_revision().map_or(0, i64::unsigned_abs);
         let interval = survey.interval();
-        // With thousands of shards this takes milliseconds, for which no client should wait.
-        let view = task::blocking(move || survey.view()).await.ok_or("the node stops")?;
+        // With thousands of shards this takes milliseconds, which must not delay other clients.
+        let view =
+            task::blocking(move || survey.view()).await.ok_or("this member is shutting down")?;
         Ok(CachedView {
             view: Ok(view.into()),
             valid_until: Instant::now() + interval - TOLERANCE,

@@ -15,10 +15,11 @@ use proto::authpb::permission::Type;
 use proto::etcdserverpb as wire;
 use std::ops::RangeInclusive;
 
-/// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
+/// The accepted bcrypt costs for a client-supplied hash. Passwords are checked one at a time and
+/// cost 14 takes a second, so a higher cost would stall all logins.
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
 
-/// Defines the handlers that only turn their request into a change, and respond with a header.
+/// Defines handlers that simply convert their request into a change and respond with a header.
 macro_rules! changes {
     ($($function:ident($request:ident $fields:tt) -> $response:ident = $change:expr;)+) => {$(
         pub(crate) async fn $function(
@@ -164,7 +165,8 @@ pub(crate) async fn role_revoke_permission(
     Ok(wire::AuthRoleRevokePermissionResponse { header: apply(dispatcher, call, change).await? })
 }
 
-/// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
+/// Returns the password hash to store. If `password` is empty and `hashed` is set, uses `hashed`,
+/// which is a Base64-encoded bcrypt hash.
 async fn new_hash(
     dispatcher: &Dispatcher,
     password: String,

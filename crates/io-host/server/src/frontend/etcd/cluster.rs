@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long the confirmation of a move waits for its effect. It is below the usual deadline of a client.
+/// How long to wait for a confirmed move to take effect. This is shorter than a typical client
+/// deadline.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) async fn member_add(
@@ -67,10 +68,7 @@ pub(crate) async fn member_update(
             .administer(call, UsersQuery::Administer, "ConfirmMove", &target, confirm)
             .await?
         {
-            tracing::warn!(
-                member = target,
-                "an administrator has confirmed the move of this member"
-            );
+            tracing::warn!(member = target, "an administrator confirmed this member's new address");
             let admitted = async {
                 while !starter.machine().runs_at(&peer_urls) {
                     sleep(startup::LaneView::INTERVAL).await;
@@ -79,9 +77,11 @@ pub(crate) async fn member_update(
             if timeout(ADMISSION_TIMEOUT, admitted).await.is_err() {
                 let mut status = Status::CHANGE_UNDER_WAY;
                 if let Some(problem) = starter.machine().problems().last() {
-                    status.text =
-                        format!("the move stays confirmed while this node runs, but {problem}")
-                            .into();
+                    status.text = format!(
+                        "the move remains confirmed as long as this member keeps running, \
+                             but {problem}"
+                    )
+                    .into();
                 }
                 return Err(status);
             }
@@ -105,7 +105,8 @@ pub(crate) async fn member_update(
     Ok(wire::MemberUpdateResponse { header, members })
 }
 
-/// Refuses URLs with which most voters could not be dialled: without a quorum, nobody could correct them.
+/// Rejects new peer URLs that would leave a majority of voters unreachable, because the mistake
+/// could not be corrected without a quorum.
 async fn check_peer_urls(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -115,7 +116,7 @@ async fn check_peer_urls(
     let (response, _) = dispatcher.request(call.read(StateQuery::Members)).await?;
     let event::Response::Members(mut voters) = response else { return Err(Status::WRONG_RESPONSE) };
     voters.retain(|it| it.role == Role::Voter);
-    // This node may reach itself at an address at which other machines do not.
+    // This node may be able to reach itself at an address that other machines cannot reach.
     let is_remote = |it: &event::Member| !it.peer_urls.iter().any(|url| is_loopback(url));
     let has_remote = voters.iter().any(|it| it.id != node && is_remote(it));
     let is_local = |url: &String| is_wildcard(url) || is_loopback(url);
@@ -172,8 +173,9 @@ async fn apply(
     Ok((node, for_listener(dispatcher, call, members), Some(etcd_api::header(header))))
 }
 
-/// Clients replace their endpoints with these client URLs, so they must lead to the keyspace of the call's
-/// listener. A member without such a listener has none.
+/// Converts the member list for the call's listener. Clients replace their endpoints with the
+/// returned client URLs, so these must serve the same keyspace as the listener. A member without a
+/// listener for that keyspace has no client URLs.
 fn for_listener(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -183,12 +185,14 @@ fn for_listener(
     let me = dispatcher.header().member_id;
     let moved_to = dispatcher.node_view().starter.machine().unrecorded_urls().map(<[_]>::to_vec);
     let member = |mut member: event::Member| {
-        // Other members that have moved find this one by its list, and so does `doctor`.
+        // Report the new address, because `doctor` and other members that have moved use this list
+        // to find this node.
         if let Some(urls) = moved_to.as_ref().filter(|_| member.id == me) {
             member.peer_urls.clone_from(urls);
             member.client_urls = dispatcher.settings.published_urls.to_vec();
         }
-        // This node may not have published a new listener yet, and a client without any endpoint is lost.
+        // Use the configured URLs for this node. It may not have published a new listener yet, and
+        // a client without any endpoints cannot reconnect.
         let is_own = member.id == me && keyspace != KeyspaceId::DEFAULT;
         let published =
             if is_own { &dispatcher.settings.published_urls[..] } else { &member.client_urls[..] };

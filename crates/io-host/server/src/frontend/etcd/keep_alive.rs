@@ -1,4 +1,5 @@
-//! The call `LeaseKeepAlive`. Like a watch stream it is a response body, and has no task of its own.
+//! The `LeaseKeepAlive` call. Like a watch stream, it is implemented as a response body and has no
+//! task of its own.
 
 use super::lease::{Renewed, renew};
 use crate::auth::call::Call;
@@ -19,17 +20,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// The path of the call.
+/// The gRPC path of the call.
 pub(crate) const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// Its messages are a few bytes each way, so larger ones are refused.
+/// Maximum message size. Keep-alive requests and responses are only a few bytes.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
-/// Renewals of one stream that are under way at once.
+/// Maximum number of concurrent renewals per stream.
 const RENEWALS_MAX: usize = 64;
 
-/// Builds the response. Its messages are in request order. It ends when the client has ended its side and received all
-/// of them, or when a renewal fails.
+/// Builds the response stream, whose messages are in request order. The stream ends when a renewal
+/// fails, or when the client has closed its side and received all responses.
 pub(crate) fn serve(
     dispatcher: Arc<Dispatcher>,
     call: Call,
@@ -45,7 +46,7 @@ struct KeepAliveBody {
     dispatcher: Arc<Dispatcher>,
     call: Call,
     share: Arc<Share>,
-    /// `None` once no more are read.
+    /// The request stream, or `None` once reading has stopped.
     requests: Option<MessageStream>,
     renewals: Renewals,
 }
@@ -91,14 +92,15 @@ impl Stream for KeepAliveBody {
     }
 }
 
-/// The renewals of one stream that are under way.
+/// The in-flight renewals of one stream.
 #[derive(Default)]
 struct Renewals {
-    /// They run concurrently, because each needs a round to confirm leadership.
+    /// The renewals run concurrently, because each needs a round trip to confirm leadership.
     running: FuturesOrdered<BoxFuture<'static, Renewed>>,
-    /// Their leases, in the same order.
+    /// The lease IDs of `running`, in the same order.
     ids: VecDeque<i64>,
-    /// It ends the stream, so the renewals of other leases are answered first.
+    /// The first failure. It ends the stream, so it is held back until the renewals of other leases
+    /// have completed.
     failure: Option<Status>,
     failed_ids: Vec<i64>,
 }
@@ -109,7 +111,8 @@ impl Renewals {
         self.running.push_back(Box::pin(renewal));
     }
 
-    /// The next response; `None` if none is worth waiting for.
+    /// Polls for the next response. Returns `None` if no renewals are pending, or only those of
+    /// leases that have already failed.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         while let Poll::Ready(Some(renewed)) = self.running.poll_next_unpin(context) {
             let id = self.ids.pop_front();
@@ -121,7 +124,9 @@ impl Renewals {
                 }
             }
         }
-        // Go's client repeats an unanswered renewal twice a second, and tries another member only when the stream ends.
+        // Do not wait for retries of a failed renewal. The Go client resends a renewal twice a
+        // second until it gets a response, and only switches to another member when the stream
+        // ends.
         let is_over = self.ids.iter().all(|id| self.failed_ids.contains(id));
         if is_over { Poll::Ready(None) } else { Poll::Pending }
     }
@@ -133,9 +138,10 @@ mod tests {
     use std::future::{pending, ready};
     use std::task::Waker;
 
-    /// The repetitions kept the client at a slow member for a second timeout, while its lease ran out.
+    /// Regression test: retried renewals kept the client on a slow member for a second timeout,
+    /// during which its lease expired.
     #[test]
-    fn a_failed_renewal_waits_for_other_leases_and_not_for_its_repetitions() {
+    fn failed_renewal_waits_for_other_leases_but_not_for_its_own_retries() {
         let mut context = Context::from_waker(Waker::noop());
         let (sender, response) = tokio::sync::oneshot::channel::<Renewed>();
         let mut renewals = Renewals::default();

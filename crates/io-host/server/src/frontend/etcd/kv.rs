@@ -1,6 +1,7 @@
 //! The KV service.
 //!
-//! Only `Compact` comes here. The other calls take `connection` and `unary`.
+//! Only `Compact` is handled here. The other calls take the fast path through `connection` and
+//! `unary`.
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
@@ -25,7 +26,7 @@ pub(crate) async fn compact(
     Ok(response)
 }
 
-/// The leases that a write names.
+/// Returns the IDs of the leases that a write refers to.
 pub(crate) fn leases(request: &node::event::Request) -> Vec<i64> {
     match &request.body {
         Body::Write(Command::Etcd(command)) => command.leases(),

@@ -14,10 +14,11 @@ use proto::etcdserverpb as wire;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How many other keyspaces are searched for a missing lease.
+/// Maximum number of other keyspaces that are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
 
-/// The time limit for that search. A keyspace may have no leader, and responses for other leases wait meanwhile.
+/// Timeout for the search for a missing lease. A keyspace may have no leader, and the search delays
+/// the responses for other leases.
 const SEARCH_TIME: Duration = Duration::from_millis(500);
 
 pub(super) type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
@@ -103,9 +104,11 @@ async fn query(
     }
 }
 
-/// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
-/// from some calls would silently lose its lease. One search at a time is enough: when many leases expire together,
-/// few are in another keyspace.
+/// Returns an error if one of these missing leases exists in another keyspace. Without this check,
+/// a client that omits the keyspace from some calls would silently lose its lease.
+///
+/// The check is skipped if another search is running. When many leases expire together, few of them
+/// will be in another keyspace.
 pub(crate) async fn check_not_elsewhere(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -123,7 +126,7 @@ pub(crate) async fn check_not_elsewhere(
     timeout(SEARCH_TIME, search).await.unwrap_or(Ok(()))
 }
 
-/// The name of the other keyspace that has a lease.
+/// Returns the name of another keyspace that contains the lease, if any.
 async fn keyspace_of(dispatcher: &Dispatcher, call: &Call, id: i64) -> Option<String> {
     let all = call.read(StateQuery::Keyspaces);
     let Ok((event::Response::Keyspaces(all), _)) = dispatcher.request(all).await else {

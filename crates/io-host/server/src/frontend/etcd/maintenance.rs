@@ -26,7 +26,7 @@ pub(crate) async fn status(
     let keyspace = call.port_keyspace();
     let (mut status, header) = dispatcher.status(&call.about(keyspace)).await?;
     if keyspace != KeyspaceId::DEFAULT {
-        // This node may hold none of the keyspace's shards, or only some.
+        // This node may hold only some of the keyspace's shards, or none.
         let health = dispatcher.keyspace_status(keyspace).await;
         status.leader = health.ok().and_then(|it| it.leader);
     }
@@ -138,7 +138,7 @@ async fn hash_of(
     hash_in(response, header)
 }
 
-/// Reads the response to [`Query::HashKv`].
+/// Extracts the hash from the response to [`Query::HashKv`].
 pub(in crate::frontend) fn hash_in(
     response: etcd::Response,
     header: Header,
@@ -171,7 +171,8 @@ const fn short(hash: u64) -> u32 {
     (hash >> 32) as u32 ^ hash as u32
 }
 
-/// The state is in memory: all of it is in use.
+/// Converts the node status for the etcd API. The state is held in memory, so its size in use
+/// equals its total size.
 fn to_api(status: &event::Status) -> NodeStatus {
     NodeStatus {
         learner: status.learner,

@@ -1,4 +1,4 @@
-//! etcd's gRPC services. The `api` crate translates their messages. Uses `grpc`.
+//! The etcd gRPC services. The `api` crate translates their messages. Uses `grpc`.
 
 pub(crate) mod auth;
 pub(crate) mod cluster;

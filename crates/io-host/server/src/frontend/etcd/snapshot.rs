@@ -1,6 +1,8 @@
-//! Streams backups: of a keyspace with one shard in etcd's format, and of any group in our own. Each part is built on a blocking
-//! thread, and only after the client has taken the previous one, so a slow client blocks nothing and holds at most one
-//! part in memory.
+//! Streams backups, either of a single-shard keyspace in the etcd format, or of any group in the
+//! Trimaran format.
+//!
+//! Each part is built on a blocking thread, and only after the client has received the previous
+//! part. A slow client therefore blocks nothing and keeps at most one part in memory.
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
@@ -27,16 +29,16 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-/// Blobs that wait for their client.
+/// Maximum number of blobs queued for a client.
 const BLOBS_WAITING: usize = 16;
 
-/// How long a client may go without reading.
+/// How long a client may stop reading before the backup is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-const NO_LEADER: &str = "etcdserver: no leader: this member cannot confirm that its data is complete. Retry when a majority is \
-         available, or run `trimaran snapshot save` to save what it has";
-const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, as on a new disk or while its log is \
-                        repaired. Use another member, or retry when a majority is available";
+const NO_LEADER: &str = "etcdserver: no leader: this member cannot confirm that its data is complete. Retry when a \
+     quorum is available, or run `trimaran snapshot save` to save the data that it has";
+const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, for example because its disk is \
+     new or its log is being repaired. Use another member, or retry when a quorum is available";
 
 type BlobResult = Result<SnapshotResponse, Status>;
 
@@ -74,16 +76,17 @@ fn record_backup(dispatcher: &Dispatcher) {
     dispatcher.metrics().counted.last_backup.set(clock::wall_ms() / 1_000);
 }
 
-/// When a backup counts as stored.
+/// Determines when a backup is recorded as successful.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Receipt {
-    /// When its client says so.
+    /// When the client confirms that it has stored the backup.
     Confirmed,
-    /// When it is sent, if it has every keyspace. The clients of etcd cannot confirm it.
+    /// When the backup has been sent, provided that it contains every keyspace. Used for etcd
+    /// clients, which cannot confirm.
     Assumed,
 }
 
-/// Starts a snapshot that etcd's tools read.
+/// Starts streaming a snapshot that etcd tools can read.
 pub(crate) async fn for_etcd(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -116,10 +119,12 @@ async fn export(
     if !others.is_empty() && shard == KeyspaceId::DEFAULT {
         warn!(
             left_out = others.join(","),
-            "a snapshot in etcd's format has only the keyspace default; `trimaran snapshot save` saves all"
+            "this etcd-format snapshot only contains the default keyspace; use `trimaran \
+             snapshot save` to save all keyspaces"
         );
     }
-    // The rights in etcd's format would be those in `default`.
+    // Export users only with `default`, because the permissions in the etcd format would be those
+    // for `default`.
     let users =
         if shard == KeyspaceId::DEFAULT { metadata.users().clone() } else { Users::default() };
     let export = task::blocking(move || EtcdExport::of(snapshot, shard, &users)).await;
@@ -127,13 +132,13 @@ async fn export(
     Ok(stream(dispatcher, permit, call, Box::new(export), receipt))
 }
 
-/// Takes the one chunk of a snapshot of the metadata group.
+/// Decodes a snapshot of the metadata group, which consists of a single chunk.
 fn metadata_in(snapshot: &mut Snapshot) -> Result<Metadata, Status> {
     let chunk = snapshot.next_chunk().ok_or(Status::WRONG_RESPONSE)?;
     Metadata::decode(&chunk).map_err(|_| Status::WRONG_RESPONSE)
 }
 
-/// Freezes the state of the call's group.
+/// Takes a snapshot of the call's group.
 async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Snapshot, Status> {
     let state = call.read(StateQuery::Snapshot { partial });
     let asked = dispatcher.try_request(state, 0).await;
@@ -142,7 +147,8 @@ async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Sna
     Ok(snapshot)
 }
 
-/// etcd's client would retry `Unavailable` for ever, so errors that may last get another code.
+/// Converts a snapshot error. The etcd client retries `Unavailable` forever, so errors that may
+/// persist get a different code.
 fn snapshot_error(why: RequestError, partial: bool) -> Status {
     let text = match why {
         RequestError::Unavailable(Unavailable::NoLeader) if partial => NO_STATE.into(),
@@ -153,7 +159,8 @@ fn snapshot_error(why: RequestError, partial: bool) -> Status {
     Status::new(Code::FailedPrecondition, text)
 }
 
-/// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
+/// Acquires a backup permit. Concurrent backups are limited, because each pins a state in memory.
+/// Call this only after the caller has been authorized.
 fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
     dispatcher.settings.backups.clone().try_acquire_owned().map_err(|_| Status::TOO_MANY_REQUESTS)
 }
@@ -165,7 +172,7 @@ fn stream(
     mut encoder: Box<dyn Encoder>,
     receipt: Receipt,
 ) -> mpsc::Receiver<BlobResult> {
-    info!(group = call.keyspace.0, "streaming a backup");
+    info!(group = call.keyspace.0, "streaming backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
     if dispatcher.encryption().master_key != 0 {
         encoder.mark_from_encrypted();
@@ -195,8 +202,9 @@ async fn serve(
     }
 }
 
-/// The first blob carries the total size, so all chunks but those of large values are built twice. That is cheaper than keeping
-/// them.
+/// Sends the backup as a stream of blobs. The first blob carries the total size, so all chunks
+/// except those of large values are built twice: once to measure and once to send. This is cheaper
+/// than keeping them in memory.
 async fn send_blobs(
     mut backup: BackupWriter,
     blobs: &mpsc::Sender<BlobResult>,
@@ -226,30 +234,35 @@ async fn send_blobs(
             timeout(STALL_TIMEOUT, blobs.send(Ok(blob)))
                 .await
                 .map_err(|_| {
-                    Status::new(Code::DeadlineExceeded, "the backup was not read in time")
+                    Status::new(
+                        Code::DeadlineExceeded,
+                        "timed out waiting for the client to read the backup",
+                    )
                 })?
-                .map_err(|_| Status::new(Code::Canceled, "the client has gone"))?;
+                .map_err(|_| Status::new(Code::Canceled, "the client disconnected"))?;
         }
         cutting = next;
     }
     Ok(())
 }
 
-/// etcd's client would retry some errors for ever.
+/// Converts an error from loading values into one that the etcd client does not retry forever.
 fn load_error(why: RequestError) -> Status {
     let text = if why == Unavailable::Moved.into() {
-        "etcdserver: a shard has left this member meanwhile; save the snapshot again".to_owned()
+        "etcdserver: a shard was moved off this member during the snapshot; save the snapshot again"
+            .to_owned()
     } else {
         format!(
-            "etcdserver: this member could not read values from its disk in time ({}); save the snapshot from another one",
+            "etcdserver: this member could not read values from its disk in time ({}); save the \
+             snapshot from another member",
             Status::from(why).text
         )
     };
     Status::new(Code::FailedPrecondition, text)
 }
 
-/// A backup that is built on blocking threads. It is dropped there too, because it may hold the last reference to a
-/// large old state.
+/// A backup encoder that runs on blocking threads. It is also dropped on a blocking thread, because
+/// it may hold the last reference to a large, old state.
 struct BackupWriter(Option<Box<dyn Encoder>>);
 
 impl BackupWriter {

@@ -30,13 +30,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-/// The path of the call.
+/// The gRPC path of the call.
 pub(crate) const PATH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Event batches that may be in flight per watch.
+/// Maximum number of event batches in flight per watch.
 const CREDIT: u32 = 2;
 
-/// No requests are read while this many responses are queued.
+/// The stream stops reading requests while this many responses are queued.
 const RESPONSES_WAITING: usize = 16;
 
 /// The minimum interval between progress requests of one stream.
@@ -68,17 +68,18 @@ pub(crate) fn serve(
     })
 }
 
-/// One watch stream. It has no task of its own: the connection's task handles its requests before anything that the
-/// client sent later.
+/// A watch stream. It runs on the connection's task instead of its own, so its requests are handled
+/// before anything that the client sent later.
 struct WatchBody {
     dispatcher: Dispatcher,
     call: Call,
-    /// The watches whose creation the client has no response to, oldest first.
+    /// The watches whose create response has not been sent yet, oldest first.
     opening: BTreeMap<WatchKey, Opening>,
     stream: WatchStream,
-    /// `None` once the client has closed its side. It may still receive events.
+    /// The request stream, or `None` once the client has closed its side. The client can still
+    /// receive events.
     requests: Option<MessageStream>,
-    /// For the watches of the stream.
+    /// The memory charged for the stream's watches.
     charge: Charge,
     events: Arc<WatchQueue>,
     updates: mpsc::UnboundedReceiver<WatchUpdate>,
@@ -86,16 +87,18 @@ struct WatchBody {
     /// Responses that do not fit in `outgoing` yet.
     responses: VecDeque<Response>,
     outgoing: WatchOutput,
-    /// Watches that are each due credit for one batch.
+    /// Watches whose batch was consumed. Each is owed credit for one batch.
     taken: Vec<WatchKey>,
     progress_requested_at: Option<Instant>,
 }
 
-/// A watch that is being opened. Clients match creations with their responses by order, and the lane opens a relayed
-/// watch later than a local one that was requested after it.
+/// A watch that is being opened. Clients match create responses to requests by order, but the lane
+/// may open a relayed watch after a local watch that was requested later, so the order is restored
+/// here.
 struct Opening {
     record: Option<PendingAudit>,
-    /// Its updates wait for the older creations. Its credit bounds them.
+    /// Updates held back until all earlier watches have been created. The watch's credit bounds
+    /// their number.
     held: Vec<WatchUpdate>,
 }
 
@@ -141,7 +144,8 @@ impl WatchBody {
             {
                 self.stream.refuse(&Status::TOO_MANY_REQUESTS.text, header)
             }
-            // Each costs time for every watch of the stream. Clients retry if they get no response.
+            // Rate limit progress requests, because their cost grows with the number of watches.
+            // Clients retry if they get no response.
             Some(RequestUnion::ProgressRequest(_))
                 if self.progress_requested_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) =>
             {
@@ -174,9 +178,11 @@ impl WatchBody {
         self.dispatcher.progress(keys);
     }
 
-    /// Takes updates from the lane until the output is full. Credit is returned for all watches together, once every
-    /// update has been consumed. A slow client therefore blocks nothing and buffers little, and its watches stay in
-    /// step and keep sharing batches.
+    /// Receives updates from the lane until the output is full.
+    ///
+    /// Credit is returned for all watches at once, after every update has been consumed. A slow
+    /// client therefore blocks nothing and buffers little, and its watches advance together and
+    /// keep sharing batches.
     fn poll_updates(&mut self, context: &mut Context<'_>) {
         loop {
             while self.outgoing.has_capacity()
@@ -247,7 +253,8 @@ fn decode(message: Bytes) -> Result<WatchRequest, Status> {
     decoded(message)
 }
 
-/// The timer for progress notifications. Jitter keeps streams that were opened together from firing together.
+/// Creates the timer for progress notifications. Jitter prevents streams that were opened together
+/// from firing at the same time.
 fn ticks(interval: Duration) -> Interval {
     let tenth = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) / 10;
     let period = interval + Duration::from_millis(clock::random().checked_rem(tenth).unwrap_or(0));
@@ -267,7 +274,7 @@ fn ended(why: Status) -> Status {
     Status { text: format!("rpc error: code = {code} desc = {}", why.text).into(), ..why }
 }
 
-/// Converts the lane's watch event to the etcd API's.
+/// Converts a watch event from the lane into an etcd API event.
 fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
     Ok(match event {
         event::WatchEvent::Opened { revision } => WatchEvent::Opened { revision },
@@ -275,7 +282,7 @@ fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
             let encoded = Arc::new(EncodedEvents::new(&batches));
             WatchEvent::Changes { revision, encoded }
         }
-        // This API opens no watch on another service.
+        // The etcd API never opens a watch on another data model.
         event::WatchEvent::Changes {
             changes: Events::Counter(_) | Events::ZooKeeper(_) | Events::Consul(_),
             ..

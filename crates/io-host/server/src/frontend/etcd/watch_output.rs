@@ -7,8 +7,8 @@ use prost::Message;
 use std::mem;
 use std::task::Poll;
 
-/// Events up to the first size are copied after their prefix, which is cheaper than a separate frame. Small messages
-/// are batched up to the second.
+/// Events up to `COPIED_BYTES_MAX` are copied in after their prefix, which is cheaper than sending
+/// a separate frame. Small messages are batched up to `TOGETHER_BYTES`.
 const COPIED_BYTES_MAX: usize = 1 << 10;
 const TOGETHER_BYTES: usize = 8 << 10;
 
@@ -16,14 +16,14 @@ const TOGETHER_BYTES: usize = 8 << 10;
 #[derive(Debug, Default)]
 pub(super) struct WatchOutput {
     buffer: BytesMut,
-    /// Events sent after `buffer`, without copying.
+    /// Encoded events that are sent after `buffer`, without copying.
     shared_events: Bytes,
-    /// It ends the stream after the pending output.
+    /// An error that ends the stream once the pending output has been sent.
     failure: Option<Status>,
 }
 
 impl WatchOutput {
-    /// Whether another message can join the current batch.
+    /// Returns true if another message can be added to the current batch.
     pub(super) fn has_capacity(&self) -> bool {
         self.failure.is_none()
             && self.shared_events.is_empty()
@@ -35,11 +35,12 @@ impl WatchOutput {
         self.failure = Some(why);
     }
 
-    /// Appends a message: flag, length and response, with its events last.
+    /// Appends a gRPC message: the compression flag, the length, and the response with its events
+    /// last.
     pub(super) fn put(&mut self, response: Response) {
         let Response { head, events } = response;
         let bytes = head.encoded_len();
-        // No event batch is that large.
+        // An event batch never exceeds `u32::MAX` bytes.
         let length = u32::try_from(bytes + events.len()).unwrap_or(u32::MAX);
         self.buffer.reserve(5 + bytes);
         self.buffer.put_u8(0);
@@ -52,7 +53,7 @@ impl WatchOutput {
         }
     }
 
-    /// The next frame of the response body.
+    /// Returns the next frame of the response body.
     pub(super) fn next_frame(&mut self) -> Poll<Result<Bytes, Status>> {
         if !self.buffer.is_empty() {
             return Poll::Ready(Ok(self.buffer.split().freeze()));
@@ -80,7 +81,7 @@ mod tests {
         [&[0], &length[..], &body].concat()
     }
 
-    /// What comes out by now.
+    /// Drains the frames that are ready.
     fn frames(outgoing: &mut WatchOutput) -> Vec<Bytes> {
         let next = || match outgoing.next_frame() {
             Poll::Ready(Ok(frame)) => Some(frame),
@@ -106,7 +107,7 @@ mod tests {
         pieces.extend(frames(&mut outgoing));
         let wanted: Vec<u8> = all.iter().flat_map(message).collect();
         assert_eq!(pieces.concat(), wanted);
-        assert_eq!(pieces.len(), 5, "three heads, the second with nothing but its own");
+        assert_eq!(pieces.len(), 5, "expected three buffers and two shared event batches");
         for piece in [&pieces[1], &pieces[3]] {
             assert_eq!(piece.as_ptr(), large.as_ptr(), "shared, not copied");
         }

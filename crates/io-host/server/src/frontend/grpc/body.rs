@@ -1,7 +1,8 @@
 //! Reads the request messages of a streaming call.
 //!
-//! Data is moved out of the HTTP/2 library as soon as it arrives, so that all of it is charged to the caller. The
-//! flow-control window is reopened only when the service has taken every whole message.
+//! Data is moved out of the HTTP/2 library as soon as it arrives, so that all of it is charged to
+//! the caller. The flow control window is reopened only after the service has consumed every
+//! complete message.
 
 use super::frame::MessageRules;
 use crate::transport::budget::pool::Charge;
@@ -14,17 +15,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// The request messages of one call. The call's task fills it, and its service takes from a clone.
+/// The request messages of one call. The call's task fills the buffer, and the service reads
+/// messages through a clone.
 #[derive(Clone, Debug)]
 pub(crate) struct MessageStream(Arc<Mutex<Input>>);
 
 #[derive(Debug)]
 struct Input {
-    /// `None` after the end or an error.
+    /// The HTTP/2 stream, or `None` once it has ended or failed.
     source: Option<RecvStream>,
     rules: MessageRules,
     buffer: Vec<u8>,
-    /// Bytes at the start of `buffer` that were taken.
+    /// The number of bytes at the start of `buffer` that have been consumed.
     taken: usize,
     charge: Charge,
     error: Option<Status>,
@@ -32,7 +34,7 @@ struct Input {
 }
 
 impl MessageStream {
-    /// `charge` follows the size of the buffer.
+    /// Creates a message stream. `charge` is resized to track the size of the buffer.
     pub(crate) fn new(source: RecvStream, rules: MessageRules, charge: Charge) -> Self {
         let source = Some(source);
         let buffer = Vec::new();
@@ -40,7 +42,7 @@ impl MessageStream {
         Self(Arc::new(Mutex::new(input)))
     }
 
-    /// Buffers what arrives while `call` runs.
+    /// Runs `call` to completion while buffering incoming data.
     pub(crate) async fn fill_during<T>(&self, mut call: Pin<&mut impl Future<Output = T>>) -> T {
         poll_fn(|context| {
             self.0.lock().fill(context);
@@ -49,7 +51,7 @@ impl MessageStream {
         .await
     }
 
-    /// The next message, decompressed.
+    /// Polls for the next message and decompresses it.
     pub(crate) fn poll_message(
         &self,
         context: &mut Context<'_>,
@@ -96,7 +98,7 @@ impl Input {
         }
     }
 
-    /// Takes the first message, if it is whole.
+    /// Removes the first message from the buffer, if it is complete.
     fn take(&mut self) -> Result<Option<Bytes>, Status> {
         let rest = self.buffer.get(self.taken..).unwrap_or_default();
         let Some(end) = self.rules.end(rest)? else { return Ok(None) };

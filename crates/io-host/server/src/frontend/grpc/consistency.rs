@@ -1,4 +1,5 @@
-//! The metadata by which a call names its consistency levels and carries its session (docs/reference/consistency.md).
+//! The gRPC metadata that carries a call's consistency levels and session token
+//! (docs/reference/consistency.md).
 
 use api::etcd::error::Status;
 use base::consistency::{Consistency, ConsistencyError, Level, Positions, SessionToken};
@@ -12,10 +13,11 @@ const CONSISTENCY: HeaderName = HeaderName::from_static(metadata::CONSISTENCY);
 const AGE: HeaderName = HeaderName::from_static(metadata::AGE);
 const SESSION: HeaderName = HeaderName::from_static(metadata::SESSION);
 
-/// What a call's metadata asks for, and what its response is to say about that.
+/// The consistency options of a call, and the values to report in its response.
 #[derive(Debug)]
 pub(crate) struct ConsistencyMetadata {
-    /// The levels that the call names; once it is a request, those of the read.
+    /// The levels requested by the call. Once the request is built, these are the levels of the
+    /// read.
     pub(crate) levels: Option<Consistency>,
     session: Option<SessionToken>,
     /// The level that was served, and the age of the data in milliseconds.
@@ -23,7 +25,8 @@ pub(crate) struct ConsistencyMetadata {
 }
 
 impl ConsistencyMetadata {
-    /// Reads the metadata of a call about `keyspace`. `None` if it has neither key.
+    /// Parses the metadata of a call for `keyspace`. Returns `None` if the call has neither a
+    /// consistency header nor a session header.
     pub(crate) fn of(
         headers: &HeaderMap,
         cluster: impl FnOnce() -> ClusterId,
@@ -36,7 +39,7 @@ impl ConsistencyMetadata {
         if !has_levels && !has_session {
             return Ok(None);
         }
-        // HTTP allows a list to come in several values.
+        // HTTP allows a list to be split across several header values.
         let lists: Vec<_> = lists.iter().map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
         let levels = has_levels.then(|| lists.join(",").parse()).transpose()?;
         let mut session =
@@ -54,12 +57,14 @@ impl ConsistencyMetadata {
         Ok(Some(Box::new(Self { levels, session: has_session.then_some(session), served: None })))
     }
 
-    /// The memory of the session's positions, which the call and its request each hold.
+    /// Returns the memory used by the session's positions. The call and its request each hold a
+    /// copy.
     pub(crate) fn bytes(&self) -> usize {
         self.session.as_ref().map_or(0, |token| 2 * token.positions.bytes())
     }
 
-    /// Notes the request that the call has become. Returns the positions of its session if the request needs them.
+    /// Records the request that was built for the call. Returns the session's positions if the
+    /// request needs them.
     pub(crate) fn on_request(&mut self, request: &Request) -> Option<Arc<Positions>> {
         let is_read = matches!(request.body, Body::Read(_));
         self.levels = self.levels.and(is_read.then_some(request.consistency));
@@ -67,7 +72,8 @@ impl ConsistencyMetadata {
         session.map(|token| Arc::new(token.positions.clone()))
     }
 
-    /// Notes where the request was served. Returns the level if the call has named any.
+    /// Records where the request was served. Returns the level that was achieved, if the call
+    /// requested any.
     pub(crate) fn on_served(&mut self, served: &Served) -> Option<Level> {
         self.session.iter_mut().for_each(|token| served.advance(&mut token.positions));
         let level = self.levels?.best(served.freshness)?;
@@ -75,11 +81,11 @@ impl ConsistencyMetadata {
         Some(level)
     }
 
-    /// Adds the metadata of the response.
+    /// Adds the consistency metadata to the response headers.
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         let mut insert = |name, text: String, changes| {
             if let Ok(mut value) = HeaderValue::try_from(text) {
-                // Keeps values that differ from call to call out of HPACK's table.
+                // Keep values that change with every call out of the HPACK table.
                 value.set_sensitive(changes);
                 headers.insert(name, value);
             }

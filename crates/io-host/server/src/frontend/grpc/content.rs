@@ -1,14 +1,15 @@
-//! Checks from the headers whether a request is gRPC or asks for a page.
+//! Classifies a request as gRPC or plain HTTP based on its headers.
 
 use api::etcd::error::{Code, Status};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderName, Method, StatusCode};
 
-/// The header that names the compression of a call's messages.
+/// The header that specifies how a call's messages are compressed.
 pub(crate) const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
-/// Whether the request is for a page, such as health or metrics, or for the JSON gateway, Consul's API or the dashboard.
+/// Returns true for plain HTTP requests: health checks, metrics, the JSON gateway, the Consul API
+/// and the dashboard.
 pub(crate) fn is_page(parts: &Parts) -> bool {
     let path = parts.uri.path();
     (parts.method != Method::POST
@@ -18,10 +19,12 @@ pub(crate) fn is_page(parts: &Parts) -> bool {
         && !parts.headers.get(CONTENT_TYPE).is_some_and(|kind| is_grpc(kind.as_bytes()))
 }
 
-/// Returns the HTTP and gRPC status for a request that is not gRPC, or comes to a listener without gRPC.
+/// Checks that a request is valid gRPC and that the listener serves gRPC. Otherwise, returns the
+/// HTTP and gRPC status to respond with.
 pub(crate) fn check(parts: &Parts, serves_grpc: bool) -> Result<(), (StatusCode, Status)> {
     if !serves_grpc {
-        let why = "this listener serves only HTTP; gRPC is at --listen-client-urls";
+        let why = "this listener only serves HTTP; send gRPC requests to an address in \
+             --listen-client-urls";
         return Err((StatusCode::NOT_FOUND, Status::new(Code::Unimplemented, why)));
     }
     if parts.method != Method::POST {
@@ -50,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_content_types_of_grpc_pass() {
+    fn only_grpc_content_types_are_accepted() {
         for good in ["application/grpc", "application/grpc+proto", "application/grpc;charset=x"] {
             assert!(is_grpc(good.as_bytes()), "{good}");
         }

@@ -7,13 +7,13 @@ use tokio::time::{Instant, sleep_until};
 
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// gRPC's limit on the digits of a timeout.
+/// The maximum number of digits that gRPC allows in a timeout.
 const DIGITS_MAX: usize = 8;
 
-/// Timeouts are capped at this, because eight digits of hours could overflow the clock.
+/// Upper bound on timeouts, because an eight-digit number of hours could overflow the clock.
 const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// The call's deadline, if it has one.
+/// Returns the call's deadline, if it has one.
 pub(crate) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     let Some(timeout) = headers.get(GRPC_TIMEOUT) else { return Ok(None) };
     let wait = timeout.to_str().ok().and_then(wait).ok_or_else(|| {
@@ -23,7 +23,7 @@ pub(crate) fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     Ok(Instant::now().checked_add(wait.min(LONGEST)))
 }
 
-/// Completes at the deadline, if there is one.
+/// Waits until the deadline. Never completes if there is no deadline.
 pub(crate) async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => sleep_until(deadline).await,
@@ -31,12 +31,12 @@ pub(crate) async fn until(deadline: Option<Instant>) {
     }
 }
 
-/// Whether there is a deadline and it has passed.
+/// Returns true if the deadline is set and has passed.
 pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| deadline <= Instant::now())
 }
 
-/// The error for an expired deadline.
+/// Returns the error for an expired deadline.
 pub(crate) fn exceeded() -> Status {
     Status::new(Code::DeadlineExceeded, "context deadline exceeded")
 }

@@ -1,4 +1,5 @@
-//! Reads and writes the frames of `ingress::frame` for a call, and words their errors.
+//! Wraps `ingress::frame` to read and write a call's gRPC frames, and converts framing errors into
+//! gRPC statuses.
 
 use super::content::ENCODING;
 use crate::bounds::UNAUTHENTICATED_MESSAGE_BYTES_MAX;
@@ -10,7 +11,7 @@ use prost::Message;
 
 pub(crate) use ingress::frame::HEAD_BYTES;
 
-/// What the request messages of one call may be.
+/// The size limit and compression of a call's request messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MessageRules(pub(crate) Rules);
 
@@ -40,7 +41,8 @@ impl MessageRules {
 
     fn status(self, why: FrameError) -> Status {
         match why {
-            // An unauthenticated caller gets the error that a smaller request would get, at which clients log in.
+            // Give an unauthenticated caller the same error as for a small request, because that
+            // error makes clients log in.
             FrameError::TooLarge(_) if self.0.bytes_max == UNAUTHENTICATED_MESSAGE_BYTES_MAX => {
                 Status::USER_EMPTY
             }
@@ -58,7 +60,8 @@ pub(crate) struct MessageBuffer {
 }
 
 impl MessageBuffer {
-    /// Appends a piece. Errors are detected at once, so that the buffer stays within the message limit.
+    /// Appends a chunk of the request body. Errors are detected immediately, so the buffer never
+    /// exceeds the message size limit.
     pub(crate) fn push(&mut self, mut piece: Bytes, rules: MessageRules) -> Result<(), Status> {
         if self.whole.is_none() {
             self.whole =
@@ -66,11 +69,11 @@ impl MessageBuffer {
         }
         match piece.is_empty() {
             true => Ok(()),
-            false => Err(internal("more than one message in a unary call".into())),
+            false => Err(internal("received more than one message in a unary call".into())),
         }
     }
 
-    /// The bytes that have arrived.
+    /// Returns the number of bytes received so far.
     pub(crate) fn bytes(&self) -> usize {
         self.whole.as_ref().map_or(self.reassembler.partial_bytes(), Bytes::len)
     }
@@ -79,7 +82,7 @@ impl MessageBuffer {
     pub(crate) fn finish(self, rules: MessageRules) -> Result<Bytes, Status> {
         match self.whole {
             Some(whole) => rules.message(whole),
-            None if self.bytes() == 0 => Err(internal("a unary call without a message".into())),
+            None if self.bytes() == 0 => Err(internal("unary call ended without a message".into())),
             None => Err(internal("unexpected EOF".into())),
         }
     }
@@ -94,12 +97,12 @@ fn undecodable(why: prost::DecodeError) -> Status {
     internal(format!("grpc: error unmarshalling request: {why}"))
 }
 
-/// The error for a protocol violation.
+/// Returns the error for a protocol violation.
 pub(crate) fn internal(why: String) -> Status {
     Status::new(Code::Internal, why)
 }
 
-/// The prefix of a message of this length.
+/// Returns the frame header for a message of this length.
 pub(crate) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
     frame::head(bytes).ok_or_else(beyond_limit)
 }
@@ -110,7 +113,7 @@ pub(crate) fn outgoing(message: &impl Message) -> Result<Bytes, Status> {
 }
 
 fn beyond_limit() -> Status {
-    internal("the response exceeds gRPC's limit of 4 GiB; request fewer keys".into())
+    internal("the response exceeds the gRPC limit of 4 GiB; request fewer keys".into())
 }
 
 #[cfg(test)]

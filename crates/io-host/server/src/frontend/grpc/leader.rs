@@ -1,4 +1,5 @@
-//! Detects calls that require a leader. They are rejected when there has been none for longer than an election takes.
+//! Handles calls that require a leader. They are rejected once there has been no leader for longer
+//! than an election takes.
 
 use super::deadline;
 use crate::auth::dispatcher::Dispatcher;
@@ -7,15 +8,16 @@ use base::KeyspaceId;
 use http::{HeaderMap, HeaderName};
 use tokio::time::Instant;
 
-/// etcd's name of that header.
+/// The header with which etcd clients require a leader.
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
-/// Whether the call requires a leader.
+/// Returns true if the call requires a leader.
 pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     headers.get(&HAS_LEADER).is_some_and(|value| value.as_bytes() == b"true")
 }
 
-/// Waits until a leader is known, for as long as the call and the leaderless timeout allow.
+/// Waits until a leader is known. Fails if the call's deadline or the leaderless timeout expires
+/// first.
 pub(crate) async fn wait(
     dispatcher: &Dispatcher,
     keyspace: KeyspaceId,

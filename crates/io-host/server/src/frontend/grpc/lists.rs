@@ -1,15 +1,16 @@
-//! Counts the list entries of a request before it is decoded. An entry of two bytes on the wire can take more than a
-//! hundred in memory, so the size of a message does not bound the cost of decoding it.
+//! Counts the list entries in a request before decoding it. An entry that takes two bytes on the
+//! wire can take over a hundred in memory, so the message size alone does not bound the cost of
+//! decoding.
 
 use super::frame::internal;
 use crate::bounds::{LIST_ENTRIES_MAX, TXN_ENTRIES_MAX};
 use api::etcd::error::{Code, Status};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// The decoder refuses deeper messages too.
+/// Maximum nesting depth. The protobuf decoder has the same limit.
 const DEPTH_MAX: u32 = 100;
 
-/// Where a message has lists. The numbers are those of the fields.
+/// Describes where a message type contains lists. The numbers are protobuf field numbers.
 #[derive(Clone, Copy)]
 enum Layout {
     Txn,
@@ -20,13 +21,14 @@ enum Layout {
     Rebuild,
 }
 
-/// The comparisons and operations of an encoded `TxnRequest` at all levels, unless there are too many.
+/// Counts the comparisons and operations in an encoded `TxnRequest`, including nested ones. Fails
+/// if there are too many.
 pub(crate) fn of_txn(message: &[u8]) -> Result<usize, Status> {
     let entries = count(message, Layout::Txn, DEPTH_MAX).ok_or_else(malformed)?;
     if entries > TXN_ENTRIES_MAX { Err(Status::TOO_MANY_OPS) } else { Ok(entries) }
 }
 
-/// Refuses a request of any other call if its lists are too long.
+/// Rejects a request whose lists are too long. Transactions are checked by [`of_txn`] instead.
 pub(crate) fn check(path: &str, message: &[u8]) -> Result<(), Status> {
     let layout = match path {
         "/etcdserverpb.Watch/Watch" => Layout::Watch,
@@ -45,8 +47,9 @@ pub(crate) fn check(path: &str, message: &[u8]) -> Result<(), Status> {
     Err(Status::new(Code::InvalidArgument, why))
 }
 
-/// `None` for a malformed message. It must not reach the decoder, which reads a field to its end before it notices
-/// that the field overruns its message.
+/// Counts the list entries in a message, or returns `None` if it is malformed. A malformed message
+/// must not reach the decoder, which reads a whole field before it notices that the field overruns
+/// the enclosing message.
 fn count(mut message: &[u8], layout: Layout, depth: u32) -> Option<usize> {
     let depth = depth.checked_sub(1)?;
     let mut entries = 0;
@@ -68,7 +71,7 @@ fn count(mut message: &[u8], layout: Layout, depth: u32) -> Option<usize> {
                 count(field, Layout::Strings(6), depth)? + count(field, Layout::Numbers(7), depth)?
             }
             (Layout::Strings(list), _) if list == number => 1,
-            // Packed: each number ends with a byte below 128.
+            // In a packed list, each varint ends with a byte below 128.
             (Layout::Numbers(list), _) if list == number => {
                 field.iter().filter(|byte| **byte < 0x80).count()
             }

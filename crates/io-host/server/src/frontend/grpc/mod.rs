@@ -1,4 +1,5 @@
-//! The gRPC protocol: headers, frames, deadlines and status. Knows no service.
+//! The gRPC protocol layer: headers, frames, deadlines and statuses. It is independent of any
+//! service.
 
 pub(crate) mod body;
 pub(crate) mod consistency;

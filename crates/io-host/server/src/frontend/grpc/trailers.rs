@@ -1,4 +1,4 @@
-//! Builds the headers and trailers of gRPC responses, and puts them around the messages of a service.
+//! Builds the headers and trailers of gRPC responses, and wraps a service's messages in them.
 
 use api::etcd::error::{Code, Status};
 use bytes::Bytes;
@@ -16,19 +16,20 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
-/// An error may quote the request, so its text is cut off here.
+/// Error messages are truncated to this size, because they may quote the request.
 const TEXT_BYTES_MAX: usize = 1 << 10;
-/// The error of a handler may list shards or members before it names its remedy.
+/// Handler errors have a higher limit, because they may list shards or members before the suggested
+/// fix.
 const HANDLER_TEXT_BYTES_MAX: usize = 6 << 10;
 
-/// The response that has these framed messages. The first error ends it.
+/// Builds a response from a stream of framed messages. The first error ends the response.
 pub(crate) fn response(
     frames: impl Stream<Item = Result<Bytes, Status>> + Send + Unpin + 'static,
 ) -> Response<ResponseBody> {
     head().map(|()| ResponseBody::new(WithTrailers(frames)))
 }
 
-/// A body that ends with the status of its call. Its reader stops at the trailers.
+/// A response body that ends with the call's status. It must not be polled after the trailers.
 struct WithTrailers<S>(S);
 
 impl<S: Stream<Item = Result<Bytes, Status>> + Unpin> Body for WithTrailers<S> {
@@ -48,35 +49,35 @@ impl<S: Stream<Item = Result<Bytes, Status>> + Unpin> Body for WithTrailers<S> {
     }
 }
 
-/// The response headers.
+/// Returns the response headers.
 pub(crate) fn head() -> Response<()> {
     let mut head = Response::new(());
     head.headers_mut().insert(CONTENT_TYPE, GRPC);
     head
 }
 
-/// The trailers of a successful call.
+/// Returns the trailers of a successful call.
 pub(crate) fn ok() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
     trailers
 }
 
-/// A trailers-only error response.
+/// Builds a trailers-only error response.
 pub(crate) fn refusal(status: &Status) -> Response<()> {
     let mut head = head();
     head.headers_mut().extend(failed(status));
     head
 }
 
-/// The same for a call that has reached its handler.
+/// Builds a trailers-only response for an error returned by a handler.
 pub(crate) fn handler_error(status: &Status) -> Response<ResponseBody> {
     let mut head = head();
     head.headers_mut().extend(status_headers(status, HANDLER_TEXT_BYTES_MAX));
     head.map(|()| ResponseBody::default())
 }
 
-/// The trailers of a failed call.
+/// Returns the trailers of a failed call.
 pub(crate) fn failed(status: &Status) -> HeaderMap {
     status_headers(status, TEXT_BYTES_MAX)
 }
@@ -92,7 +93,7 @@ fn status_headers(status: &Status, text_bytes_max: usize) -> HeaderMap {
     headers
 }
 
-/// An error response to a request that is not gRPC.
+/// Builds the error response for a request that is not gRPC.
 pub(crate) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
     let mut head = refusal(status);
     *head.status_mut() = http;
@@ -103,7 +104,7 @@ pub(crate) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
 fn encoded(text: &str, bytes_max: usize) -> String {
     let mut encoded = String::with_capacity(text.len().min(bytes_max));
     for byte in text.bytes() {
-        // A UTF-8 continuation byte stays with its character.
+        // Do not truncate in the middle of a UTF-8 character.
         if encoded.len() >= bytes_max && byte & 0xc0 != 0x80 {
             break;
         }
@@ -113,7 +114,8 @@ fn encoded(text: &str, bytes_max: usize) -> String {
             _ => drop(write!(encoded, "%{byte:02X}")),
         }
     }
-    // HTTP/2 forbids a value that ends with a space (RFC 9113, section 8.2.1), as a text that is cut off may do.
+    // Truncation may leave a trailing space, which HTTP/2 forbids in a header value (RFC 9113,
+    // section 8.2.1).
     if encoded.ends_with(' ') {
         encoded.pop();
         encoded.push_str("%20");
@@ -121,7 +123,7 @@ fn encoded(text: &str, bytes_max: usize) -> String {
     encoded
 }
 
-/// The gRPC status code in these headers.
+/// Returns the gRPC status code in these headers.
 pub(crate) fn code(headers: &HeaderMap) -> i32 {
     let code = headers.get(GRPC_STATUS).and_then(|code| code.to_str().ok());
     code.and_then(|code| code.parse().ok()).unwrap_or(Code::Unknown as i32)

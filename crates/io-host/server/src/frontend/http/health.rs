@@ -14,8 +14,8 @@ use std::fmt::Write;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The time limit for all checks of a probe. Most probes give up after a second, and a read without a leader would
-/// wait longer.
+/// Timeout for all checks of one probe. Most probes give up after a second, and a read without a
+/// leader would block for longer than that.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One check of `/livez` or `/readyz`.
@@ -23,23 +23,24 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) enum HealthCheck {
     /// No corruption alarm is active.
     DataCorruption,
-    /// The node responds from its local state.
+    /// The node can respond from its local state.
     SerializableRead,
     /// A linearizable read succeeds.
     LinearizableRead,
     /// The node is not a learner.
     NonLearner,
-    /// The node votes in every group in which it should.
+    /// The node can vote in every group in which it is supposed to.
     Voting,
     /// Enough disks have space to commit writes.
     DiskSpace,
-    /// The local disk responds, as do enough others to commit writes.
+    /// The local disk is responsive, and so are enough other disks to commit writes.
     DiskStall,
-    /// The revocation list for clients is loaded. Only a node that verifies client certificates has this check.
+    /// The client certificate revocation list is loaded. Only applies if the node verifies client
+    /// certificates.
     RevocationList,
-    /// ZooKeeper's clients can be served. Only a node that listens for them has this check.
+    /// The ZooKeeper API can serve requests. Only applies if the node has a ZooKeeper listener.
     ZooKeeper,
-    /// The same for the clients of Consul's HTTP API.
+    /// The Consul HTTP API can serve requests. Only applies if the node has a Consul listener.
     Consul,
 }
 
@@ -73,7 +74,8 @@ impl HealthCheck {
         }
     }
 
-    /// The listener of a keyspace describes only that keyspace.
+    /// Returns true if this check applies to the probe's listener. A listener that is dedicated to
+    /// a keyspace only reports on that keyspace.
     fn applies(self, probe: &Probe) -> bool {
         let is_served = match self {
             Self::ZooKeeper => probe.dispatcher.metrics().zookeeper.is_served,
@@ -94,13 +96,16 @@ impl HealthCheck {
             Self::Voting => check_vote(&probe.keyspace_status().await?),
             Self::DiskSpace => check_disk_space(&probe.status().await?),
             Self::DiskStall => check_disk_stall(&probe.status().await?),
-            // Do not read a key: after a restart, a read waits until the state has caught up with earlier responses,
-            // which may need a leader. A kubelet would kill the process meanwhile.
+            // Do not read a key here. After a restart, a read waits until the state has caught up
+            // with earlier responses, which may need a leader, and a kubelet would kill the process
+            // in the meantime.
             Self::SerializableRead => probe.node_status().await.map(drop),
             Self::LinearizableRead => probe.read().await,
             Self::RevocationList => match &probe.dispatcher.peer_tls.clients {
                 Some(tls) if tls.refuses_all() => {
-                    Err("the list cannot be loaded: every certificate is refused".into())
+                    Err("the revocation list cannot be loaded, so all client certificates are \
+                         rejected"
+                        .into())
                 }
                 _ => Ok(()),
             },
@@ -110,7 +115,8 @@ impl HealthCheck {
     }
 }
 
-/// Runs checks and reports their results. `kind` is the name of the probe in the metrics.
+/// Runs `checks` and returns the HTTP status and report. `kind` is the probe's label in the
+/// metrics.
 pub(super) async fn report(
     probe: &Probe,
     kind: &'static str,
@@ -121,7 +127,8 @@ pub(super) async fn report(
     let checks: Vec<_> = checks.iter().filter(|check| check.applies(probe)).collect();
     let mut report = String::new();
     let mut healthy = true;
-    // Run concurrently, so that a check that waits for a leader does not use up the others' time.
+    // Run the checks concurrently, so that one that waits for a leader does not make the others
+    // time out.
     let until = Instant::now() + PROBE_TIMEOUT;
     let outcomes =
         join_all(checks.iter().map(|check| in_time(probe, until, check.run(probe)))).await;
@@ -148,8 +155,9 @@ pub(super) async fn report(
     }
 }
 
-/// The older `/health` endpoint: no alarm is active, a leader is known and a read succeeds. Checks in the same order
-/// as etcd. Excluding an alarm does not skip the other checks.
+/// Implements the legacy `/health` endpoint, which passes if no alarm is active, a leader is known
+/// and a read succeeds. The checks run in the same order as in etcd. Excluding an alarm does not
+/// skip the other checks.
 pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> {
     let until = Instant::now() + PROBE_TIMEOUT;
     let serializable = values(query, "serializable").any(|value| value == "true");
@@ -171,7 +179,8 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
-    // A full replica may give up its vote to free space, so the lack of space is the more useful reason.
+    // Check disk space first. A full replica may give up its vote to free space, in which case the
+    // full disk is the root cause.
     if status.lacks_space && !excluded(word(AlarmKind::NoSpace)) {
         return Err(LACKS_SPACE.into());
     }
@@ -202,7 +211,8 @@ async fn in_time<T>(
     })
 }
 
-/// Whoever waits for this member's health will stop another member next, and count on this one's vote.
+/// Fails if this member cannot vote yet. A rolling restart stops the next member as soon as this
+/// one is healthy, and then depends on its vote.
 fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
     if status.lacks_vote { Err(LACKS_VOTE.into()) } else { Ok(()) }
 }
@@ -214,31 +224,37 @@ async fn check_corruption(probe: &Probe) -> Result<(), String> {
     }
 }
 
-/// Checks that enough disks have space for a write, and that this member's has the room to catch up.
+/// Checks that enough disks have space to commit writes, and that the local disk has space to catch
+/// up.
 fn check_disk_space(status: &Status) -> Result<(), String> {
     if status.disk_missing > 0 {
-        return Err(format!("the disk lacks {} bytes to catch up", status.disk_missing));
+        return Err(format!(
+            "this member needs {} more bytes of disk space to catch up",
+            status.disk_missing
+        ));
     }
     match status.full_disks.len() {
         0 => Ok(()),
-        1 => Err("the disk of a member is full: writes are refused".into()),
-        full => Err(format!("the disks of {full} members are full: writes are refused")),
+        1 => Err("writes are rejected because the disk of 1 member is full".into()),
+        full => Err(format!("writes are rejected because the disks of {full} members are full")),
     }
 }
 
-/// Checks that this member's disk responds, and enough others for a write.
+/// Checks that the local disk is responsive, and that enough other disks are responsive to commit
+/// writes.
 fn check_disk_stall(status: &Status) -> Result<(), String> {
     if let Some(silent) = status.disk_stalled {
-        return Err(format!("the disk has not answered for {} s", silent.as_secs()));
+        return Err(format!("the disk has been unresponsive for {} s", silent.as_secs()));
     }
     if status.stalled_disks.is_empty() {
         return Ok(());
     }
     let stalled: Vec<String> = status.stalled_disks.iter().map(ToString::to_string).collect();
-    Err(format!("the disks of {} do not answer: writes may wait for them", stalled.join(", ")))
+    Err(format!("writes may be delayed by unresponsive disks on {}", stalled.join(", ")))
 }
 
-/// The values of a query parameter. None of the known values needs percent-decoding.
+/// Returns all values of a query parameter. They are not percent-decoded, because no supported
+/// value needs it.
 fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     query.split('&').filter_map(move |pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -252,7 +268,8 @@ mod tests {
     use crate::auth::dispatcher::tests::without_lane;
     use tokio::time::timeout;
 
-    /// Regression: without a leader the response took 6.8 s, longer than probes wait.
+    /// Regression test: without a leader, the response took 6.8 s, which is longer than probes
+    /// wait.
     #[tokio::test(start_paused = true)]
     async fn health_probes_fail_within_a_second_if_the_lane_does_not_respond() {
         let (dispatcher, _open) = without_lane(&crate::ServerConfig::new("", ""));

@@ -18,12 +18,13 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the headers of a request may take.
+/// Timeout for receiving a request's headers.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 const BUFFER_BYTES_MAX: usize = 16 << 10;
 
-/// Serves until the client goes, the connection is evicted, or the server stops.
+/// Serves the connection until the client disconnects, the connection is evicted, or the server
+/// stops.
 pub(in crate::frontend) async fn serve(
     stream: ClientSocket,
     client: HttpClient,
@@ -55,7 +56,8 @@ pub(in crate::frontend) async fn serve(
     builder.max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
-        // The first request has usually arrived, and then the connection never counts as silent.
+        // Poll the connection first. The first request has usually arrived already, so the
+        // connection is never counted as idle.
         biased;
         // A client error only closes this connection.
         _ = connection.as_mut() => return,

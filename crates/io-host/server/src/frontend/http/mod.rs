@@ -1,8 +1,9 @@
-//! Routes plain HTTP, over both versions of the protocol. Uses `dashboard` and `consul`.
+//! Routes plain HTTP requests, over both HTTP/1 and HTTP/2. Uses `dashboard` and `consul`.
 //!
-//! Every request first passes the guard against web pages. The `probes` need no user and are served on every port. All other
-//! routes are served only on client ports, and reach the lane through the [`Call`] of their request.
-//! The JSON gateway gets its requests whole, and makes gRPC calls of them.
+//! Every request first passes the guard, which blocks requests from untrusted web pages. The
+//! `probes` require no authentication and are served on every port. All other routes are only
+//! served on client ports, and reach the lane through the request's [`Call`]. Requests for the JSON
+//! gateway are passed on unchanged, and the gateway converts them into gRPC calls.
 
 mod health;
 pub(super) mod http1;
@@ -32,14 +33,14 @@ use proto::cause::Cause;
 use proto::trimaranpb::exposure::Level;
 use std::sync::Arc;
 
-/// The client of a connection, and its JSON gateway.
+/// A connection's client and its JSON gateway.
 #[derive(Debug)]
 pub(super) struct HttpClient {
     pub(super) origin: Origin,
     pub(super) gateway: Option<Arc<Gateway>>,
 }
 
-/// The share of a request's caller, and the response.
+/// The caller's budget share and the response future.
 type Routed = (Option<Arc<Share>>, BoxFuture<'static, Response<ResponseBody>>);
 
 /// The HTTP routes of one listener.
@@ -48,13 +49,13 @@ pub(super) struct HttpRoutes {
     pub(super) dispatcher: Dispatcher,
     pub(super) endpoint: Endpoint,
     pub(super) guard: Arc<Guard>,
-    /// Consul's API, if this listener has it.
+    /// The Consul API, if this listener serves it.
     pub(super) consul: Option<Arc<ConsulService>>,
 }
 
 impl HttpRoutes {
-    /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from an unauthenticated caller, and its
-    /// response. The route runs only when that is awaited.
+    /// Routes a request. Returns the caller's budget share (`None` for probes and unauthenticated
+    /// callers) and the response future. The handler only runs when the future is awaited.
     pub(super) fn route(
         &self,
         client: &HttpClient,
@@ -71,7 +72,7 @@ impl HttpRoutes {
         };
         let is_secure = self.endpoint.security.is_some();
         let (mut headers, early) = match self.guard.check(&parts, target, is_secure) {
-            // Consul's router consults the table itself, with the decoded path.
+            // The Consul router checks the route's access class itself, using the decoded path.
             Ok(headers) if consul.is_some() => (headers, self.lone_answer(&parts)),
             Ok(headers)
                 if self.endpoint.dashboard.is_some() && site::is_browser_at_root(&parts) =>
@@ -114,7 +115,8 @@ impl HttpRoutes {
         Some(lone.answer_as_founder(parts, self.dispatcher.node_view())?.map(whole))
     }
 
-    /// The response to a request that the cluster is closed to. A route without a class counts as administration.
+    /// Returns a rejection if the cluster is closed to this request. A route without an access
+    /// class is treated as administrative.
     fn closed_refusal(&self, origin: &Origin, parts: &Parts) -> Option<Response<ResponseBody>> {
         let path = parts.uri.path();
         let listed = RouteClass::of_route(path);
@@ -123,7 +125,8 @@ impl HttpRoutes {
             return None;
         }
         let gate = &self.dispatcher.gate;
-        // Only a cluster with users fails a token, and the route then refuses it.
+        // A token can only be invalid if authentication is enabled, and in that case the route
+        // itself rejects it.
         let call = gate.authenticate(origin, &parts.headers).ok()?;
         if !gate.refuses_route(&call, class) {
             return None;
@@ -151,7 +154,7 @@ impl HttpRoutes {
         let Some(dashboard) = self.endpoint.dashboard.clone() else {
             return done(site::error(
                 StatusCode::NOT_FOUND,
-                "this port has no dashboard; see --ui",
+                "the dashboard is not enabled on this port; see --ui",
             ));
         };
         let (is_session, is_view) = match dashboard.site.route(&parts) {
@@ -167,7 +170,8 @@ impl HttpRoutes {
         let origin = &client.origin;
         let dispatcher = self.dispatcher.clone();
         let call = self.identify(origin, &parts);
-        // Every page asks for its session before its user has logged in.
+        // Do not audit anonymous session requests. Every page makes one before the user has logged
+        // in.
         if let Some(why) =
             call.as_ref().err().filter(|why| !is_session || why.cause != Cause::NoUser)
         {
@@ -197,7 +201,8 @@ impl HttpRoutes {
             return self.route_page(origin, shares, parts);
         };
         gateway::strip_metadata_prefix(&mut parts.headers);
-        // The gRPC call is refused and audited like any other. Until then an unauthenticated caller gets little memory.
+        // The resulting gRPC call is authorized and audited as usual. This only limits how much
+        // memory an unauthenticated caller can use before then.
         let call = self.identify(origin, &parts);
         let too_large = match &call {
             Ok(call) => {
@@ -226,7 +231,7 @@ impl HttpRoutes {
         (share.ok(), Arc::clone(gateway).serve(parts, body, allowance))
     }
 
-    /// The call of a request, unless it comes from an unauthenticated caller.
+    /// Authenticates a request. Fails if authentication is enabled and the caller is anonymous.
     fn identify(&self, origin: &Origin, parts: &Parts) -> Result<Call, Status> {
         let call = self.dispatcher.gate.authenticate(origin, &parts.headers)?;
         if self.dispatcher.gate.is_unauthenticated(&call) {
@@ -238,7 +243,8 @@ impl HttpRoutes {
 
     fn route_page(&self, origin: &Origin, shares: &mut Shares, parts: Parts) -> Routed {
         let mut share = None;
-        // The caller of an unknown path on a client port is a client, and must not evict a probe.
+        // A request for an unknown path on a client port counts as a client, so that it cannot
+        // evict a probe.
         if !self.endpoint.is_for_probes() && !probes::has_path(parts.uri.path()) {
             match self.identify(origin, &parts) {
                 Ok(call) => share = Some(self.share_of(&call, origin, shares)),

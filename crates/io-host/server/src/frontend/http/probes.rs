@@ -1,4 +1,4 @@
-//! The routes that need no user: health, version, metrics, and the problems of the start.
+//! The routes that require no authentication: health checks, version, metrics and startup problems.
 
 use super::health::{self, HealthCheck, LIVE, READY};
 use crate::auth::probe::Probe;
@@ -16,7 +16,7 @@ use serde_json::json;
 
 type Response = http::Response<Bytes>;
 
-/// What a path asks for.
+/// The page that a path refers to.
 enum Page {
     Health,
     Version,
@@ -29,7 +29,7 @@ enum Page {
     },
 }
 
-/// Whether only a probe can have this path.
+/// Returns true if the path is reserved for probes.
 pub(super) fn has_path(path: &str) -> bool {
     matches!(
         path.split('/').nth(1),
@@ -54,7 +54,8 @@ fn page_at(path: &str) -> Option<Page> {
     }
 }
 
-/// Responds to a request that no API has taken. `is_administrator`: it has come through the administration socket.
+/// Responds to a request that no API has handled. `is_administrator` is true if it arrived on the
+/// admin socket.
 pub(super) async fn serve(probe: Probe, parts: Parts, is_administrator: bool) -> Response {
     let query = parts.uri.query().unwrap_or_default();
     let page = page_at(parts.uri.path());
@@ -81,7 +82,8 @@ pub(super) async fn serve(probe: Probe, parts: Parts, is_administrator: bool) ->
     response
 }
 
-/// Checks the keyspace that a proxy names in a header, or else the listener's. The listener of another keyspace responds with 503.
+/// Checks the health of the keyspace that a proxy names in a header, or of the listener's keyspace
+/// by default. Responds with 503 if the listener is dedicated to a different keyspace.
 async fn health(mut probe: Probe, headers: &HeaderMap, query: &str) -> Response {
     let own = probe.keyspace;
     if let Some(name) = headers.get(KEYSPACE) {
@@ -101,7 +103,7 @@ async fn health(mut probe: Probe, headers: &HeaderMap, query: &str) -> Response 
 }
 
 fn version(probe: &Probe) -> Response {
-    /// The fields have etcd's order.
+    /// The fields are in the same order as in etcd.
     #[derive(Serialize)]
     struct Versions<'a> {
         etcdserver: &'a str,
@@ -118,7 +120,8 @@ fn version(probe: &Probe) -> Response {
     response
 }
 
-/// A login needs the quorum that these problems prevent. Only the administration socket shows them.
+/// Lists the startup problems. They are only shown on the admin socket, since a login would need
+/// the quorum that these problems prevent.
 fn problems(probe: &Probe, is_administrator: bool) -> String {
     if !is_administrator {
         return String::new();
@@ -135,7 +138,7 @@ async fn metrics(probe: &Probe) -> Response {
     };
     match probe.metrics(&figures).await {
         Some(metrics) => response(StatusCode::OK, OPEN_METRICS, metrics.into()),
-        None => text(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n"),
+        None => text(StatusCode::SERVICE_UNAVAILABLE, "the server is shutting down\n"),
     }
 }
 

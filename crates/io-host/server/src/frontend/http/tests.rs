@@ -1,4 +1,4 @@
-//! Which port serves a path, with whose rights, and in which slot.
+//! Tests which port serves each path, with which permissions, and in which connection slot.
 
 use crate::os::process::files_max;
 use crate::{Listeners, Server, ServerConfig};
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A cluster of one node, whose data goes with it.
+/// A single-node cluster whose data is deleted on drop.
 struct TestNode {
     server: Option<Server>,
     home: std::path::PathBuf,
@@ -64,14 +64,15 @@ async fn begin(address: SocketAddr, line: &str, headers: &str, body: &str) -> Tc
     socket
 }
 
-/// A small response, which the server writes in one piece. Empty if the connection is closed.
+/// Reads a small response, which the server sends in a single write. Returns an empty string if the
+/// connection is closed.
 async fn receive(socket: &mut TcpStream) -> String {
     let mut response = Vec::with_capacity(1024);
     let _ = socket.read_buf(&mut response).await;
     String::from_utf8(response).unwrap()
 }
 
-/// The response to a request such as `GET /health`, over HTTP/1 and over HTTP/2.
+/// Sends a request such as `GET /health` over both HTTP/1 and HTTP/2, and returns the responses.
 async fn over_both(
     address: SocketAddr,
     line: &str,
@@ -121,7 +122,8 @@ async fn pages_are_found_by_method_and_path() {
     }
 }
 
-/// A route that was written like its neighbours acted as the node, also on the metrics port.
+/// Regression test: a route that followed the pattern of the probe routes ran with the node's own
+/// permissions, even on the metrics port.
 #[tokio::test]
 async fn route_runs_with_the_callers_permissions_and_not_on_the_metrics_port() {
     let node = TestNode::start("rights", true).await;
@@ -148,11 +150,12 @@ async fn route_runs_with_the_callers_permissions_and_not_on_the_metrics_port() {
     }
 }
 
-/// All HTTP/1 connections shared one set of slots, in which a new one evicted the oldest.
+/// Regression test: all HTTP/1 connections shared one set of slots, in which a new connection
+/// evicted the oldest.
 #[tokio::test]
 async fn long_polls_and_probes_do_not_evict_each_other() {
     let node = TestNode::start("polls", false).await;
-    // Such a request is under way until it gets its body.
+    // This request stays in progress until its body is sent.
     let long_poll = async || {
         let headers = "content-length: 1\r\nexpect: 100-continue\r\n";
         let mut socket = begin(node.client, "POST /v3/watch", headers, "").await;
@@ -180,7 +183,8 @@ async fn long_polls_and_probes_do_not_evict_each_other() {
     }
 }
 
-/// Browsers use HTTP/2 with TLS. Its POSTs were taken for gRPC, so nobody could log in there.
+/// Regression test: browsers use HTTP/2 over TLS, and their POST requests were mistaken for gRPC,
+/// which broke logins.
 #[tokio::test]
 async fn dashboard_api_is_served_over_http2() {
     let node = TestNode::start("ui", false).await;

@@ -1,5 +1,5 @@
-//! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
-//! responses.
+//! Serves an HTTP/2 connection on a single task, which accepts calls, submits the hot KV calls to
+//! the lane in batches, and sends the responses.
 
 use super::health::{health_error, is_health_check, require_vote};
 use super::relay::{HttpRequest, Relay, unknown};
@@ -56,10 +56,11 @@ use tracing::debug;
 /// How often to check for cancelled calls. Deadlines are timed separately.
 const SWEEP: Duration = Duration::from_millis(100);
 
-/// Larger responses are sent with flow control.
+/// Responses larger than this are sent with flow control.
 const SMALL_BYTES: usize = CALL_BYTES;
 
-/// How long a connection stays open without a known caller, and how long its calls may take after that.
+/// How long a connection may stay open without authenticating. Its remaining calls then get the
+/// same time again to finish.
 const UNAUTHENTICATED_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Calls that need no authentication.
@@ -71,20 +72,20 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(in crate::frontend) http: HttpRoutes,
-    /// By [`Method`].
+    /// The metrics of the hot calls, indexed by [`Method`].
     pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],
     pub(crate) serves_grpc: bool,
     pub(crate) budgets: Arc<Budgets>,
-    /// The runtime for connections with watches.
+    /// The runtime that serves connections with watches.
     pub(crate) watch_runtime: Handle,
     pub(in crate::frontend) converters: Arc<Converters>,
     pub(crate) keepalive: Keepalive,
     pub(crate) trusted_proxies: Arc<[String]>,
 }
 
-/// The result of work that spans several turns of the connection.
+/// The result of work that spans several polls of the connection.
 enum Slow {
-    /// A call was read, or its client has gone.
+    /// A call's request message was read, or its client disconnected.
     Read(UnaryCall, Read),
     /// A call that waited for a leader or a slot was admitted or rejected.
     Admitted(UnaryCall, Result<(Box<LaneRequest>, usize), Status>),
@@ -107,26 +108,26 @@ pub(crate) struct Connection {
     traffic: Arc<Traffic>,
     shares: Shares,
     watchdog: Watchdog,
-    /// Any other request closes the connection.
+    /// If true, the connection may only make probe requests. Any other request closes it.
     probes_only: bool,
-    /// Whether any calls are under way.
+    /// True while any call is in progress.
     calls: Arc<AtomicBool>,
     slow: FuturesUnordered<SlowFuture>,
-    /// Requests of this turn, submitted to the lane as one batch.
+    /// The requests collected during this poll, which are submitted to the lane as one batch.
     requests: Batch,
     waiting: IdMap<RequestId, UnaryCall>,
     responses: Arc<ResponseQueue>,
-    /// Responses of this turn; kept to reuse the allocation.
+    /// A buffer for the responses handled in one poll, kept to reuse its allocation.
     arrived: Vec<(RequestId, LaneResponse)>,
     sweep: Pin<Box<Sleep>>,
     swept: bool,
     watches: WatchPresence,
 }
 
-/// Whether there are watches on a connection.
+/// Tracks whether a connection has opened a watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WatchPresence {
-    /// None so far.
+    /// No watch has been opened yet.
     None,
     /// The first watch has arrived: the connection must move to the watch runtime.
     Arrived,
@@ -134,14 +135,14 @@ enum WatchPresence {
     Served,
 }
 
-/// Why serving on the current runtime ended.
+/// The reason why serving on the current runtime ended.
 enum ServeOutcome {
     Over,
     Moves,
 }
 
 impl Connection {
-    /// The connection records in `calls` whether any call is active.
+    /// Creates a connection. It keeps `calls` set while any call is active.
     pub(in crate::frontend) fn new(
         shared: ServiceContext,
         client: HttpClient,
@@ -175,8 +176,9 @@ impl Connection {
         }
     }
 
-    /// Serves until the connection closes or, after `closing`, until active calls finish. Returns the connection when
-    /// its first watch arrives, so that it can move to the watch runtime.
+    /// Serves the connection until it closes. Once `closing` completes, it stops after the active
+    /// calls have finished. Returns the connection when its first watch arrives, so that it can
+    /// move to the watch runtime.
     pub(crate) async fn serve(mut self, closing: impl Future<Output = ()>) -> Option<Self> {
         let revoked = self.client.origin.revoked();
         let traffic = Arc::clone(&self.traffic);
@@ -207,11 +209,11 @@ impl Connection {
         }
     }
 
-    /// Does all work that is ready. Sending after the library was polled wakes this task again, so no output is
-    /// stranded.
+    /// Performs all work that is ready. Sending after the HTTP/2 library was polled wakes this task
+    /// again, so output is never left unsent.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
         self.take_responses(context);
-        // The responses that are ready leave in one write, at the second poll.
+        // Cork the socket, so that the second poll sends all ready responses in one write.
         self.traffic.cork();
         let is_open = self.poll_library(context);
         let needs_flush = self.traffic.uncork();
@@ -241,13 +243,14 @@ impl Connection {
         self.submit();
         self.poll_sweep(context);
         if self.watchdog.poll_stalled(context, &self.traffic, &self.shares).is_ready() {
-            debug!(from = %self.client.origin.from, "closed the connection of a client that does not read");
+            debug!(from = %self.client.origin.from, "closed connection because the client is not reading its responses");
             return Poll::Ready(ServeOutcome::Over);
         }
         self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
     }
 
-    /// Lets the library read and write, and begins the calls that have arrived. Returns whether the connection is open.
+    /// Polls the HTTP/2 library for I/O and starts any new calls. Returns false if the connection
+    /// has closed.
     fn poll_library(&mut self, context: &mut Context<'_>) -> bool {
         loop {
             match self.http2.poll_accept(context) {
@@ -292,7 +295,7 @@ impl Connection {
         let gate = &self.shared.dispatcher.gate;
         let level = gate.level_for(&call);
         let share = gate.share_at(level, &call, &self.client.origin, &mut self.shares);
-        // The hot calls need no search of the table.
+        // Skip the table lookup for the hot calls.
         let class =
             if method.is_some() { Some(Method::CLASS) } else { RouteClass::of_method(path) };
         let Some(class) = class else { return refuse_unread(counted, respond, &unknown(path)) };
@@ -337,7 +340,7 @@ impl Connection {
         match authenticate(headers) {
             // An invalid token must not prevent a client from getting a new one.
             Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
-                // The rest stays: it says for whom a proxy calls.
+                // Keep the other headers, because they identify the caller behind a proxy.
                 let mut without_token = headers.clone();
                 without_token.remove("token");
                 without_token.remove(http::header::AUTHORIZATION);
@@ -386,7 +389,8 @@ impl Connection {
         let _ = respond.send_response(refusal, true);
     }
 
-    /// Serves a request that is not gRPC. Probes use the budgets of unauthenticated callers, so no long poll can crowd them out.
+    /// Serves a request that is not gRPC. Probes are charged to the budgets for unauthenticated
+    /// callers, so that long polls cannot starve them.
     fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
         let request = HttpRequest::of(&parts);
         let body = RequestBody::of_http2(body);
@@ -452,7 +456,8 @@ impl Connection {
         }
     }
 
-    /// Lets a call wait if it requires a leader, this member's status, or a slot for a response that may be as large as a keyspace.
+    /// Submits a call, first waiting as needed for a leader, for this member's status, or for a
+    /// slot for a response that can be as large as a keyspace.
     fn admit(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
         let lacks_leader =
             unary.wants_leader && !self.shared.dispatcher.leaders.has_leader(unary.call.keyspace);
@@ -509,12 +514,12 @@ impl Connection {
         }
     }
 
-    /// Submits all requests of the turn at once, so that the lane wakes once.
+    /// Submits all collected requests as one batch, so that the lane is woken only once.
     fn submit(&mut self) {
         if self.requests.is_empty() {
             return;
         }
-        // Threads of the watch runtime have a lower priority than the lane.
+        // Do not run the lane inline on the watch runtime, whose threads have a lower priority.
         let is_watching = self.watches == WatchPresence::Served;
         let execution = if is_watching { Execution::Deferred } else { Execution::Inline };
         for refused in self.shared.dispatcher.submit(execution, &mut self.requests) {
@@ -539,7 +544,7 @@ impl Connection {
     fn respond(&mut self, mut unary: UnaryCall, arrived: LaneResponse) {
         let term = arrived.term();
         let LaneResponse { served, response } = arrived;
-        // The lane has the call's deadline too, and may notice it first.
+        // The lane also enforces the call's deadline, and may detect the expiry first.
         if matches!(response, node::event::Response::Error(_))
             && deadline::has_passed(unary.call.deadline)
         {
@@ -583,7 +588,8 @@ impl Connection {
         Delivery::new(unary, Arc::clone(dispatcher), Arc::clone(converters))
     }
 
-    /// Rejects a write with an unknown lease, after checking whether another keyspace has it.
+    /// Rejects a write that refers to an unknown lease, after checking whether the lease exists in
+    /// another keyspace.
     fn look_for_leases(&mut self, unary: UnaryCall) {
         let dispatcher = Arc::clone(&self.shared.dispatcher);
         self.slow.push(Box::pin(async move {
@@ -631,7 +637,7 @@ impl Connection {
     }
 }
 
-/// Refuses a call by its headers.
+/// Rejects a call without reading its request message.
 fn refuse_unread(mut counted: CountedCall, mut respond: SendResponse<Bytes>, why: &Status) {
     counted.code = why.code as i32;
     let _ = respond.send_response(trailers::refusal(why), true);

@@ -1,4 +1,4 @@
-//! Encodes large responses in parts, each straight into the buffer that is sent.
+//! Encodes large responses in parts, writing each part directly into the buffer that is sent.
 
 use super::pieces::{Pieces, put_prefix};
 use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
@@ -12,28 +12,28 @@ use prost::encoding::{encoded_len_varint, int64};
 use proto::etcdserverpb::{RangeResponse, RangeStreamResponse};
 use std::mem::take;
 
-/// A part ends with the pair at which it reaches this size.
+/// The target size of a part. A part ends with the first pair that reaches this size.
 pub(super) const PART_BYTES: usize = 256 << 10;
 
-/// One step measures so many pairs, and then lets other responses have the thread.
+/// Maximum number of pairs measured in one step, before yielding the thread to other responses.
 const MEASURED_PAIRS_MAX: u64 = 4096;
 
-/// Each call does one step of a response's encoding.
+/// An incremental encoder. Each call performs one step of encoding a response.
 pub(super) type Encoder = Box<dyn FnMut() -> Result<Step, Status> + Send>;
 
-/// The result of one step.
+/// The result of one encoding step.
 pub(super) enum Step {
     Part {
         data: Bytes,
         is_last: bool,
     },
-    /// These values must be read, and held during the next step.
+    /// These values must be loaded from disk and held in memory during the next step.
     Needs(ValueNeeds),
     /// The length of the message is not known yet.
     Measuring,
 }
 
-/// One message of so many bytes.
+/// Returns an encoder for a single message of `bytes` bytes.
 pub(super) fn of_pieces(bytes: usize, mut pieces: Pieces) -> Encoder {
     let mut length = Some(bytes);
     Box::new(move || {
@@ -47,8 +47,11 @@ pub(super) fn of_pieces(bytes: usize, mut pieces: Pieces) -> Encoder {
     })
 }
 
-/// One message with the pairs of `scan` and the other fields of `rest`, in the order of their numbers. A message starts
-/// with its length, so the range is read twice: once to measure it, without its large values.
+/// Returns an encoder for a single message with the pairs of `scan` and the other fields of `rest`,
+/// in field number order.
+///
+/// A message is prefixed with its length, so the range is scanned twice. The first pass only
+/// measures it, and does not load large values.
 pub(super) fn of_scan(mut scan: Scan, mut rest: RangeResponse) -> Encoder {
     let mut length = rest.encoded_len();
     let mut unmeasured = Some(scan.clone());
@@ -76,7 +79,8 @@ pub(super) fn of_scan(mut scan: Scan, mut rest: RangeResponse) -> Encoder {
     })
 }
 
-/// The same as the messages of `RangeStream`. Only the last one has the fields of `rest`.
+/// Like [`of_scan`], but encodes a sequence of `RangeStream` messages. Only the last message has
+/// the fields of `rest`.
 pub(super) fn of_streamed_scan(mut scan: Scan, mut rest: RangeResponse) -> Encoder {
     Box::new(move || {
         scan_step(&mut scan, |kvs, is_last| {
@@ -91,7 +95,7 @@ pub(super) fn of_streamed_scan(mut scan: Scan, mut rest: RangeResponse) -> Encod
     })
 }
 
-/// The same for a range that has been read as a whole.
+/// Like [`of_streamed_scan`], for a range that has already been read in full.
 pub(super) fn of_streamed_range(mut rest: RangeResponse) -> Encoder {
     let mut pairs = take(&mut rest.kvs).into_iter();
     Box::new(move || {
@@ -120,7 +124,8 @@ fn scan_step(
     step.unwrap_or_else(|needs| Ok(Step::Needs(needs)))
 }
 
-/// A buffer with room for `bytes`. It has gRPC's prefix if a message of some `length` begins in it.
+/// Allocates a buffer for a part of `bytes` bytes. If `length` is set, the part starts a message of
+/// that length, and the gRPC frame header is written first.
 fn begin_part(length: Option<usize>, bytes: usize) -> Result<Vec<u8>, Status> {
     let mut buffer = Vec::with_capacity(HEAD_BYTES + bytes);
     if let Some(length) = length {
@@ -129,7 +134,8 @@ fn begin_part(length: Option<usize>, bytes: usize) -> Result<Vec<u8>, Status> {
     Ok(buffer)
 }
 
-/// The size of a field with so many bytes of content. All fields here have a key of one byte.
+/// Returns the encoded size of a field with `content` bytes of content. All fields in this module
+/// have a one-byte key.
 fn field_bytes(content: usize) -> usize {
     1 + encoded_len_varint(content as u64) + content
 }
@@ -138,7 +144,7 @@ fn list_bytes(kvs: &[Fields<'_>]) -> usize {
     kvs.iter().map(|kv| field_bytes(pair_bytes(kv, kv.value.len()))).sum()
 }
 
-/// The `encoded_len` of its `mvccpb::KeyValue`.
+/// Returns the `encoded_len` of the equivalent `mvccpb::KeyValue`.
 fn pair_bytes(kv: &Fields<'_>, value_bytes: usize) -> usize {
     let numbers = [signed(kv.create.0), signed(kv.modified.0), signed(kv.version), kv.lease];
     let numbers = numbers.iter().filter(|it| **it != 0).map(|it| int64::encoded_len(1, it));
@@ -146,7 +152,8 @@ fn pair_bytes(kv: &Fields<'_>, value_bytes: usize) -> usize {
     numbers.chain(strings).sum()
 }
 
-/// Appends the `kvs` of a `RangeResponse`. The generated code wants owned pairs, which cost an allocation each.
+/// Appends the `kvs` field of a `RangeResponse`. The generated code is not used, because it needs
+/// owned pairs, which would cost one allocation each.
 fn put_list(kvs: &[Fields<'_>], buffer: &mut Vec<u8>) {
     for kv in kvs {
         put_prefix(2, pair_bytes(kv, kv.value.len()), buffer);
@@ -179,7 +186,7 @@ mod tests {
     use proto::mvccpb::KeyValue;
 
     #[test]
-    fn borrowed_pairs_have_the_bytes_of_the_generated_code() {
+    fn borrowed_pair_encoding_matches_the_generated_code() {
         for length in [0, 1, 110, 127, 128, 20_000] {
             for number in [0, 1, 128, u64::MAX] {
                 let kv = KeyValue {

@@ -1,7 +1,10 @@
-//! Decides what `etcdctl endpoint health` is told, which is a linearizable read of the key `health`.
+//! Special handling for `etcdctl endpoint health`, which performs a linearizable read of the key
+//! `health`.
 //!
-//! A new member of etcd serves that read only with its data and its vote, so scripts stop the next member after it. Ours
-//! forwards reads much earlier. Of all errors, the command takes only etcd's own "permission denied" for a sign of life.
+//! A new etcd member only serves that read once it has caught up and can vote, so scripts stop the
+//! next member as soon as the read succeeds. A Trimaran member can forward reads much earlier, so
+//! the read must be rejected until the member can vote. The only error that the command treats as
+//! healthy is etcd's "permission denied".
 
 use super::unary::MessageReader;
 use crate::auth::call::Call;
@@ -25,7 +28,8 @@ pub(super) fn is_health_check(request: &Request) -> bool {
         && request.consistency == Consistency::LINEARIZABLE
 }
 
-/// Fails unless this member votes where it should, and has the space to store entries. Clients retry the error, also at other members.
+/// Fails unless this member can vote in all of its groups and has disk space for new entries.
+/// Clients retry this error, possibly on another member.
 pub(super) async fn require_vote(dispatcher: &Dispatcher) -> Result<(), Status> {
     let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
     let status = probe.node_status().await.map_err(|why| Status::new(Code::Unavailable, why))?;
@@ -35,7 +39,8 @@ pub(super) async fn require_vote(dispatcher: &Dispatcher) -> Result<(), Status> 
     if status.lacks_vote { Err(Status::new(Code::Unavailable, LACKS_VOTE)) } else { Ok(()) }
 }
 
-/// A closed cluster's error for a health check, after the read that `/health` makes too. `None` for any other request.
+/// Returns the error that a closed cluster gives to a health check, after performing the same read
+/// as `/health`. Returns `None` if the request is not a health check.
 pub(super) async fn health_error(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -44,7 +49,8 @@ pub(super) async fn health_error(
 ) -> Option<Status> {
     let mut charge = share.calls.nothing();
     let range: RangeRequest = decoded(reader?.read(&mut charge, share, None).await?.ok()?).ok()?;
-    // Another keyspace may not exist, and a proxy would retry the error of that probe.
+    // Only probe the listener's keyspace. Another keyspace may not exist, and a proxy would keep
+    // retrying the resulting error.
     if range.key != KEY || !range.range_end.is_empty() || call.keyspace != call.listener() {
         return None;
     }

@@ -1,4 +1,5 @@
-//! Serves HTTP/2 connections: passes the frequent calls to the lane, and all others to `etcd`, `admin` and `http`.
+//! Serves HTTP/2 connections. The hot KV calls go directly to the lane, and all other requests are
+//! routed to `etcd`, `admin` and `http`.
 
 pub(crate) mod connection;
 pub(crate) mod encoder;

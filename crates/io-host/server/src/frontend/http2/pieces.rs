@@ -1,6 +1,8 @@
-//! Encodes a response pair by pair, so that one of the size of a keyspace never exists as a whole.
+//! Encodes a response one pair at a time, so that a response as large as a keyspace is never
+//! encoded in memory all at once.
 //!
-//! Protobuf allows fields in any order: each message is written without its list first, and then the list.
+//! Protobuf allows fields in any order, so each message is written without its list, followed by
+//! the list entries.
 
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -10,12 +12,12 @@ use proto::mvccpb::KeyValue;
 use std::iter::once;
 use std::mem::take;
 
-/// Consecutive pieces of a message. Together they have its `encoded_len`.
+/// The consecutive pieces of a message. Their sizes add up to the message's `encoded_len`.
 pub(super) type Pieces = Box<dyn Iterator<Item = Piece> + Send>;
 
 pub(super) enum Piece {
     Encoded(Vec<u8>),
-    /// A pair as the field with this number.
+    /// A key-value pair, encoded as field `number`.
     Pair {
         number: u32,
         kv: KeyValue,
@@ -64,14 +66,14 @@ fn with_pairs(rest: &impl Message, number: u32, kvs: Vec<KeyValue>) -> Pieces {
     Box::new(whole(rest).chain(kvs.into_iter().map(move |kv| Piece::Pair { number, kv })))
 }
 
-/// A nested message as the field with this number.
+/// Returns the pieces of a nested message, encoded as field `number`.
 fn field<M: Message>(number: u32, message: M, pieces: fn(M) -> Pieces) -> Pieces {
     let mut prefix = Vec::new();
     put_prefix(number, message.encoded_len(), &mut prefix);
     Box::new(once(Piece::Encoded(prefix)).chain(pieces(message)))
 }
 
-/// Begins the field with this number, whose content has so many bytes.
+/// Writes the key and length of field `number`, whose content is `bytes` bytes long.
 pub(super) fn put_prefix(number: u32, bytes: usize, buffer: &mut Vec<u8>) {
     encode_key(number, WireType::LengthDelimited, buffer);
     encode_varint(bytes as u64, buffer);

@@ -1,5 +1,6 @@
-//! Serves all calls except the hot ones, by connecting their HTTP/2 streams to their handlers, and serves plain HTTP over
-//! HTTP/2. All messages are read and charged here, so a handler buffers nothing that no budget counts.
+//! Connects HTTP/2 streams to their handlers, for plain HTTP requests and for all gRPC calls except
+//! the hot ones. Every message is read and charged here, so handlers never buffer data outside a
+//! budget.
 
 use super::response::take_in_time;
 use super::routes;
@@ -47,10 +48,10 @@ const LARGE: [&str; 7] = [
     "/metrics",
 ];
 
-/// Unary calls that wait for other clients.
+/// Unary calls that can block on other clients.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
-/// The services whose state is in the metadata, whatever the keyspace of the call.
+/// The services whose state is in the metadata group, regardless of the call's keyspace.
 const OF_METADATA: [&str; 4] = [
     "/etcdserverpb.Auth/",
     "/etcdserverpb.Cluster/",
@@ -58,37 +59,37 @@ const OF_METADATA: [&str; 4] = [
     "/trimaranpb.Upgrades/",
 ];
 
-/// The memory of a header, in addition to its name and value.
+/// The memory overhead of a header, in addition to its name and value.
 const HEADER_BYTES: usize = 96;
 
-/// The response of a service. A future that is passed by value takes its space again in each future that it is passed
-/// through, and every call would copy all of that.
+/// A service's response future, passed by reference. A future that is passed by value takes up
+/// space in every future that it passes through, and every call would have to copy all of that.
 type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<ResponseBody>> + Send + 'a)>;
 
-/// One call or page request, and what is needed to serve it.
+/// The state needed to serve one gRPC call or plain HTTP request.
 pub(super) struct Relay {
     pub(super) dispatcher: Arc<Dispatcher>,
     pub(super) share: Arc<Share>,
     pub(super) respond: SendResponse<Bytes>,
 }
 
-/// How the response to a call is charged and sent.
+/// Determines how a call's response is charged and sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Shape {
-    /// Small messages, which the charge for the call covers until they have their own.
+    /// Small messages, which are covered by the call's charge until they are charged themselves.
     Small,
-    /// One message that needs a slot until its size is known.
+    /// A single message, which holds a large-response slot until its size is known.
     Large,
     /// Any number of messages of any size.
     Stream,
 }
 
-/// What a plain HTTP request costs.
+/// The properties of a plain HTTP request that determine how it is charged and served.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HttpRequest {
     shape: Shape,
     head_bytes: usize,
-    /// Whether its method is `HEAD`. A client resets the stream if the response has a body.
+    /// True for a `HEAD` request. Clients reset the stream if the response to one has a body.
     is_head: bool,
 }
 
@@ -105,7 +106,8 @@ impl HttpRequest {
 }
 
 impl Relay {
-    /// Serves a gRPC call until it completes or is cancelled. `kind` is that of its method, if there is one. Returns its gRPC code.
+    /// Serves a gRPC call until it completes or is cancelled, and returns its status code. `kind`
+    /// is the method type, or `None` for an unknown method.
     pub(super) async fn call(
         mut self,
         call: Call,
@@ -120,7 +122,8 @@ impl Relay {
         })
     }
 
-    /// Sends the response to a plain HTTP request. One that `may_wait` is charged as a stream.
+    /// Sends the response to a plain HTTP request. If `may_wait` is true, the request is charged as
+    /// a stream.
     pub(super) async fn http(
         mut self,
         request: HttpRequest,
@@ -140,7 +143,8 @@ impl Relay {
         }
     }
 
-    /// An error has not been sent yet.
+    /// Reads the request and serves the call. If this returns an error, the caller must send it to
+    /// the client.
     async fn read_and_serve(
         &mut self,
         call: Call,
@@ -164,7 +168,8 @@ impl Relay {
             kv::COMPACT_PATH => call.numbered(&parts.headers)?,
             _ => call,
         };
-        // A deadline ends no stream, and a lock must leave its queue even after it.
+        // Do not pass the deadline on for streams. They do not time out, and a lock must be able to
+        // leave its queue even after the deadline.
         let call = call.until(deadline.filter(|_| !is_stream));
         let demands = Demands::of(&parts, call.keyspace, is_stream, deadline);
         let dispatcher = Arc::clone(&self.dispatcher);
@@ -173,7 +178,7 @@ impl Relay {
             let share = Arc::clone(&self.share);
             let requests = messages.clone();
             let response = pin!(async {
-                // No other call streams its requests.
+                // Watch and keep-alive are the only calls that stream their requests.
                 match demands.watches {
                     true => watch::serve(&dispatcher, call, &share.watches, requests),
                     false => keep_alive::serve(dispatcher, call, share, requests),
@@ -193,7 +198,7 @@ impl Relay {
         self.serve(pin!(routes::serve(&dispatcher, &call, path, message)), shape, demands).await
     }
 
-    /// Waits for a leader if the call requires one, and responds with `response`.
+    /// Waits for a leader if the call requires one, and then sends `response`.
     async fn serve(
         &mut self,
         response: Responding<'_>,
@@ -201,7 +206,8 @@ impl Relay {
         Demands { deadline, needs_leader_of, watches, is_endless, goes_on }: Demands,
     ) -> Result<i32, Status> {
         let dispatcher = Arc::clone(&self.dispatcher);
-        // A watch begins without a leader, so that it misses nothing that is written once there is one.
+        // Start a watch even without a leader, so that it does not miss writes made right after the
+        // election.
         if let Some(keyspace) = needs_leader_of.filter(|_| !watches) {
             tokio::select! {
                 known = leader::wait(&dispatcher, keyspace, deadline) => known?,
@@ -231,7 +237,7 @@ impl Relay {
         };
         let (response, mut slot) = tokio::select! {
             biased;
-            // The lane has the call's deadline too, and may notice it first.
+            // The lane also enforces the call's deadline, and may detect the expiry first.
             response = response => Some(response?).filter(|_| !deadline::has_passed(deadline)).ok_or(deadline::exceeded())?,
             _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             () = deadline::until(deadline) => return Err(deadline::exceeded()),
@@ -240,7 +246,7 @@ impl Relay {
         let patience =
             if shape == Shape::Stream { Patience::UntilScarce } else { Patience::Limited };
         let sent = async {
-            // The error of a handler is a trailers-only response.
+            // A handler error is sent as a trailers-only response.
             let (parts, mut body) = response.into_parts();
             let ends = body.is_end_stream();
             let code = trailers::code(&parts.headers);
@@ -258,7 +264,7 @@ impl Relay {
                 };
                 match frame.map(|frame| frame.map(Frame::into_data)) {
                     Some(Ok(Ok(data))) => {
-                        // Only the end of the response follows a large message.
+                        // A large message is always the last one, so its slot can be released.
                         if slot.take().is_some() {
                             shape = Shape::Small;
                         }
@@ -281,16 +287,18 @@ impl Relay {
     }
 }
 
-/// What a call's path and headers ask for.
+/// The requirements of a call, derived from its path and headers.
 #[derive(Clone, Copy, Debug)]
 struct Demands {
     deadline: Option<Instant>,
-    /// The keyspace that serves the call, if the call requires a leader.
+    /// The keyspace that must have a leader, or `None` if the call does not require a leader.
     needs_leader_of: Option<KeyspaceId>,
     watches: bool,
-    /// Only its client would end the call, so a server that stops must not wait for it.
+    /// True if the call only ends when the client ends it. A shutdown must not wait for such a
+    /// call.
     is_endless: bool,
-    /// A unary call may be a write, which once it has started must not be reported as having had no effect.
+    /// True if the call continues after the leader is lost. A unary call may be a write, and a
+    /// write that has started must not be reported as having had no effect.
     goes_on: bool,
 }
 
@@ -315,7 +323,7 @@ fn shape(path: &str, kind: &str) -> Shape {
     }
 }
 
-/// Charges for a call and its headers.
+/// Charges a call and its headers to the caller's budget.
 fn charge(share: &Share, is_stream: bool, head_bytes: usize) -> Result<Charge, Status> {
     match is_stream {
         true => share.streams.try_charge(STREAM_BYTES + head_bytes),
@@ -323,15 +331,16 @@ fn charge(share: &Share, is_stream: bool, head_bytes: usize) -> Result<Charge, S
     }
 }
 
-/// The memory of a request's path and headers, which header compression can make much larger than on the wire.
+/// Returns the memory used by a request's path and headers. With header compression, this can be
+/// much more than their size on the wire.
 fn head_bytes(parts: &Parts) -> usize {
     let headers = parts.headers.iter();
     let headers = headers.map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len());
     headers.sum::<usize>() + parts.uri.path_and_query().map_or(0, |path| path.as_str().len())
 }
 
-/// The next frame of a response, with its memory charged. Its size is unknown until it exists, so one that may be large
-/// is only built while the caller has memory left.
+/// Returns the next frame of a response and charges its memory. A frame's size is unknown until it
+/// is built, so a potentially large frame is only built while the caller has budget left.
 async fn next_frame(
     body: &mut ResponseBody,
     share: &Share,
@@ -372,8 +381,8 @@ async fn next_frame(
     Some(Ok(frame.map_data(|data| guarded(data, charge))))
 }
 
-/// Completes when a call must be aborted: it requires a leader and the leaderless timeout has passed, or it is
-/// endless and the server is stopping.
+/// Completes when a call must be aborted, either because it requires a leader and the leaderless
+/// timeout has expired, or because it is endless and the server is shutting down.
 async fn cut_off(
     dispatcher: &Dispatcher,
     needs_leader_of: Option<KeyspaceId>,
@@ -383,10 +392,10 @@ async fn cut_off(
 ) -> Status {
     let leader_lost =
         needs_leader_of.map(|it| dispatcher.leaders.leader_lost(it, watches.then(Instant::now)));
-    // `default` has one shard.
+    // `default` has only one shard.
     let streamed =
         needs_leader_of.filter(|it| shape == Shape::Stream && *it != KeyspaceId::DEFAULT);
-    // It is large, and most calls do not need it.
+    // Box the future, because it is large and most calls do not need it.
     let isolated = streamed.map(|it| Box::pin(isolated_from_shards(dispatcher, it)));
     tokio::select! {
         Some(()) = OptionFuture::from(leader_lost) => Status::NO_LEADER,
@@ -396,8 +405,11 @@ async fn cut_off(
     }
 }
 
-/// Completes when the metadata has lost its leader, unless the keyspace is known to have one shard. A minority of the
-/// nodes may hold the quorum of one shard, so the keyspace keeps a leader there while a stream of another shard is silent.
+/// Completes when the metadata group has lost its leader, unless the keyspace is known to have only
+/// one shard.
+///
+/// A minority partition can still hold the quorum of one shard. The keyspace then appears to have a
+/// leader, while streams on its other shards receive nothing.
 async fn isolated_from_shards(dispatcher: &Dispatcher, keyspace: KeyspaceId) {
     dispatcher.leaders.leader_lost(KeyspaceId::METADATA, Some(Instant::now())).await;
     if (Probe { dispatcher: dispatcher.clone(), keyspace }).has_one_shard().await {
@@ -405,7 +417,7 @@ async fn isolated_from_shards(dispatcher: &Dispatcher, keyspace: KeyspaceId) {
     }
 }
 
-/// etcd's error for an unknown method.
+/// Returns etcd's error for an unknown method.
 pub(super) fn unknown(path: &str) -> Status {
     let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
     let why = format!("unknown method {method} for service {service}");

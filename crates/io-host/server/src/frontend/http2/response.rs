@@ -1,6 +1,9 @@
-//! Builds and sends the responses to hot calls. Large ones are encoded only once budget is available, and sent with
-//! flow control. Until then they share keys and values with the store. The converters encode and free the largest, but
-//! never touch a stream: a thread of low priority that held the connection's lock would block one of the sockets.
+//! Builds and sends the responses to hot calls.
+//!
+//! A large response is only encoded once budget is available, and is sent with flow control. Until
+//! then, it shares its keys and values with the store. The largest responses are encoded and freed
+//! on converter threads. Those threads never touch a stream, because a low-priority thread holding
+//! the connection's lock would block a socket thread.
 
 use super::encoder::{self, Encoder, PART_BYTES, Step};
 use super::pieces;
@@ -31,10 +34,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A thread of the sockets does not even walk over more pairs.
+/// Maximum number of pairs that a socket thread iterates over. Larger responses go to a converter
+/// thread.
 const INLINE_PAIRS_MAX: usize = 1024;
 
-/// How long a call that has changed nothing waits for budget.
+/// How long a read-only call waits for budget.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response to a hot call.
@@ -43,9 +47,11 @@ pub(super) enum UnaryResponse {
     Put(wire::PutResponse),
     DeleteRange(wire::DeleteRangeResponse),
     Txn(wire::TxnResponse),
-    /// A range that is read while it is sent, and the rest of its response.
+    /// A range whose pairs are read while it is being sent, and the remaining fields of its
+    /// response.
     Scan(Box<Scan>, wire::RangeResponse),
-    /// The response to `RangeStream`: the pairs that are still to be read, if any, and the rest.
+    /// A `RangeStream` response: the pairs that are still to be read, if any, and the remaining
+    /// fields.
     Parts(Option<Box<Scan>>, wire::RangeResponse),
 }
 
@@ -77,7 +83,7 @@ impl UnaryResponse {
         }
     }
 
-    /// Counts its operations.
+    /// Counts the response's operations in the metrics.
     pub(super) fn count(&self, metrics: &LiveMetrics) {
         match self {
             Self::Range(_) | Self::Scan(..) | Self::Parts(..) => drop(metrics.ranges.inc()),
@@ -87,7 +93,7 @@ impl UnaryResponse {
         }
     }
 
-    /// The memory that it occupies while being sent.
+    /// Returns the memory that the response occupies while it is being sent.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Range(message) => message.encoded_len(),
@@ -98,7 +104,8 @@ impl UnaryResponse {
         }
     }
 
-    /// Its memory until it is encoded, without the keys and values, which it shares with the store.
+    /// Returns the memory that the response occupies before it is encoded. This excludes keys and
+    /// values, which are shared with the store.
     fn unencoded_bytes(&self) -> usize {
         match self {
             Self::Range(message) | Self::Parts(_, message) => size_of_val(&*message.kvs),
@@ -119,7 +126,8 @@ impl UnaryResponse {
         }
     }
 
-    /// `bytes` is its [`Self::bytes`].
+    /// Converts the response into an incremental encoder. `bytes` must be the result of
+    /// [`Self::bytes`].
     fn into_encoder(self, bytes: usize) -> Encoder {
         match self {
             Self::Range(message) => encoder::of_pieces(bytes, pieces::of_range(message)),
@@ -133,7 +141,8 @@ impl UnaryResponse {
     }
 }
 
-/// Whether it is a success that must take [`Delivery::convert_and_run`].
+/// Returns true for a successful response with so many pairs that it must use
+/// [`Delivery::convert_and_run`].
 pub(super) fn has_many_pairs(response: &Response) -> bool {
     let Response::Service(ServiceResponse::Etcd(response)) = response else { return false };
     response.result.as_ref().is_ok_and(|it| pairs_in(it) > INLINE_PAIRS_MAX)
@@ -170,7 +179,8 @@ fn unencoded_bytes(txn: &wire::TxnResponse) -> usize {
     size_of_val(&*txn.responses) + txn.responses.iter().map(inside).sum::<usize>()
 }
 
-/// Reserves `amount` for a call that has changed nothing, within its deadline and [`BUDGET_TIMEOUT`].
+/// Reserves `amount` for a read-only call, waiting no longer than its deadline or
+/// [`BUDGET_TIMEOUT`].
 pub(super) async fn take_in_time(
     account: &Arc<Account>,
     amount: usize,
@@ -197,8 +207,9 @@ async fn take(
 }
 
 fn budget_exhausted() -> Status {
-    let text = "etcdserver: too many requests: unread responses have used up the memory for large ones; nothing was changed, retry \
-         or request fewer keys";
+    let text = "etcdserver: too many requests: the memory for large responses is exhausted by \
+         responses that clients have not read yet; nothing was changed, so retry or request \
+         fewer keys";
     Status::new(Code::ResourceExhausted, text)
 }
 
@@ -207,13 +218,13 @@ fn stopped() -> Status {
 }
 
 fn gone() -> Status {
-    Status::new(Code::Canceled, "the client has gone")
+    Status::new(Code::Canceled, "the client disconnected")
 }
 
 /// A response that is sent with flow control.
 pub(super) struct Delivery {
     unary: UnaryCall,
-    /// `None` until the headers are sent, with the first data.
+    /// The response stream. `None` until the headers have been sent along with the first data.
     stream: Option<SendStream<Bytes>>,
     dispatcher: Arc<Dispatcher>,
     converters: Arc<Converters>,
@@ -228,8 +239,8 @@ impl Delivery {
         Self { unary, stream: None, dispatcher, converters }
     }
 
-    /// Lets the converters make the wire form of a response, and then sends it. The call's slot for a large response
-    /// covers it meanwhile.
+    /// Converts a response to its wire type on a converter thread, and then sends it. The call's
+    /// large-response slot accounts for its memory in the meantime.
     pub(super) async fn convert_and_run(self, response: Response, header: Header) {
         let method = self.unary.method;
         let convert =
@@ -243,7 +254,8 @@ impl Delivery {
         }
     }
 
-    /// Sends a response, whose [`UnaryResponse::bytes`] are given, until it is complete or cancelled.
+    /// Sends a response until it is complete or the call is cancelled. `bytes` must be the result
+    /// of [`UnaryResponse::bytes`].
     pub(super) async fn run(mut self, response: UnaryResponse, bytes: usize) {
         let outcome = self.deliver(response, bytes).await;
         self.end(outcome);
@@ -259,7 +271,8 @@ impl Delivery {
                 return Err(why);
             }
         };
-        // If the budget counts only a part of it, it must not be copied as a whole.
+        // If the reservation only covers part of the response, send it in parts instead of copying
+        // all of it.
         if bytes + unencoded > reserved.amount()
             || matches!(response, UnaryResponse::Scan(..) | UnaryResponse::Parts(..))
         {
@@ -279,7 +292,7 @@ impl Delivery {
         self.send(frame?, reserved).await
     }
 
-    /// Waits for the memory of a response.
+    /// Waits until memory for the response can be reserved.
     async fn reserve(&mut self, bytes: usize, unencoded: usize) -> Result<Reservation, Status> {
         let UnaryCall { method, call, respond, share, charge, large, .. } = &mut self.unary;
         let charged = charge.bytes();
@@ -289,7 +302,7 @@ impl Delivery {
             }
             let (timeout, why) = match method {
                 Method::Range | Method::RangeStream => (BUDGET_TIMEOUT, budget_exhausted()),
-                // A write has already taken effect and must not appear rejected.
+                // A write has already taken effect, so its error must not look like a rejection.
                 _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
             };
             let waiting = unencoded.min(share.calls.account.item_max());
@@ -308,7 +321,8 @@ impl Delivery {
         Ok(reserved)
     }
 
-    /// Encodes each part only when the connection has taken the one before.
+    /// Sends the response in parts, encoding each part only after the connection has accepted the
+    /// previous one.
     async fn send_parts(
         &mut self,
         encoder: Encoder,
@@ -342,7 +356,7 @@ impl Delivery {
         Ok(())
     }
 
-    /// `reserved` is held until the data is written.
+    /// Sends `data`, holding `reserved` until it has been written.
     async fn send(&mut self, data: Bytes, reserved: impl Send + 'static) -> Result<(), Status> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
@@ -353,7 +367,8 @@ impl Delivery {
             .map_err(|_| gone())
     }
 
-    /// A message that is cut off fails the call, whatever the trailers say.
+    /// Ends the call. If a message was truncated, the client fails the call regardless of the
+    /// trailers.
     fn end(mut self, outcome: Result<(), Status>) {
         match (self.stream, outcome) {
             (Some(mut stream), Ok(())) => {

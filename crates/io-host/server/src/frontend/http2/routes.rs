@@ -1,5 +1,5 @@
-//! The table from the path of a gRPC call to its handler. `unary` serves the hot calls of KV, and `relay` the two
-//! calls that stream their requests.
+//! Maps gRPC paths to their handlers. The hot KV calls are served by `unary` instead, and the two
+//! calls that stream their requests by `relay`.
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
@@ -20,7 +20,8 @@ type Response = http::Response<ResponseBody>;
 type Handler =
     for<'a> fn(&'a Dispatcher, &'a Call, Bytes) -> BoxFuture<'a, Result<Response, Status>>;
 
-/// Defines `handler_of`. Each service has its module and name, and each method its name, kind of response and function.
+/// Defines `handler_of`. Each service lists its module and name, and each method lists its name,
+/// response kind and handler function.
 macro_rules! routes {
     ($($module:ident = $service:literal { $($method:ident => $kind:ident $function:ident,)+ })+) => {
         fn handler_of(path: &str) -> Option<Handler> {
@@ -138,7 +139,8 @@ fn unary(message: impl Message + 'static) -> Response {
     encoded_later(Box::new(move || outgoing(&message)))
 }
 
-/// A large message is encoded only when its caller has memory left. The box lets all methods share this code.
+/// Defers encoding, so that a large message is only encoded when its caller has budget left. The
+/// closure is boxed so that all methods share one copy of this code.
 fn encoded_later(encode: Box<dyn FnOnce() -> Result<Bytes, Status> + Send>) -> Response {
     trailers::response(stream::iter(std::iter::once_with(encode)))
 }
@@ -157,7 +159,8 @@ fn streamed(mut messages: Receiver<Result<impl Message + 'static, Status>>) -> R
     }))
 }
 
-/// Serves a call that has one request message. `relay` has limited and decompressed it.
+/// Serves a call with a single request message, which `relay` has already size-checked and
+/// decompressed.
 pub(super) async fn serve(
     dispatcher: &Dispatcher,
     call: &Call,
@@ -176,7 +179,7 @@ mod tests {
     use super::super::unary::Method;
 
     #[test]
-    fn hot_calls_have_the_class_of_the_table() {
+    fn hot_call_access_class_matches_the_route_table() {
         for method in Method::ALL {
             assert_eq!(proto::access::RouteClass::of_method(&method.path()), Some(Method::CLASS));
         }

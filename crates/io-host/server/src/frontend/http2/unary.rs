@@ -1,4 +1,5 @@
-//! The fast path for the frequent ("hot") calls on keys, which their connection submits to the lane in batches.
+//! The fast path for the most frequent ("hot") KV calls, which the connection submits to the lane
+//! in batches.
 
 use crate::auth::audit::PendingAudit;
 use crate::auth::call::{Authenticated, Call};
@@ -28,15 +29,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::time::{Instant, sleep};
 
-/// The memory of a comparison or operation of a transaction, which may be a few bytes on the wire. The charge for the
-/// call covers the first ones.
+/// The memory charged per transaction comparison or operation, which may take only a few bytes on
+/// the wire. The first `FREE_OPERATIONS` are covered by the call's own charge.
 const OPERATION_BYTES: usize = 192;
 const FREE_OPERATIONS: usize = 8;
 
 /// The path prefix of the KV service.
 const KV: &str = "/etcdserverpb.KV/";
 
-/// The hot calls. Each has one request.
+/// The hot calls. Each has a single request message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::frontend) enum Method {
     Range,
@@ -50,10 +51,10 @@ impl Method {
     pub(in crate::frontend) const ALL: [Self; 5] =
         [Self::Range, Self::RangeStream, Self::Put, Self::DeleteRange, Self::Txn];
 
-    /// The class that the table gives to all of them.
+    /// The access class of all hot calls in the route table.
     pub(super) const CLASS: RouteClass = RouteClass::EtcdData;
 
-    /// The hot call of this path, if it is one.
+    /// Returns the hot call for this path, or `None` for any other path.
     pub(super) fn of(path: &str) -> Option<Self> {
         let name = path.strip_prefix(KV)?;
         Self::ALL.into_iter().find(|method| method.name() == name)
@@ -82,28 +83,30 @@ fn in_parts(mut ask: etcd_api::KvRequest) -> etcd_api::KvRequest {
     ask
 }
 
-/// A hot call that awaits its response.
+/// A hot call that is waiting for its response.
 #[derive(Debug)]
 pub(super) struct UnaryCall {
     pub(super) method: Method,
     pub(super) call: Call,
     pub(super) respond: SendResponse<Bytes>,
-    /// The leases that its puts refer to.
+    /// The leases that the call's puts refer to.
     pub(super) leases: Vec<i64>,
     pub(super) wants_leader: bool,
     pub(super) consistency: Option<Box<ConsistencyMetadata>>,
     pub(super) share: Arc<Share>,
-    /// For the call, its message and a small response.
+    /// The memory charged for the call, its request message and a small response.
     pub(super) charge: Charge,
-    /// Held until the response has its memory, if it may be as large as a keyspace.
+    /// The slot for a response that can be as large as a keyspace. It is held until the response's
+    /// memory has been reserved.
     pub(super) large: Option<Reservation>,
-    /// Its pending audit record.
+    /// The call's pending audit record.
     pub(super) record: Option<PendingAudit>,
     pub(super) counted: CountedCall,
 }
 
 impl UnaryCall {
-    /// Decodes the message into a request for the lane. The charge grows if that costs much more than the message.
+    /// Decodes the message into a request for the lane. Increases the charge if the decoded request
+    /// is much larger than the message.
     pub(super) fn decode_request(
         &mut self,
         message: Bytes,
@@ -142,8 +145,9 @@ impl UnaryCall {
         self.respond.send_response(head, false)
     }
 
-    /// Sends a small response, unless the client has disconnected. The library buffers what exceeds the flow-control
-    /// window, and with it the call's charge and the watchdog's `token`.
+    /// Sends a small response, unless the client has disconnected. If it exceeds the flow control
+    /// window, the HTTP/2 library buffers it, which keeps the call's charge and the watchdog's
+    /// `token` alive.
     pub(super) fn send_small(mut self, frame: Bytes, token: Arc<()>) {
         self.counted.code = Code::Ok as i32;
         if let Ok(mut stream) = self.begin()
@@ -153,7 +157,7 @@ impl UnaryCall {
         }
     }
 
-    /// Whether the deadline has passed or the client has cancelled the call.
+    /// Returns true if the deadline has passed or the client has cancelled the call.
     pub(super) fn ended(&mut self, now: Instant, context: &mut Context<'_>) -> bool {
         self.call.deadline.is_some_and(|deadline| deadline <= now)
             || self.respond.poll_reset(context).is_ready()
@@ -179,7 +183,7 @@ pub(super) struct MessageReader {
     overhead: usize,
 }
 
-/// The message or an error; `None` if the client has disconnected.
+/// The message or an error, or `None` if the client has disconnected.
 pub(super) type Read = Option<Result<Bytes, Status>>;
 
 impl MessageReader {
@@ -187,8 +191,8 @@ impl MessageReader {
         Self { body, rules, incoming: MessageBuffer::default(), overhead }
     }
 
-    /// Reads up to the end of the stream, releasing flow-control capacity as it goes. `charge` grows with the bytes
-    /// that arrive, never with the length that the client announces.
+    /// Reads to the end of the stream, releasing flow control capacity along the way. `charge`
+    /// grows with the bytes actually received, never with the length that the client announces.
     pub(super) fn poll(&mut self, context: &mut Context<'_>, charge: &mut Charge) -> Poll<Read> {
         while !self.body.is_end_stream() {
             let Poll::Ready(piece) = self.body.poll_data(context) else {
@@ -210,7 +214,7 @@ impl MessageReader {
         Poll::Ready(Some(message.and_then(charged)))
     }
 
-    /// Reads the rest of the message, unless the client takes too long.
+    /// Reads the rest of the message. Fails if the client is too slow.
     pub(super) async fn read(
         mut self,
         charge: &mut Charge,

@@ -1,4 +1,5 @@
-//! Moves the frames of one client. Everything that it holds is charged to the client's budgets.
+//! Relays frames between one ZooKeeper client and the lane. All buffered data is charged to the
+//! client's budgets.
 
 use super::service::Service;
 use crate::auth::call::Call;
@@ -31,33 +32,38 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-/// The socket is not read while so many requests, or requests with so many bytes, have no response.
+/// Limits on the number and total size of outstanding requests. The socket is not read while either
+/// limit is reached.
 const REQUESTS_MAX: usize = 1000;
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
-/// What a request is charged beside its content.
+/// The fixed overhead charged per request, in addition to its content.
 const REQUEST_COST: usize = 512;
 
-/// Decoded requests may exceed their charge by this much. Beyond it they must fit into the budget, or the next frame waits. A
-/// single frame that grows by more and does not fit closes its connection.
+/// How far decoded requests may exceed their charge. Beyond this, they must fit in the budget
+/// before the next frame is processed. If a single frame expands by more than this and does not
+/// fit, the connection is closed.
 const EXPANSION_BYTES_MAX: usize = 128 << 10;
-/// The next part of a `setWatches` waits while requests with so many bytes have no response.
+/// The next part of a `setWatches` request is held back while this many bytes of requests are
+/// outstanding.
 const PARTS_BYTES_MAX: usize = 128 << 10;
-/// The size of an idle connection's buffers.
+/// The buffer size of an idle connection.
 const BUFFER_BYTES: usize = 2 << 10;
-/// The size of a read from a client that does not wait for its replies. What one read brings shares a turn of the lane.
+/// The read size for a client that pipelines its requests. All requests from one read are handled
+/// in the same turn of the lane.
 const PIPELINED_READ_BYTES: usize = 8 << 10;
-/// The converters encode and free a reply that takes more memory.
+/// Replies that use more memory than this are encoded and freed on a converter thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
-/// Other tasks run after a write of this size. The socket of a fast client is never full, so a large reply would hold the thread.
+/// The task yields after writing this many bytes. A fast client's socket never fills up, so a large
+/// reply would otherwise monopolize the thread.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
-/// The time limit for a session to begin, and that for the last replies to be sent.
+/// Timeouts for establishing a session, and for sending the final replies before closing.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 const BROKEN: Disconnect = Disconnect("the socket was closed");
-const OVER_BUDGET: Disconnect = Disconnect("the client exceeds its budget");
+const OVER_BUDGET: Disconnect = Disconnect("the client exceeded its memory budget");
 
 struct Client<'a> {
     service: &'a Service,
@@ -68,11 +74,12 @@ struct Client<'a> {
     lane: OrderedConnection,
     input: BytesMut,
     output: Vec<u8>,
-    /// How much of `output` is written.
+    /// The number of bytes of `output` that have been written.
     written: usize,
-    /// The reply that follows `output`. No output of the lane is taken until it is encoded, which keeps the order.
+    /// A reply that is being encoded and will follow `output`. To preserve the order, no output is
+    /// taken from the lane until it is done.
     encoding: Option<BoxFuture<'a, Option<Encoded>>>,
-    /// The cost of each request without a response, and their sum.
+    /// The cost of each outstanding request. `request_bytes` is their sum.
     requests: VecDeque<usize>,
     request_bytes: usize,
     pings: Pings,
@@ -82,21 +89,23 @@ struct Client<'a> {
     meter: ClientMeter<'a>,
 }
 
-/// The pings that the lane has yet to answer.
+/// Tracks the pings that the lane has not responded to yet.
 ///
-/// Any bytes make a client trust its session for longer, so the lane gives outputs only while the session is confirmed
-/// (decision 0061). A conversion can take any time. What it has delayed therefore waits for the pong of a new ping.
+/// Any bytes from the server extend the client's trust in its session, so the lane only produces
+/// output while the session is confirmed (decision 0061). Encoding a reply on a converter thread
+/// can take arbitrarily long, by which time the confirmation may be stale. Output that was delayed
+/// this way is therefore held until the lane responds to a new ping.
 #[derive(Default, Debug)]
 struct Pings {
     unanswered: usize,
-    /// How many of them the client did not send.
+    /// The number of outstanding pings that the server added itself.
     own: usize,
-    /// How many of them must be answered before anything is written.
+    /// The number of pongs that must arrive before anything is written.
     awaited: usize,
 }
 
 impl Pings {
-    /// Counts a ping for which the output waits.
+    /// Records a ping added by the server, and holds the output until its pong arrives.
     const fn hold_output(&mut self) {
         self.unanswered += 1;
         self.own += 1;
@@ -107,7 +116,7 @@ impl Pings {
         self.awaited > 0
     }
 
-    /// Returns whether the client gets this pong.
+    /// Records a pong. Returns true if it must be forwarded to the client.
     const fn on_pong(&mut self) -> bool {
         let is_for_client = self.own == 0;
         self.unanswered = self.unanswered.saturating_sub(1);
@@ -117,25 +126,25 @@ impl Pings {
     }
 }
 
-/// A reply from the converters.
+/// A reply that was encoded on a converter thread.
 struct Encoded {
     reply: Vec<u8>,
-    /// An error if the connection ends with it.
+    /// An error if the connection must close after this reply.
     outcome: Result<(), Disconnect>,
     _reserved: Reservation,
 }
 
-/// What is known of a connection once its first four bytes have been read.
+/// A connection whose first four bytes have been read.
 #[derive(Debug)]
 pub(super) struct Accepted {
     pub(super) origin: Origin,
     pub(super) from: SocketAddr,
     pub(super) prefix: [u8; 4],
-    /// Whether its port makes reads linearizable.
+    /// True if the port serves linearizable reads.
     pub(super) is_linearizable: bool,
 }
 
-/// Serves a connection. Returns why it has ended.
+/// Serves a connection until it closes, and returns the reason for the log.
 pub(super) async fn serve(
     mut stream: Stream,
     accepted: &Accepted,
@@ -143,24 +152,24 @@ pub(super) async fn serve(
 ) -> &'static str {
     let origin = &accepted.origin;
     let Ok(call) = service.dispatcher.gate.authenticate(origin, &http::HeaderMap::new()) else {
-        return "the caller cannot be identified";
+        return "failed to identify the caller";
     };
     if service.setup.prepare(Some(&call)).await.is_err() {
-        return "there is no keyspace";
+        return "the ZooKeeper keyspace is unavailable";
     }
     if !service.dispatcher.metrics().zookeeper.has_clients() {
-        // It is large, and most connections do not need it.
+        // Box the future, because it is large and most connections never get here.
         Box::pin(service.setup.catch_up()).await;
     }
     let Some(mut client) = Client::new(service, accepted, call) else {
-        return "there are no random bytes for its password";
+        return "failed to generate a session password";
     };
     let Err(why) = tokio::select! {
         ended = client.run(&mut stream) => ended,
-        () = origin.revoked() => return "its certificate was revoked",
+        () = origin.revoked() => return "the client certificate was revoked",
     };
     if [Disconnect::AUTH_FAILED, Disconnect::LOGIN_REQUIRED].contains(&why) {
-        warn!(from = %origin.from, why = why.0, "refused a ZooKeeper client");
+        warn!(from = %origin.from, why = why.0, "rejected ZooKeeper client");
         if let Some(audit) = service.dispatcher.gate.audit() {
             audit.unauthenticated("ZooKeeper authentication", origin.from, why.0);
         }
@@ -170,11 +179,12 @@ pub(super) async fn serve(
             from = %origin.from,
             bytes = client.input.first_chunk().copied().map(u32::from_be_bytes),
             bytes_max = service.settings.max_buffer_bytes,
-            "closed a ZooKeeper connection whose request exceeds jute.maxbuffer (--zookeeper-max-buffer-bytes)"
+            "closed ZooKeeper connection: the request exceeds jute.maxbuffer \
+             (--zookeeper-max-buffer-bytes)"
         );
     }
     if why == Disconnect::TOO_MANY_SESSIONS {
-        warn!(from = %origin.from, "too many ZooKeeper sessions, in all or from this address: refused a client");
+        warn!(from = %origin.from, "rejected ZooKeeper client: too many sessions in total or from this address");
     }
     let last = async {
         stream.write_all(client.output.get(client.written..).unwrap_or_default()).await?;
@@ -231,7 +241,8 @@ impl<'a> Client<'a> {
                 self.log_in(login, &mut reader).await?;
             }
             if self.exchange()? && self.output.is_empty() {
-                // The parts of a `setWatches` have no reply whose writing would wake this task.
+                // Yield and loop, because the parts of a `setWatches` produce no reply whose write
+                // would wake this task.
                 yield_now().await;
                 continue;
             }
@@ -258,7 +269,7 @@ impl<'a> Client<'a> {
                 biased;
                 written = write, if !unsent.is_empty() || !is_flushed => {
                     let count = written.map_err(|_| BROKEN)?;
-                    // Nearly always nothing is left to flush, which saves a round of this loop.
+                    // There is usually nothing left to flush, so trying now saves a loop iteration.
                     is_flushed = count == 0 || matches!(writer.flush().now_or_never(), Some(Ok(())));
                     self.on_written(count);
                     if count == WRITE_BYTES_MAX {
@@ -279,13 +290,14 @@ impl<'a> Client<'a> {
                     self.submit(step, 0);
                 }
                 () = &mut connect_timeout, if !self.protocol.is_established() => {
-                    return Err(Disconnect("no session began in time"));
+                    return Err(Disconnect("timed out waiting for the client to establish a session"));
                 }
             }
         }
     }
 
-    /// Passes the inputs to the lane, which may run on this thread, and takes its outputs. Returns whether it had any.
+    /// Passes the inputs to the lane, which may run inline on this thread, and collects its
+    /// outputs. Returns true if there were any outputs.
     fn exchange(&mut self) -> Result<bool, Disconnect> {
         if self.output.is_empty() && self.encoding.is_none() {
             self.lane.on_sent();
@@ -311,7 +323,8 @@ impl<'a> Client<'a> {
             && self.output.len() < REQUEST_BYTES_MAX
     }
 
-    /// Passes the whole frames to the lane, up to one with a login.
+    /// Passes complete frames to the lane. Stops after a frame that contains a login, and returns
+    /// that login.
     fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
         self.take_steps();
         while self.takes_requests()
@@ -337,7 +350,8 @@ impl<'a> Client<'a> {
         Ok(None)
     }
 
-    /// Passes further steps of the last frame to the lane, a few at a time. Their size has a bound.
+    /// Passes the remaining steps of the last frame to the lane, a few at a time. Each step has a
+    /// bounded size.
     fn take_steps(&mut self) {
         while self.has_room()
             && self.request_bytes < PARTS_BYTES_MAX
@@ -347,14 +361,16 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Charges the decoded requests if they have outgrown their frames by much. Returns whether they fit.
+    /// Increases the charge if the decoded requests are much larger than their frames. Returns
+    /// false if they do not fit in the budget.
     fn charge_expansion(&mut self) -> bool {
         let [requests, _] = &mut self.charges;
         let bytes = self.request_bytes + self.input.len();
         bytes <= requests.bytes() + EXPANSION_BYTES_MAX || requests.try_resize(bytes).is_ok()
     }
 
-    /// `length` is that of its frame, which was charged before it was read. Returns its cost, which can be much larger.
+    /// Submits a step to the lane, and returns its memory cost. `length` is the size of its frame,
+    /// which was charged before reading and can be much smaller than the cost.
     fn submit(&mut self, step: Step, length: usize) -> usize {
         let decoded = match &step {
             Step::Write(command) => command.footprint(),
@@ -378,14 +394,15 @@ impl<'a> Client<'a> {
         cost
     }
 
-    /// A client that is no user of the cluster still has its identity in ACLs.
+    /// Authenticates the client as a cluster user. A client that is not a user stays connected, and
+    /// keeps its identity for ACL checks.
     async fn log_in(
         &mut self,
         login: Login,
         reader: &mut (impl AsyncRead + Unpin),
     ) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
-        // A client logs in once on each connection, so only a new one lets it try again.
+        // A client only logs in once per connection, so it has to reconnect to try again.
         let gone = async {
             while self.input.len() < 8 * BUFFER_BYTES {
                 if !matches!(reader.read_buf(&mut self.input).await, Ok(1..)) {
@@ -397,10 +414,13 @@ impl<'a> Client<'a> {
         let user = tokio::select! {
             biased;
             user = log_in(dispatcher, &self.call, login, self.origin.from) => user,
-            // The password of a client that has given up must not keep others waiting.
+            // Abandon the check if the client has disconnected, so that it does not delay other
+            // logins.
             () = gone => return Err(BROKEN),
         };
-        if let Some(call) = user.map_err(|_| Disconnect("its login cannot be checked now"))? {
+        if let Some(call) =
+            user.map_err(|_| Disconnect("the login cannot be verified at the moment"))?
+        {
             self.share = dispatcher.gate.share_of(&call, self.origin, &mut self.shares);
             self.charges = charges_of(&self.share);
             self.call = call;
@@ -408,7 +428,8 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Charges the buffers, and makes room for the next frame. Returns whether to read it.
+    /// Charges the buffers and reserves capacity for the next frame. Returns true if the socket
+    /// should be read.
     fn charge(&mut self) -> Result<bool, Disconnect> {
         let wanted = if self.takes_requests() {
             self.protocol.next_length(&self.input)?.map_or(0, |length| 4 + length)
@@ -419,15 +440,16 @@ impl<'a> Client<'a> {
         let unread = self.input.len();
         output.try_resize(self.output.len()).map_err(|_| OVER_BUDGET)?;
         if requests.try_resize(self.request_bytes + wanted.max(unread)).is_err() {
-            // Its own responses will make room.
+            // Outstanding requests will free up budget when they complete.
             return if self.requests.is_empty() { Err(OVER_BUDGET) } else { Ok(false) };
         }
         make_room(&mut self.input, wanted, self.requests.len() > 1);
-        // A whole frame is taken first. It waited for a response, whose reply is now to be written.
+        // Do not read while a complete frame is buffered. That frame was waiting for a response,
+        // whose reply must now be written first.
         Ok(self.takes_requests() && (wanted == 0 || unread < wanted))
     }
 
-    /// Charges a large reply before it is encoded. Until then it shares its data with the state.
+    /// Charges a large reply before it is encoded. Until then, it shares its data with the store.
     fn reserve(&mut self, bytes: usize) -> Result<(), Disconnect> {
         if bytes > BUFFER_BYTES {
             let [_, output] = &mut self.charges;
@@ -462,7 +484,8 @@ impl<'a> Client<'a> {
                 }
             }
             ClientOutput::Closed(reason) => {
-                // The session was not confirmed again, so the last write must not send what has waited for that.
+                // The session was not reconfirmed, so the final write must not send the output that
+                // was held for the confirmation.
                 if self.pings.holds_output() {
                     self.output.truncate(self.written);
                 }
@@ -472,8 +495,10 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Encodes a reply of about so many bytes, or gives it to the converters. It waits for them only if the budget has
-    /// room: the protocol cannot refuse it, and it takes less memory once it is encoded.
+    /// Encodes a reply of approximately `bytes` bytes, on a converter thread if it is large.
+    ///
+    /// If the budget cannot cover the wait for a converter, the reply is encoded inline. The
+    /// protocol has no way to reject it, and it uses less memory once encoded.
     fn encode(&mut self, answer: Answer, bytes: usize) -> Result<(), Disconnect> {
         let memory = bytes + answer.list_bytes();
         let account = &self.share.responses;
@@ -516,13 +541,14 @@ impl<'a> Client<'a> {
     }
 }
 
-/// Makes room for the next read, and for a frame of `wanted` bytes at the start of `input`.
+/// Reserves capacity in `input` for the next read, and for a frame of `wanted` bytes at its start.
 fn make_room(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
     if input.is_empty() && input.capacity() > 32 * BUFFER_BYTES {
         *input = BytesMut::new();
     }
     let needed = wanted.saturating_sub(input.len()).max(BUFFER_BYTES / 2);
-    // Waiting requests keep their buffer alive, so it is used up before the next one is made.
+    // Outstanding requests keep their buffer alive, so fill the current buffer before allocating
+    // another.
     if input.capacity() - input.len() < needed {
         input.reserve(if is_pipelined { needed.max(PIPELINED_READ_BYTES) } else { needed });
     }
@@ -530,13 +556,13 @@ fn make_room(input: &mut BytesMut, wanted: usize, is_pipelined: bool) {
 
 const fn describe(reason: CloseReason) -> &'static str {
     match reason {
-        CloseReason::Unconfirmed => "no leader has confirmed its session in time",
-        CloseReason::Detached => "its session has expired or moved",
+        CloseReason::Unconfirmed => "the session was not confirmed by a leader in time",
+        CloseReason::Detached => "the session expired or moved to another connection",
         CloseReason::OutcomeUnknown => "the outcome of a write is unknown",
         CloseReason::EventsLost => "watch events were lost",
         CloseReason::RightsChanged => "a watch event cannot be authorized",
-        CloseReason::LeaderFound => "the node is no longer read-only",
-        CloseReason::Stopped => "the node stops",
+        CloseReason::LeaderFound => "this member is no longer read-only",
+        CloseReason::Stopped => "this member is shutting down",
     }
 }
 
@@ -545,7 +571,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_pong_from_before_a_conversion_releases_its_reply() {
+    fn earlier_pongs_do_not_release_a_converted_reply() {
         let mut pings = Pings { unanswered: 2, ..Pings::default() };
         pings.hold_output();
         pings.hold_output();
@@ -559,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pipelining_client_gets_a_large_buffer_and_it_uses_that_up() {
+    fn large_read_buffer_is_only_for_pipelining_clients_and_is_filled_first() {
         let mut input = BytesMut::new();
         make_room(&mut input, 0, false);
         assert!(input.capacity() <= BUFFER_BYTES);

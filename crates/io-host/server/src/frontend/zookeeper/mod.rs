@@ -1,4 +1,5 @@
-//! Serves ZooKeeper's clients: one task for each connection, between its socket and its ordered connection in the lane.
+//! Serves ZooKeeper clients. Each connection has one task, which links its socket to an ordered
+//! connection in the lane.
 
 mod client;
 mod service;
@@ -27,18 +28,20 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 pub(crate) use words::answer_without_lane;
 
-/// The time limit for the TLS handshake and the first four bytes, and that for a four-letter word.
+/// Timeout for the TLS handshake and the first four bytes. The same timeout applies to serving a
+/// four-letter word.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The settings of one listening address.
+/// The settings of one listen address.
 #[derive(Clone, Debug)]
 pub(crate) struct Port {
-    /// The TLS settings; `None` for plain text.
+    /// The TLS settings, or `None` for plaintext.
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) is_linearizable: bool,
 }
 
-/// Adds the tasks that accept clients. They share the slots and budgets of all other clients.
+/// Spawns the tasks that accept ZooKeeper clients. These use the same connection slots and budgets
+/// as all other clients.
 pub(super) fn serve(
     tasks: &mut JoinSet<()>,
     listeners: Vec<(Listener, Port)>,
@@ -99,11 +102,11 @@ async fn serve_connection(
         return service.slots.probes.run(from.ip(), answer).await?.ok()?;
     }
     let Some(_slot) = service.slots.client(from.ip()) else {
-        warn!(%from, "too many connections: refused a client; raise the limit of open files");
+        warn!(%from, "rejected client connection: too many connections; raise the open file limit");
         return None;
     };
     let accepted = Accepted { origin, from, prefix, is_linearizable: port.is_linearizable };
     let why = client::serve(stream, &accepted, service).await;
-    debug!(%from, why, "a ZooKeeper connection has ended");
+    debug!(%from, why, "ZooKeeper connection closed");
     Some(())
 }

@@ -1,4 +1,4 @@
-//! What the connections of ZooKeeper's clients share.
+//! State shared by all ZooKeeper client connections.
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::setup::KeyspaceSetup;

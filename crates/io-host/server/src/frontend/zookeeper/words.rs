@@ -1,4 +1,5 @@
-//! Answers a four-letter word: checks its caller, and gathers what it shows.
+//! Serves the ZooKeeper four-letter words: authorizes the caller and collects the data for the
+//! response.
 
 use super::service::Service;
 use crate::auth::service::zookeeper::{RootView, report};
@@ -9,13 +10,14 @@ use std::path::Path;
 use tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// An answer lists at most so many connections, sessions and ephemeral znodes.
+/// Maximum number of connections, sessions and ephemeral znodes listed in a response.
 const LISTED_MAX: usize = 10_000;
 
-/// It lists the watches that take so much memory: about 10,000 with short paths.
+/// Maximum total memory of the watches listed in a response. This allows about 10,000 watches with
+/// short paths.
 const WATCH_BYTES_MAX: usize = 2 << 20;
 
-/// Answers a word that has arrived at `port`, and ends the connection.
+/// Responds to a four-letter word received on `port`, and closes the connection.
 pub(super) async fn answer(
     stream: Stream,
     word: &str,
@@ -33,13 +35,15 @@ pub(super) async fn answer(
         answer_word(word, settings, &Report { port, ..execute(word, service, Some(root)).await })
     } else {
         format!(
-            "{word} is not executed because it needs the certificate of a user with the role root.\n"
+            "{word} is not executed because it requires the client certificate of a user with \
+             the root role.\n"
         )
     };
     finish(stream, &text).await
 }
 
-/// Answers a word at a node that runs no lane, and closes any other connection. The caller enforces a timeout.
+/// Responds to a four-letter word before the lane has started. Any other connection is closed. The
+/// caller must enforce a timeout.
 pub(crate) async fn answer_without_lane(mut stream: Stream, settings: &Settings) -> Option<()> {
     let mut prefix = [0; 4];
     stream.read_exact(&mut prefix).await.ok()?;
@@ -49,18 +53,20 @@ pub(crate) async fn answer_without_lane(mut stream: Stream, settings: &Settings)
 async fn finish(mut stream: Stream, text: &str) -> Option<()> {
     stream.write_all(text.as_bytes()).await.ok()?;
     stream.shutdown().await.ok()?;
-    // A socket that is closed with unread bytes, such as the newline, resets the connection.
+    // Drain trailing bytes such as a newline, because closing a socket with unread data resets the
+    // connection.
     stream.read(&mut [0; 64]).await.ok().map(drop)
 }
 
-/// `root` is there for the restricted words.
+/// Executes a four-letter word and collects its report. `root` is set for the restricted words.
 async fn execute(word: &str, service: &Service, root: Option<RootView<'_>>) -> Report {
     let dispatcher = &service.dispatcher;
     let meters = &dispatcher.metrics().zookeeper;
-    // Monitors send `stat` without a user, so it lists only what everybody may learn from `cons`.
+    // Monitoring tools send `stat` without credentials, so it only lists clients if `cons` would
+    // reveal them to anyone.
     let is_public = service.settings.answers("cons") && !dispatcher.gate.requires_users();
     let clients_max = if word == "cons" || (word == "stat" && is_public) { LISTED_MAX } else { 0 };
-    // Without the keyspace, the report says that the node does not serve.
+    // Ignore errors. Without the keyspace, the report shows that the node is not serving requests.
     let _ = service.setup.prepare(None).await;
     let mut report = report(dispatcher, clients_max).await;
     match (word, root) {
@@ -77,7 +83,7 @@ async fn execute(word: &str, service: &Service, root: Option<RootView<'_>>) -> R
     report
 }
 
-/// The bytes of the checkpoints and of the log, which all keyspaces share.
+/// Returns the sizes in bytes of the checkpoints and of the log, which all keyspaces share.
 fn sizes(directory: &Path) -> (u64, u64) {
     let of = |prefix: &str| {
         let all = directory.read_dir().into_iter().flatten().flatten();

@@ -1,5 +1,7 @@
-//! The lane's bounded input queue, drained completely in each turn. A thread that submits little work to an idle lane
-//! runs the turn itself, which saves a wake-up. All other turns run on the lane's thread.
+//! The lane's bounded input queue, which is drained completely in each turn.
+//!
+//! A thread that submits a small amount of work to an idle lane runs the turn itself (*inline*),
+//! which saves a wakeup. All other turns run on the lane thread.
 
 pub(crate) mod turns;
 
@@ -17,11 +19,12 @@ use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use tokio::sync::Semaphore;
 
-/// Limits for an inline turn. Above them, or under load, the lane's thread is woken, and everything that arrives
-/// until it runs is written, synced and sent as one batch.
+/// Limits for an inline turn. Above these limits, or under load, the lane thread is woken instead,
+/// and everything that arrives until it runs is written, synced and sent as one batch.
 const INLINE_ITEMS_MAX: usize = 4;
 const INLINE_BYTES_MAX: usize = 1 << 10;
-/// The inline turns that one thread runs in a row. The acknowledgements of a write often arrive during the first.
+/// Maximum number of consecutive inline turns on one thread. The acknowledgements for a write often
+/// arrive during the first turn.
 const INLINE_TURNS_MAX: usize = 2;
 
 /// The request was rejected because the queue is full. It had no effect.
@@ -52,26 +55,28 @@ struct InboxState {
     requests: usize,
     request_bytes: usize,
     frame_bytes: [usize; Class::COUNT],
-    /// One of the items must not run inline.
+    /// True if any queued item must not run inline.
     has_deferred: bool,
-    /// A thread is running a turn and will check for new items afterwards.
+    /// True while a thread is running a turn. That thread checks for new items afterwards.
     running: bool,
-    /// Set if the lane's thread must be woken. Otherwise it checks the queue before it sleeps.
+    /// Set while the lane thread is asleep and needs a wakeup. Otherwise, it checks the queue
+    /// before it sleeps.
     asleep: Option<Sleep>,
-    /// When the event loop is to run if nothing comes.
+    /// The time at which the event loop must run even if no items arrive.
     deadline: Option<Time>,
-    /// Whether the lane was under load in the last turn.
+    /// True if the lane was under load during the last turn.
     under_load: bool,
-    /// The event loop's result, until the lane's thread takes it.
+    /// The event loop's final result, until the lane thread takes it.
     exit: Option<Result<(), ServerError>>,
-    /// The lane has stopped. New items are dropped, which signals to their callers that no response will come.
+    /// True once the lane has stopped. New items are dropped, which signals to their callers that
+    /// no response will arrive.
     closed: bool,
 }
 
-/// The lane's thread sleeps.
+/// The state of the lane thread while it is asleep.
 #[derive(Clone, Copy, Debug)]
 struct Sleep {
-    /// When it wakes up by itself.
+    /// The time at which the thread wakes without being notified.
     until: Option<Time>,
 }
 
@@ -88,8 +93,9 @@ impl InboxState {
         Ok(())
     }
 
-    /// Whether a turn would take only microseconds and no further items are expected to batch with it. Timers may be costly,
-    /// and postponed work is.
+    /// Returns true if a turn would only take microseconds and no further items are expected to
+    /// batch with it. A turn with a due deadline never qualifies, because timers and deferred work
+    /// can be expensive.
     fn can_run_inline(&self) -> bool {
         let bytes = self.request_bytes + self.frame_bytes.iter().sum::<usize>();
         self.items.len() <= INLINE_ITEMS_MAX
@@ -111,8 +117,8 @@ impl Inbox {
         }
     }
 
-    /// Queues an item that needs no limit because earlier work bounds it: the end of an operation, link, request or
-    /// watch.
+    /// Queues an item without applying a limit. This is for items that earlier work already bounds,
+    /// such as the end of an operation, link, request or watch.
     pub(crate) fn push(&self, item: InboxItem) {
         self.push_with(Execution::Deferred, item);
     }
@@ -126,7 +132,8 @@ impl Inbox {
         }
     }
 
-    /// Queues the inputs of an ordered connection, which has charged their `bytes` to its client's budget.
+    /// Queues the inputs of an ordered connection. The connection has already charged their `bytes`
+    /// to the client's budget.
     pub(crate) fn push_all(&self, items: impl Iterator<Item = InboxItem>, bytes: usize) {
         let mut queue = self.queue.lock();
         if !queue.closed {
@@ -154,7 +161,8 @@ impl Inbox {
         while requests.get(taken).is_some_and(|request| queue.admit(request).is_ok()) {
             taken += 1;
         }
-        // Dropping a request responds to it. That is safe under the lock, because responding never takes it.
+        // Dropping a request sends its response. That is safe while holding the lock, because
+        // responding never acquires it.
         let taken = requests.drain(..taken);
         if !queue.closed {
             queue.items.extend(taken);
@@ -180,14 +188,14 @@ impl Inbox {
         }
     }
 
-    /// The queue depth, for metrics.
+    /// Returns the queue depth for the metrics.
     pub(crate) fn waits(&self) -> InboxDepth {
         let queue = self.queue.lock();
         let InboxState { requests, request_bytes, frame_bytes, .. } = *queue;
         InboxDepth { requests, request_bytes, frame_bytes }
     }
 
-    /// Moves everything that waits into `batch`.
+    /// Moves all queued items into `batch`.
     pub(crate) fn take(&self, batch: &mut VecDeque<InboxItem>) {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.items, batch);
@@ -255,7 +263,7 @@ pub(crate) mod tests {
         }
         let mut third = Box::pin(inbox.push_frame(NodeId(1), Class::Bulk, large));
         let polled = tokio::select! { biased; () = &mut third => true, () = async {} => false };
-        assert!(!polled, "bulk beyond the bound waits");
+        assert!(!polled, "a bulk frame over the limit must wait");
         inbox.push_frame(NodeId(1), Class::Urgent, Bytes::from_static(b"vote")).await;
         let mut batch = VecDeque::new();
         inbox.take(&mut batch);
@@ -265,6 +273,6 @@ pub(crate) mod tests {
         inbox.push_frame(NodeId(1), Class::Bulk, vec![0; 3 * INBOX_FRAME_BYTES_MAX].into()).await;
         inbox.take(&mut batch);
         let capacity = inbox.frame_capacity[Class::Bulk as usize].available_permits();
-        assert_eq!(capacity, INBOX_FRAME_BYTES_MAX, "a larger frame passes alone");
+        assert_eq!(capacity, INBOX_FRAME_BYTES_MAX, "an oversized frame is admitted on its own");
     }
 }

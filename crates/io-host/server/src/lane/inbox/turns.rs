@@ -1,5 +1,5 @@
-//! Decides which thread runs the event loop: the calling thread if the loop is idle and the request is small,
-//! otherwise the lane's own thread.
+//! Decides which thread runs the event loop: the calling thread if the loop is idle and the request
+//! is small, and otherwise the lane thread.
 
 use super::{Driven, INLINE_TURNS_MAX, Inbox, InboxState, Sleep};
 use crate::error::ServerError;
@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 impl Inbox {
-    /// Handles a new item: if the loop is idle, runs a turn inline or wakes the lane's thread. Only the first item of
-    /// a batch does either.
+    /// Handles a newly queued item. If the event loop is idle, this runs a turn inline or wakes the
+    /// lane thread. Later items of the same batch find the loop busy and do neither.
     pub(super) fn added<'a>(&'a self, mut queue: MutexGuard<'a, InboxState>, execution: Execution) {
         queue.has_deferred |= execution == Execution::Deferred;
         if queue.running || queue.asleep.is_none() {
@@ -32,7 +32,7 @@ impl Inbox {
         self.wake_lane_thread(queue);
     }
 
-    /// Wakes the lane's thread if it has work before it would wake by itself.
+    /// Wakes the lane thread if it has work to do before its next scheduled wakeup.
     fn wake_lane_thread(&self, mut queue: MutexGuard<'_, InboxState>) {
         let Some(Sleep { until }) = queue.asleep else { return };
         let is_due_sooner = queue.deadline.is_some_and(|due| until.is_none_or(|it| due < it));
@@ -43,7 +43,7 @@ impl Inbox {
         }
     }
 
-    /// Runs one turn, and releases the loop.
+    /// Runs one turn and releases the event loop.
     fn turn(&self, execution: Execution) -> MutexGuard<'_, InboxState> {
         let panic_guard = PanicGuard(self);
         let mut driven = self.event_loop.lock();
@@ -75,8 +75,8 @@ impl Inbox {
         queue
     }
 
-    /// Blocks until an item is queued or the deadline passes, then claims the loop. Returns the loop's result if it
-    /// has ended.
+    /// Blocks until an item is queued or the deadline passes, and then claims the event loop.
+    /// Returns the loop's result if it has exited.
     fn wait(&self) -> Option<Result<(), ServerError>> {
         let mut queue = self.queue.lock();
         loop {
@@ -109,7 +109,7 @@ impl Inbox {
     }
 }
 
-/// Passes a panic during a turn to the lane's thread, which reports it.
+/// Forwards a panic during a turn to the lane thread, which reports it.
 struct PanicGuard<'a>(&'a Inbox);
 
 impl Drop for PanicGuard<'_> {
@@ -121,8 +121,8 @@ impl Drop for PanicGuard<'_> {
     }
 }
 
-/// The lane's end of the queue. Dropping it closes the queue, however the lane's thread ends, so that no caller waits
-/// for a stopped lane.
+/// The lane's end of the queue. Dropping it closes the queue, so no caller is left waiting no
+/// matter how the lane thread exits.
 #[derive(Debug)]
 pub(crate) struct LaneEnd(Arc<Inbox>);
 
@@ -135,7 +135,8 @@ impl LaneEnd {
         Self(Arc::clone(inbox))
     }
 
-    /// The body of the lane's thread: runs all turns that are not run inline, until the loop ends.
+    /// The main function of the lane thread. Runs all turns that are not run inline, until the
+    /// event loop exits.
     pub(crate) fn serve(self) -> Result<(), ServerError> {
         loop {
             if let Some(exit) = self.0.wait() {
@@ -193,7 +194,7 @@ mod tests {
         }
     }
 
-    /// What a turn of [`Script`] does.
+    /// The action that [`Script`] performs in one turn.
     #[derive(Debug)]
     enum Then {
         Due(Time),
@@ -203,11 +204,11 @@ mod tests {
         Panic,
     }
 
-    /// Reports the thread and batch size of each turn.
+    /// A scripted event loop that reports the thread and batch size of each turn.
     #[derive(Debug)]
     struct Script {
         then: VecDeque<Then>,
-        /// The thread that brings the items.
+        /// The thread that submits the items.
         caller: ThreadId,
         reports: Sender<(ThreadId, usize)>,
         deadline: Option<Time>,
@@ -230,7 +231,7 @@ mod tests {
                     inbox.push_with(execution, InboxItem::Forget(RequestId(2)))
                 }
                 Some(Then::Stop) => return Ok(LoopControl::Stop),
-                Some(Then::Panic) => panic!("as the script says"),
+                Some(Then::Panic) => panic!("scripted panic"),
                 None => {}
             }
             Ok(LoopControl::Turn)
@@ -259,7 +260,7 @@ mod tests {
         )
     }
 
-    /// A lane whose thread sleeps, and the reports of its turns.
+    /// A lane whose thread is asleep, and the reports of its turns.
     struct Sleeping {
         inbox: Arc<Inbox>,
         turns: Receiver<(ThreadId, usize)>,
@@ -282,7 +283,7 @@ mod tests {
             }
         }
 
-        /// The thread and batch size of the next turn.
+        /// Waits for the next turn. Returns whether it ran on the lane thread, and its batch size.
         fn next(&self) -> (bool, usize) {
             let (who, count) = self.turns.recv().unwrap();
             (who == self.lane.thread().id(), count)
@@ -297,7 +298,11 @@ mod tests {
     fn small_requests_run_inline_and_large_or_deferred_ones_on_the_lane_thread() {
         let lane = Sleeping::with(|_| Vec::new());
         lane.bring(Execution::Inline);
-        assert_eq!(lane.turns.try_recv(), Ok((current().id(), 1)), "before it comes back");
+        assert_eq!(
+            lane.turns.try_recv(),
+            Ok((current().id(), 1)),
+            "the turn runs before the push returns"
+        );
         lane.bring(Execution::Deferred);
         assert_eq!(lane.next(), (true, 1));
         lane.settle();
@@ -329,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn small_items_that_arrive_during_an_inline_turn_get_one_more() {
+    fn small_items_that_arrive_during_an_inline_turn_get_one_more_inline_turn() {
         let bring = |inbox: &Arc<Inbox>| Then::Bring(Arc::clone(inbox), Execution::Inline);
         let lane = Sleeping::with(|inbox| vec![bring(inbox), bring(inbox)]);
         lane.bring(Execution::Inline);
@@ -354,7 +359,11 @@ mod tests {
         let inbox = Arc::new(Inbox::new());
         let end = LaneEnd::new(&inbox, event_loop);
         let _serving = spawn(move || end.serve());
-        assert_eq!(turns.recv().map(|(_, count)| count), Ok(0), "the first one too");
+        assert_eq!(
+            turns.recv().map(|(_, count)| count),
+            Ok(0),
+            "the initial deadline also triggers a turn"
+        );
     }
 
     #[test]

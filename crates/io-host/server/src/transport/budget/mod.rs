@@ -1,4 +1,4 @@
-//! The budgets of a node. `ingress::budget` divides each of them among the clients.
+//! A node's memory budgets. `ingress::budget` divides each budget among the clients.
 
 pub(crate) mod pool;
 pub(crate) mod share;

@@ -1,4 +1,4 @@
-//! Words the refusal of a charge as etcd does.
+//! Specializes the budget pools for the server, so that a rejected charge returns etcd's error.
 
 use api::etcd::error::Status;
 use ingress::budget::Owner;
@@ -6,10 +6,10 @@ use ingress::budget::Owner;
 /// The charges of one caller on one connection.
 pub(crate) type Pool = ingress::budget::Pool<Caller>;
 
-/// Bytes of a pool, released on drop.
+/// Bytes charged to a pool, which are released on drop.
 pub(crate) type Charge = ingress::budget::Charge<Caller>;
 
-/// The owner of every pool of a node.
+/// The owner type of all pools in the server.
 #[derive(Debug, Default)]
 pub(crate) struct Caller;
 

@@ -1,7 +1,7 @@
-//! Lists the budgets of a node, and gives each caller of a connection its share of them.
+//! Defines a node's budgets, and gives each caller on a connection a share of them.
 //!
-//! An *unauthenticated caller* has no user although authentication is enabled. Such callers have small budgets of their own,
-//! so nothing that they do takes anything from a user.
+//! An *unauthenticated caller* is one that has no user although authentication is enabled. Such
+//! callers have their own small budgets, so they cannot take any resources away from users.
 
 use super::pool::Pool;
 use super::{Account, Budget, Limit};
@@ -22,18 +22,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A connection is slow if it moves fewer bytes than this in one period. It then loses what others are waiting for.
+/// A connection is slow if it transfers fewer than `THROUGHPUT_BYTES_MIN` bytes in one period. A
+/// slow connection loses any resources that other clients are waiting for.
 pub(crate) const THROUGHPUT_PERIOD: Duration = Duration::from_secs(2);
 pub(crate) const THROUGHPUT_BYTES_MIN: usize = 256 << 10;
 
-/// The budgets of a node.
+/// A node's budgets, for users and for unauthenticated callers.
 #[derive(Debug)]
 pub(crate) struct Budgets {
     users: BudgetSet,
     unauthenticated: BudgetSet,
 }
 
-/// The fields are described in [`Share`].
+/// The budgets for one kind of caller. The fields are described in [`Share`].
 #[derive(Debug)]
 struct BudgetSet {
     calls: Arc<Budget>,
@@ -46,29 +47,31 @@ struct BudgetSet {
     message_bytes_max: usize,
 }
 
-/// What one caller may use on one connection.
+/// The resources that one caller may use on one connection.
 #[derive(Debug)]
 pub(crate) struct Share {
-    /// Short calls, from their headers until a small response is written.
+    /// Memory for short calls, from their headers until a small response has been written.
     pub(crate) calls: Arc<Pool>,
-    /// Calls that last as long as the client wants, with their unread input.
+    /// Memory for long-lived calls, including their unread input.
     pub(crate) streams: Arc<Pool>,
-    /// Open watches, and the events that wait for their client.
+    /// Memory for open watches and their undelivered events.
     pub(crate) watches: Arc<Pool>,
-    /// Unsent messages of all calls except the hot ones.
+    /// Memory for unsent messages of all calls except the hot KV calls.
     pub(crate) output: Arc<Pool>,
-    /// Unsent large responses of the hot calls.
+    /// Memory for unsent large responses of the hot KV calls.
     pub(crate) responses: Arc<Account>,
-    /// Slots for responses that may be as large as a keyspace, held until their size is known and reserved.
+    /// Slots for responses that can be as large as a keyspace. A slot is held until the response's
+    /// size is known and its memory is reserved.
     pub(crate) large: Arc<Account>,
-    /// The JSON that the gateway converts or holds.
+    /// Memory for the JSON that the gateway holds or converts.
     pub(crate) gateway: Arc<Pool>,
-    /// The limit on a request message, before and after decompression.
+    /// Maximum size of a request message, both before and after decompression.
     pub(crate) message_bytes_max: usize,
     pub(crate) traffic: Arc<Traffic>,
 }
 
-/// The shares of one connection. Nearly always it has one caller; a proxy has many.
+/// The shares of all callers on one connection. There is usually only one caller, but a proxy has
+/// many.
 #[derive(Debug)]
 pub(crate) struct Shares {
     budgets: Arc<Budgets>,
@@ -78,16 +81,16 @@ pub(crate) struct Shares {
     late: Option<Arc<Mutex<Self>>>,
 }
 
-/// Whose share it is.
+/// The caller that a share belongs to.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Holder {
     Unauthenticated(IpAddr),
-    /// It has no name while authentication is disabled.
+    /// A user at an address. The name is `None` while authentication is disabled.
     User(Option<Bytes>, IpAddr),
 }
 
 impl Budgets {
-    /// `request_bytes` is the configured limit on a write.
+    /// Creates the budgets. `request_bytes` is the configured size limit for a write.
     pub(crate) fn new(metrics: &LiveMetrics, request_bytes: usize) -> Self {
         let set = |callers, message_bytes_max, cap: Limit| {
             let budget = |name, total: usize, connection: usize| {
@@ -122,7 +125,8 @@ impl BudgetSet {
     fn share(&self, user: Option<&Bytes>, from: IpAddr, traffic: &Arc<Traffic>) -> Arc<Share> {
         let pool =
             |budget: &Arc<Budget>, allowance| Pool::new(budget.account(user, from), allowance);
-        // The allowances are for one small call, one stream with its headers, and a few small messages.
+        // The allowances cover one small call, one stream with its headers, and a few small
+        // messages.
         Arc::new(Share {
             calls: pool(&self.calls, 2 * CALL_BYTES - 1),
             streams: pool(&self.streams, STREAM_BYTES + CALL_BYTES),
@@ -142,25 +146,27 @@ impl Shares {
         Self { budgets, traffic, all: BTreeMap::new(), late: None }
     }
 
-    /// Further shares of this connection, for a request whose caller is known only after a wait.
+    /// Returns a second set of shares for this connection, for requests whose caller is only
+    /// identified asynchronously.
     pub(crate) fn late(&mut self) -> Arc<Mutex<Self>> {
         let new =
             || Mutex::new(Self::new(Arc::clone(&self.budgets), Arc::clone(&self.traffic))).into();
         Arc::clone(self.late.get_or_insert_with(new))
     }
 
-    /// The share of the callers at an address that are not known.
+    /// Returns the share of the unauthenticated callers at an address.
     pub(crate) fn of_unauthenticated(&mut self, from: IpAddr) -> Arc<Share> {
         self.share_of(Holder::Unauthenticated(from))
     }
 
-    /// The share of a user at an address, or of everybody there while authentication is disabled.
+    /// Returns the share of a user at an address, or of all callers at that address while
+    /// authentication is disabled.
     pub(crate) fn of_user(&mut self, user: Option<Bytes>, from: IpAddr) -> Arc<Share> {
         self.traffic.identify();
         self.share_of(Holder::User(user, from))
     }
 
-    /// Finds or makes a share. A new one replaces those that are not in use.
+    /// Finds or creates a share. Creating one evicts the shares that are no longer in use.
     fn share_of(&mut self, holder: Holder) -> Arc<Share> {
         if let Some(share) = self.all.get(&holder) {
             return Arc::clone(share);
@@ -177,7 +183,7 @@ impl Shares {
         Arc::clone(self.all.entry(holder).or_insert(share))
     }
 
-    /// Whether the connection holds memory for responses that others may be waiting for.
+    /// Returns true if the connection holds response memory that other clients may be waiting for.
     pub(crate) fn hold_scarce_memory(&self) -> bool {
         self.all
             .values()
@@ -187,7 +193,7 @@ impl Shares {
 }
 
 impl Share {
-    /// Whether a call or an unsent message refers to it.
+    /// Returns true if a call or an unsent message still refers to this share.
     fn is_in_use(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) > 1
             || [&self.calls, &self.output, &self.gateway]
@@ -196,7 +202,8 @@ impl Share {
             || Arc::strong_count(&self.responses) > 1
     }
 
-    /// Whether others may be waiting for what its unsent messages hold.
+    /// Returns true if this share's unsent messages hold memory that other clients may be waiting
+    /// for.
     pub(crate) fn holds_scarce_output(&self) -> bool {
         self.responses.is_scarce()
             || self.large.is_scarce()
@@ -204,7 +211,8 @@ impl Share {
             || self.output.account.is_full()
     }
 
-    /// Completes after a period in which the connection was slow, by the count of `moved`, and `is_scarce` holds.
+    /// Completes after the first period in which the connection was slow, as measured by `moved`,
+    /// while `is_scarce` returns true.
     pub(crate) async fn too_slow(
         &self,
         moved: fn(&Traffic) -> usize,

@@ -15,13 +15,13 @@ pub(crate) struct Keepalives {
 }
 
 impl Keepalives {
-    /// Pings are disabled if the interval or the timeout is zero.
+    /// Creates the keepalive timer. Pings are disabled if the interval or the timeout is zero.
     pub(crate) fn new(ping_pong: Option<PingPong>, keepalive: Keepalive) -> Self {
         let ping_pong = ping_pong.filter(|_| !keepalive.interval.min(keepalive.timeout).is_zero());
         Self { ping_pong, timer: Box::pin(sleep(keepalive.interval)), ping_sent: false, keepalive }
     }
 
-    /// Ready when the client has gone.
+    /// Returns `Ready` when the client has failed to acknowledge a ping in time.
     pub(crate) fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(ping_pong) = &mut self.ping_pong else { return Poll::Pending };
         loop {
@@ -49,7 +49,8 @@ mod tests {
     const INTERVAL: Duration = Duration::from_secs(60);
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// A client that completes the handshake and, if it `answers`, acknowledges pings.
+    /// Returns how long it takes until a client is considered dead. The client completes the
+    /// handshake, and acknowledges pings if `responds` is true.
     async fn gone_after(responds: bool, interval: Duration) -> Duration {
         let (near, mut far) = duplex(1 << 16);
         let client = tokio::spawn(async move {
@@ -80,6 +81,9 @@ mod tests {
         let silent = gone_after(false, INTERVAL).await;
         assert!(silent < INTERVAL + 2 * TIMEOUT, "{silent:?}");
         assert!(gone_after(true, INTERVAL).await >= 10 * INTERVAL);
-        assert!(gone_after(false, Duration::ZERO).await >= 10 * INTERVAL, "nobody is asked");
+        assert!(
+            gone_after(false, Duration::ZERO).await >= 10 * INTERVAL,
+            "a zero interval disables pings"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! What this server adds to the HTTP/2 library: pings, keepalives, flow control and limits on slow clients.
+//! Extensions to the HTTP/2 library: ping limits, keepalives, flow control and limits on slow
+//! clients.
 
 pub(crate) mod keepalives;
 pub(crate) mod pings;

@@ -1,5 +1,5 @@
-//! Detects clients that ping too often. Like other gRPC servers, this one sends `too_many_pings` and closes the
-//! connection; gRPC clients then halve their ping rate.
+//! Detects clients that ping too often. Like other gRPC servers, the server then sends
+//! `too_many_pings` and closes the connection, which makes gRPC clients halve their ping rate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,27 +9,27 @@ use tokio::time::Instant;
 /// The minimum ping interval for a client without active calls.
 const IDLE_PAUSE: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// How many early pings are tolerated. A ping after a response never counts, because clients use those to measure the
-/// connection.
+/// The number of early pings that are tolerated. A ping after a response never counts as early,
+/// because clients use those to measure the connection.
 const EARLY_MAX: u32 = 2;
 
-/// The size of a ping acknowledgement. More bytes mean that other data was sent too.
+/// The size of a ping acknowledgement. If more bytes than this were sent, they included other data.
 const PONG_BYTES: usize = 17;
 
 /// A GOAWAY frame (RFC 9113 section 6.8) with the code `ENHANCE_YOUR_CALM`. All active calls fail.
 pub(crate) const GOAWAY_FRAME: &[u8] =
     b"\0\0\x16\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\x0btoo_many_pings";
 
-/// The pings of one client.
+/// Tracks the ping rate of one client.
 #[derive(Debug)]
 pub(crate) struct Pings {
     /// The minimum interval between pings.
     pause: Duration,
-    /// Whether the client has calls under way.
+    /// True while the client has calls in progress.
     calls: Arc<AtomicBool>,
     last: Option<Instant>,
     early: u32,
-    /// Bytes sent since the last ping.
+    /// The number of bytes sent since the last ping.
     sent_bytes: usize,
 }
 
@@ -38,7 +38,7 @@ impl Pings {
         Self { pause, calls: Arc::default(), last: None, early: 0, sent_bytes: 0 }
     }
 
-    /// The flag in which the connection records whether calls are active.
+    /// Returns the flag in which the connection records whether calls are active.
     pub(crate) fn calls(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.calls)
     }
@@ -48,7 +48,7 @@ impl Pings {
         self.sent_bytes = self.sent_bytes.saturating_add(bytes);
     }
 
-    /// Records a ping and returns whether the limit is exceeded.
+    /// Records a ping. Returns true if the client has exceeded the limit.
     pub(crate) fn is_too_many(&mut self, now: Instant) -> bool {
         let last = self.last.replace(now);
         if std::mem::take(&mut self.sent_bytes) > PONG_BYTES {
@@ -67,7 +67,8 @@ mod tests {
 
     const PAUSE: Duration = Duration::from_secs(5);
 
-    /// Which of ten pings is one too many, if they come after such pauses and with so many bytes sent between.
+    /// Sends up to ten pings, `pause` apart and with `bytes` sent in between. Returns the number of
+    /// the first ping that exceeds the limit.
     fn too_many(calls: bool, pause: Duration, bytes: usize) -> Option<usize> {
         let mut pings = Pings::new(PAUSE);
         pings.calls().store(calls, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Sends response data with flow control, and gives up on a client that does not take it.
+//! Sends response data with flow control, and gives up on clients that do not read it.
 
 use crate::bounds::TRANSFER_TIMEOUT;
 use crate::transport::budget::share::Share;
@@ -9,19 +9,20 @@ use std::future::poll_fn;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The rate that a response must reach on average, after [`TRANSFER_TIMEOUT`].
+/// The minimum average transfer rate for a response, after a grace period of [`TRANSFER_TIMEOUT`].
 const BYTES_PER_SECOND_MIN: usize = 16 << 10;
 
 /// How long a client may take to read a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Patience {
-    /// Until a deadline that follows from its size.
+    /// Until a deadline that depends on the message size.
     Limited,
-    /// For as long as others do not need the memory. A stream's client may apply backpressure.
+    /// Indefinitely, as long as no other client needs the memory. This lets a streaming client
+    /// apply backpressure.
     UntilScarce,
 }
 
-/// Sends `data` as the flow-control window allows. Resets the stream if the client is too slow.
+/// Sends `data` as the flow control window allows. Resets the stream if the client is too slow.
 pub(crate) async fn send(
     stream: &mut SendStream<Bytes>,
     data: Bytes,
@@ -42,7 +43,8 @@ pub(crate) async fn send(
         () = late => {}
     }
     share.output.account.count_refusal();
-    // With this code clients resume their watches, and do not conclude that a write had no effect.
+    // This error code makes clients resume their watches, and does not suggest that a write had no
+    // effect.
     stream.send_reset(Reason::INTERNAL_ERROR);
     Err(Reason::INTERNAL_ERROR.into())
 }

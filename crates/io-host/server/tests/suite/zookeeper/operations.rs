@@ -163,7 +163,7 @@ fn four_letter_words_and_metrics_describe_clients_until_auth_is_enabled() {
     enable_users(&world);
     let _client = Client::connect(port);
     for restricted in ["cons", "crst", "dump", "srst", "wchc", "wchp"] {
-        assert!(word(port, restricted).ends_with("a user with the role root.\n"), "{restricted}");
+        assert!(word(port, restricted).ends_with("a user with the root role.\n"), "{restricted}");
     }
     let stat = word(port, "stat");
     assert!(stat.contains("Mode: standalone") && !stat.contains("127.0.0.1"), "{stat}");

@@ -1,4 +1,5 @@
-//! Opens the DNS listeners of a node. [`agent_runtime::dns`] answers their queries, from what `source` reads.
+//! Starts the node's DNS listeners. [`agent_runtime::dns`] resolves the queries, using catalog data
+//! from `source`.
 
 mod source;
 
@@ -19,7 +20,7 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use tracing::error;
 
-/// Adds two tasks for each address.
+/// Spawns a UDP task and a TCP task for each listen address.
 pub(super) fn serve(
     tasks: &mut JoinSet<()>,
     sockets: Vec<DnsSockets>,
@@ -42,12 +43,12 @@ pub(super) fn serve(
                 tasks.spawn(udp::serve(udp, Arc::clone(&resolver)).boxed());
                 tasks.spawn(accept(tcp, Arc::clone(&resolver), dispatcher.clone(), slots.clone()));
             }
-            Err(why) => error!(%why, "cannot serve DNS"),
+            Err(why) => error!(%why, "failed to start DNS listener"),
         }
     }
 }
 
-/// The connections share the slots of all other clients.
+/// Accepts DNS connections over TCP. They use the same connection slots as all other clients.
 fn accept(
     listener: Listener,
     resolver: Arc<Resolver>,

@@ -1,4 +1,4 @@
-//! Reads the catalog with the rights of the DNS token.
+//! Reads the catalog with the permissions of the DNS token.
 
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::CONSUL;
@@ -18,31 +18,32 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// How long the verdict on the token is used again.
+/// How long the result of a token check is cached.
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// The time limit for checking the token, or the ACLs. Only a refusal or a change needs a leader.
+/// Timeout for checking the token or the ACLs. A leader is only needed to confirm a rejection or to
+/// change the ACLs.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 const UNKNOWN: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
 
 type Verdict = Result<Arc<ConsulCaller>, RequestError>;
 
-/// The catalog as DNS clients may see it.
+/// The view of the catalog that is available to DNS clients.
 #[derive(Debug)]
 pub(super) struct Catalog {
     keyspace: ConsulKeyspace,
-    /// The secret of the token for DNS. Without one, the agent's default token is used.
+    /// The secret of the DNS token. If `None`, the agent's default token is used.
     secret: Option<String>,
     agent: Option<Arc<Runtime>>,
-    /// Whether the keyspace existed when it was last used.
+    /// True if the keyspace existed when it was last used.
     exists: AtomicBool,
-    /// With the time at which it was found.
+    /// The cached result of the token check, and the time of that check.
     caller: Mutex<Option<(Instant, Verdict)>>,
 }
 
 impl Source for Catalog {
     fn read(&self, from: IpAddr, read: Read) -> BoxFuture<'_, Result<Response, RequestError>> {
         Box::pin(async move {
-            // A read of a keyspace that this node does not know would ask the leader.
+            // Check locally first, because reading from an unknown keyspace would query the leader.
             if !self.exists.load(Relaxed) {
                 match CONSUL.exists(&self.keyspace.dispatcher).await {
                     Ok(true) => self.exists.store(true, Relaxed),
@@ -84,7 +85,8 @@ impl Catalog {
         self.keyspace.read_for_dns(&caller, read).await
     }
 
-    /// A refusal is remembered too: each one costs a linearizable read and a line of the audit log.
+    /// Returns the caller for the DNS token. Rejections are cached too, because each one costs a
+    /// linearizable read and an audit log line.
     async fn caller(&self, from: IpAddr) -> Verdict {
         let mut known = self.caller.lock().await;
         let last = match &*known {
@@ -100,7 +102,7 @@ impl Catalog {
         let verdict = match confirmed {
             Ok(Ok(())) => Ok(Arc::new(caller)),
             Ok(Err(why @ RequestError::Forbidden(_))) => Err(why),
-            // The state checks the token of every read, so an old verdict shows nothing that it should not.
+            // A stale result is safe, because the state machine checks the token on every read.
             _ => last,
         };
         *known = Some((Instant::now(), verdict.clone()));

@@ -1,7 +1,9 @@
-//! Serves `GET api/view/…`: the data of the views that the JSON gateway cannot supply.
+//! Serves `GET api/view/…`, which provides dashboard data that is not available through the JSON
+//! gateway.
 //!
-//! To add a view, write a function here that reads with its [`ViewRequest`], name it in [`serve`], and list the view's module
-//! in `main.js` of the page. The lane then checks and audits the caller, as for any other request.
+//! To add a view, write a function that reads through its [`ViewRequest`], add it to [`serve`], and
+//! list the view's module in the page's `main.js`. The lane then authorizes and audits the caller
+//! as for any other request.
 
 mod consul;
 mod request;
@@ -32,7 +34,7 @@ pub(in crate::frontend) async fn serve(
         "zookeeper/znode" => zookeeper::znode(&request).await,
         "zookeeper/sessions" => zookeeper::sessions(&request).await,
         "zookeeper/session" => zookeeper::session(&request).await,
-        _ => Err((StatusCode::NOT_FOUND, "the dashboard has no such view".into())),
+        _ => Err((StatusCode::NOT_FOUND, "unknown dashboard view".into())),
     };
     match result {
         Ok(json) => site::json(json.to_string()),

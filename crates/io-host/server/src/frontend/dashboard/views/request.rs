@@ -1,4 +1,5 @@
-//! What every view gets: its parameters, and reads with the rights of its caller.
+//! The request passed to every view. It provides the query parameters, and performs reads with the
+//! caller's permissions.
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
@@ -13,13 +14,13 @@ use proto::cause::Cause;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A read fails well before the page gives up.
+/// Timeout for a read. It is well below the page's own timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An HTTP status, and what the page shows.
+/// An HTTP status and the error message to display.
 pub(super) type Refusal = (StatusCode, String);
 
-/// One request of a view.
+/// A request for one view's data.
 #[derive(Debug)]
 pub(super) struct ViewRequest<'a> {
     pub(super) dispatcher: &'a Dispatcher,
@@ -28,26 +29,26 @@ pub(super) struct ViewRequest<'a> {
 }
 
 impl ViewRequest<'_> {
-    /// A parameter as it is in the URL; empty if it is missing.
+    /// Returns a query parameter without decoding it, or an empty string if it is missing.
     pub(super) fn text(&self, name: &str) -> &str {
         let mut pairs = self.query.split('&').filter_map(|it| it.split_once('='));
         pairs.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 
-    /// A parameter in base64.
+    /// Returns a Base64-decoded query parameter.
     pub(super) fn bytes(&self, name: &str) -> Result<Bytes, Refusal> {
-        let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not base64"));
+        let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not valid base64"));
         BASE64_STANDARD.decode(self.text(name)).map(Bytes::from).map_err(invalid)
     }
 
-    /// Performs a linearizable read. The listener of a keyspace serves no other one.
+    /// Performs a linearizable read. Fails if the listener is dedicated to a different keyspace.
     pub(super) async fn read(
         &self,
         keyspace: KeyspaceId,
         query: impl Into<StateQuery>,
     ) -> Result<ServiceResponse, Refusal> {
         if ![KeyspaceId::DEFAULT, keyspace].contains(&self.call.listener()) {
-            return Err((StatusCode::FORBIDDEN, "this port serves another keyspace".into()));
+            return Err((StatusCode::FORBIDDEN, "this port serves a different keyspace".into()));
         }
         let request = self.call_about(keyspace).read(query);
         match self.dispatcher.request(request).await.map_err(|why| refusal(&why))? {
@@ -56,13 +57,14 @@ impl ViewRequest<'_> {
         }
     }
 
-    /// The name of the caller, if it has logged in. Without users nobody has: no permissions would be checked.
+    /// Returns the caller's user name if it has logged in. Always `None` while authentication is
+    /// disabled, because the user's permissions would not be checked.
     pub(super) fn user(&self) -> Option<&Bytes> {
         let Caller::User { name, .. } = self.call.caller() else { return None };
         self.dispatcher.gate.requires_users().then_some(name)
     }
 
-    /// Whether the caller is a user with the role root.
+    /// Returns true if the caller is a user with the `root` role.
     pub(super) async fn is_root(&self) -> Result<bool, Refusal> {
         let Some(name) = self.user() else { return Ok(false) };
         let roles = StateQuery::Users(UsersQuery::User(name.clone()));
@@ -77,10 +79,10 @@ impl ViewRequest<'_> {
     }
 }
 
-/// Says why the lane has refused a request.
+/// Converts an error from the lane into an HTTP status and message.
 pub(super) fn refusal(why: &Status) -> Refusal {
     let status = match why.code {
-        // etcd gives these two the code of a bad request, but the page must log in or try again.
+        // etcd reports these two as bad requests, but the page has to log in or retry.
         _ if why.cause == Cause::NoUser => StatusCode::UNAUTHORIZED,
         _ if why.cause == Cause::RightsChanged => StatusCode::SERVICE_UNAVAILABLE,
         Code::PermissionDenied => StatusCode::FORBIDDEN,

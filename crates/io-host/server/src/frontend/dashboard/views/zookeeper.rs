@@ -1,4 +1,5 @@
-//! The data of the ZooKeeper view. Root passes every ACL, and all other callers see what `world:anyone` may read.
+//! Provides the data for the ZooKeeper view. Root bypasses all ACLs, and other callers can only see
+//! what `world:anyone` may read.
 
 use super::request::{Refusal, ViewRequest};
 use crate::auth::service::zookeeper::keyspace;
@@ -16,7 +17,8 @@ use zookeeper::{
 const SESSIONS_IN_PAGE: u64 = 100;
 const EPHEMERALS_SHOWN_MAX: u64 = 1000;
 
-/// A page of the children of `path`, from the name `from` on; `null` if there is no such znode.
+/// Returns a page of the children of `path`, starting at the name `from`, or `null` if the znode
+/// does not exist.
 pub(super) async fn children(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let path = Path::from(request.bytes("path")?);
     let from = request.bytes("from")?;
@@ -35,7 +37,7 @@ pub(super) async fn children(request: &ViewRequest<'_>) -> Result<Value, Refusal
     }))
 }
 
-/// The data, the `Stat` and the ACL of `path`; `null` if there is no such znode.
+/// Returns the data, `Stat` and ACL of `path`, or `null` if the znode does not exist.
 pub(super) async fn znode(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let path = Path::from(request.bytes("path")?);
     let reads = vec![Read::Data { path: path.clone(), watch: false }, Read::Acl { path }];
@@ -50,14 +52,14 @@ pub(super) async fn znode(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     }))
 }
 
-/// A page of sessions, from the id `from` on.
+/// Returns a page of sessions, starting at the ID `from`.
 pub(super) async fn sessions(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let (sessions, next) = list(request, id_in(request, "from")?, SESSIONS_IN_PAGE, 0).await?;
     let sessions = Value::from_iter(sessions.iter().map(session_json));
     Ok(json!({ "sessions": sessions, "next": next.map(hex) }))
 }
 
-/// The session `id` with its first ephemeral znodes; `null` if there is none.
+/// Returns session `id` with its first ephemeral znodes, or `null` if the session does not exist.
 pub(super) async fn session(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let id = id_in(request, "id")?;
     let (sessions, _) = list(request, id, 1, EPHEMERALS_SHOWN_MAX).await?;
@@ -77,7 +79,8 @@ async fn list(
     }
 }
 
-/// The outcomes of a query with the caller's credentials. Of its failures only `NoNode` is returned.
+/// Runs a query with the caller's credentials. `NoNode` is returned as an outcome, and any other
+/// failure as an error.
 async fn read(
     request: &ViewRequest<'_>,
     query: impl FnOnce(Credentials) -> Query,
@@ -85,7 +88,10 @@ async fn read(
     let all = Identity { scheme: Scheme::Super, id: Bytes::new() };
     let query = query(request.is_root().await?.then_some(all).into_iter().collect());
     let ServiceResponse::ZooKeeper(response) = request.read(keyspace(), query).await? else {
-        return Err((StatusCode::NOT_FOUND, "the keyspace has another data model".into()));
+        return Err((
+            StatusCode::NOT_FOUND,
+            "the keyspace does not use the ZooKeeper data model".into(),
+        ));
     };
     match response.failure() {
         None | Some(Code::NoNode) => {
@@ -93,16 +99,20 @@ async fn read(
         }
         Some(Code::NoAuth) => Err((
             StatusCode::FORBIDDEN,
-            "the ACL hides this znode; here only a user with the role root can read it".into(),
+            "this znode is protected by an ACL; only a user with the root role can read it in \
+             the dashboard"
+                .into(),
         )),
-        Some(code) => Err((StatusCode::BAD_REQUEST, format!("the read failed: {code:?}"))),
+        Some(code) => {
+            Err((StatusCode::BAD_REQUEST, format!("the read failed with ZooKeeper error {code:?}")))
+        }
     }
 }
 
-/// A session id such as `0x1f`; 0 if it is missing.
+/// Parses a session ID such as `0x1f`. Returns 0 if the parameter is missing.
 fn id_in(request: &ViewRequest<'_>, name: &str) -> Result<i64, Refusal> {
     let digits = format!("0{}", request.text(name).trim_start_matches("0x"));
-    let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not a session id"));
+    let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not a valid session ID"));
     u64::from_str_radix(&digits, 16).map(u64::cast_signed).map_err(invalid)
 }
 
@@ -127,7 +137,7 @@ fn stat_json(stat: &Stat) -> Value {
     })
 }
 
-/// Leaves out the hash of a password, also for root.
+/// Converts an ACL to JSON. Password hashes are omitted, even for root.
 fn acl_json(Acl { permissions, identity }: &Acl) -> Value {
     let id = String::from_utf8_lossy(&identity.id);
     let id = if identity.scheme == Scheme::Digest { id.split(':').next() } else { Some(&*id) };
@@ -135,7 +145,7 @@ fn acl_json(Acl { permissions, identity }: &Acl) -> Value {
     json!({ "scheme": scheme, "id": id, "permissions": permissions })
 }
 
-/// JavaScript would round a number of 64 bits.
+/// Formats a number as a hex string, because JavaScript would round a 64-bit integer.
 fn hex(number: i64) -> String {
     format!("{number:#x}")
 }

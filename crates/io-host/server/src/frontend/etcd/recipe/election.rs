@@ -10,7 +10,7 @@ use ingress::task;
 use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
 
-/// Responses buffered per stream.
+/// Maximum number of responses buffered per stream.
 const RESPONSES_WAITING: usize = 16;
 
 type Observed = Result<wire::LeaderResponse, Status>;

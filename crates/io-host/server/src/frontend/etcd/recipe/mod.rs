@@ -1,5 +1,5 @@
-//! Runs a lock or election recipe: sends its requests and watches to the lane and feeds it the results, for as long
-//! as its caller waits.
+//! Runs a lock or election recipe for as long as its caller waits. The runner sends the recipe's
+//! requests and watches to the lane, and feeds the results back to the recipe.
 
 pub(crate) mod election;
 pub(crate) mod lock;
@@ -22,7 +22,7 @@ use prost::Message;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// Event batches that may be in flight to a recipe.
+/// Maximum number of event batches in flight to a recipe.
 const CREDIT: u32 = 1;
 
 /// Performs the steps of one recipe.
@@ -35,7 +35,7 @@ pub(super) struct RecipeRunner {
     /// The header of the last response.
     pub(super) header: Header,
     open: Vec<WatchKey>,
-    /// The watch whose last batch was consumed, and which is due new credit.
+    /// The watch whose last batch was consumed, and which is owed new credit.
     taken: Option<WatchKey>,
     events: Arc<WatchQueue>,
     updates: mpsc::UnboundedReceiver<WatchUpdate>,
@@ -142,12 +142,14 @@ impl Drop for RecipeRunner {
     }
 }
 
-/// Waits until the claim is first in its queue. If the caller cancels, the task continues only to leave the queue.
+/// Waits until the claim is first in its queue. If the caller cancels, the task keeps running just
+/// long enough to remove the claim from the queue.
 pub(super) async fn claim(runner: RecipeRunner, claim: Claim) -> Result<(Won, Header), Status> {
     let (outcome, receiver) = oneshot::channel();
     let mut task = Box::pin(queue(runner, claim, outcome));
-    // Spawned tasks start in any order, so the first write is submitted here. A cancelled claim that ran after
-    // the client's next one with the same lease would take over its key and delete it.
+    // Submit the first write before spawning, because spawned tasks start in any order. If a
+    // cancelled claim ran after the client's next claim with the same lease, it would take over
+    // that claim's key and delete it.
     if task.as_mut().now_or_never().is_none() {
         task::spawn(task);
     }

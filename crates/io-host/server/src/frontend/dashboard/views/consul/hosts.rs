@@ -1,4 +1,4 @@
-//! The nodes of the catalog, each with the state of its agent.
+//! Lists the catalog's nodes and the state of their agents.
 
 use super::page::{check_json, first_in, label, read, text_in};
 use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 const HOSTS_IN_PAGE: usize = 50;
 
-/// The state of a node without an agent.
+/// The state shown for a node without an agent.
 const NO_AGENT: &str = "none";
 
-/// A node, or an agent that has left.
+/// A catalog node, or an agent that has left.
 #[derive(Default)]
 struct Host<'a> {
     name: &'a str,
@@ -28,7 +28,7 @@ impl Host<'_> {
         self.agent.map_or(NO_AGENT, AgentState::name)
     }
 
-    /// `search` is in lower case.
+    /// Returns true if the name or address contains `search`, which must be lowercase.
     fn matches(&self, search: &str) -> bool {
         [self.name, self.address].iter().any(|it| it.to_ascii_lowercase().contains(search))
     }
@@ -44,10 +44,12 @@ impl Host<'_> {
     }
 }
 
-/// A page of the hosts whose names or addresses contain `search`, the worst first. `state` selects some of them.
+/// Returns a page of the hosts whose name or address contains `search`, least healthy first. The
+/// `state` parameter filters by agent state.
 pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let search = text_in(request, "search")?.to_ascii_lowercase();
-    // In this order, a host that joins in between is not shown without its agent.
+    // Read in this order, so that a host that joins between the reads is not shown without its
+    // agent.
     let catalog = read(request, Read::Services).await?;
     let checks = read(request, Read::Checks).await?;
     let agents = read(request, Read::Agents).await?;
@@ -74,7 +76,7 @@ pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     }))
 }
 
-/// In the order of their names, whose case the catalog ignores.
+/// Returns all hosts sorted by name. Like the catalog, this ignores case.
 fn hosts<'a>(catalog: &'a Response, checks: &'a Response, agents: &'a Response) -> Vec<Host<'a>> {
     let mut all = BTreeMap::new();
     for node in catalog.rows.iter().filter_map(|row| row.node()) {

@@ -1,4 +1,4 @@
-//! Consul's keys by folder, one key, and the session that holds its lock.
+//! Browses Consul keys by folder, and shows a single key and the session that holds its lock.
 
 use super::page::{first_in, label, read, text_in};
 use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 const ENTRIES_IN_PAGE: usize = 50;
 
-/// A page of the keys that begin with `prefix`. Those that have a further slash are counted by folder.
+/// Returns a page of the keys that start with `prefix`. Keys with another slash after the prefix
+/// are grouped into folders.
 pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let prefix = text_in(request, "prefix")?;
     let depth = prefix.len();
@@ -31,11 +32,11 @@ pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     }))
 }
 
-/// The key `key` with its value; `null` if there is none.
+/// Returns the key `key` and its value, or `null` if it does not exist.
 pub(crate) async fn key(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let response = read(request, Read::Pair(text_in(request, "key")?)).await?;
     let found = response.rows.iter().find_map(|row| Some((row, row.pair()?)));
-    // The numbers are text, because JavaScript would round them.
+    // Encode the numbers as strings, because JavaScript would round them.
     Ok(found.map_or(Value::Null, |(row, pair)| {
         json!({
             "value": BASE64_STANDARD.encode(&pair.value),
@@ -48,10 +49,11 @@ pub(crate) async fn key(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     }))
 }
 
-/// The session `id`; `null` if it has ended or is hidden.
+/// Returns session `id`, or `null` if it has ended or the caller may not read it.
 pub(crate) async fn session(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let id = Uuid::parse(request.text("id"));
-    let id = id.ok_or_else(|| (StatusCode::BAD_REQUEST, "id is not a session id".to_owned()))?;
+    let id =
+        id.ok_or_else(|| (StatusCode::BAD_REQUEST, "id is not a valid session ID".to_owned()))?;
     let response = read(request, Read::Session(id)).await?;
     Ok(response.rows.iter().find_map(|row| row.session()).map_or(
         Value::Null,
@@ -59,13 +61,13 @@ pub(crate) async fn session(request: &ViewRequest<'_>) -> Result<Value, Refusal>
     ))
 }
 
-/// The key up to and with its first slash from `depth` on.
+/// Returns the key up to and including the first slash at or after offset `depth`.
 fn folder_of(row: &Row, depth: usize) -> Option<&str> {
     let key = row.pair_key();
     key.get(..=depth + key.get(depth..)?.find('/')?)
 }
 
-/// The rows are one key, or all keys of a folder.
+/// Converts a list entry to JSON. `rows` is either a single key or all keys in one folder.
 fn entry_json(rows: &[Arc<Row>], depth: usize) -> Option<Value> {
     let row = rows.first()?;
     Some(match folder_of(row, depth) {

@@ -1,5 +1,6 @@
-//! The data of the Consul view: its `services`, `hosts` and `keys`. A user has its own permissions, and all other callers
-//! those of the anonymous token. `page` has what they share.
+//! Provides the data for the Consul view: `services`, `hosts` and `keys`, with shared helpers in
+//! `page`. Users read with their own permissions, and all other callers with those of the anonymous
+//! token.
 
 pub(super) mod hosts;
 pub(super) mod keys;

@@ -1,4 +1,4 @@
-//! Reads Consul's keyspace for a view, and bounds what a page shows of it.
+//! Helpers that read the Consul keyspace for a view and limit how much a page displays.
 
 use crate::auth::service::CONSUL;
 use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
@@ -14,18 +14,25 @@ pub(super) async fn read(request: &ViewRequest<'_>, read: Read) -> Result<Respon
     let token = request.user().is_none().then(|| Secret::of(""));
     let response = request.read(CONSUL.id(), Query { token, read }).await?;
     let ServiceResponse::Consul(response) = response else {
-        return Err((StatusCode::NOT_FOUND, "the keyspace has another data model".into()));
+        return Err((
+            StatusCode::NOT_FOUND,
+            "the keyspace does not use the Consul data model".into(),
+        ));
     };
     match response.refusal() {
         None => Ok(response),
         Some(consul::Refusal::Denied) => Err((
             StatusCode::FORBIDDEN,
-            "the anonymous token may not read this; a user with a login may".into(),
+            "the anonymous token is not allowed to read this; log in as a user with read permission".into(),
         )),
         Some(consul::Refusal::TooLarge | consul::Refusal::TooCostly) => {
-            Err((StatusCode::BAD_REQUEST, "this list is too long to read".into()))
+            Err((StatusCode::BAD_REQUEST, "this list is too large to display".into()))
         }
-        Some(why) => Err((StatusCode::BAD_REQUEST, format!("the read failed: {why:?}"))),
+        Some(why) => {
+            let reply = api::consul::Reply::from(why.clone());
+            let why = String::from_utf8_lossy(&reply.body);
+            Err((StatusCode::BAD_REQUEST, format!("the read failed: {why}")))
+        }
     }
 }
 
@@ -33,13 +40,14 @@ pub(super) fn text_in(request: &ViewRequest<'_>, name: &str) -> Result<String, R
     Ok(String::from_utf8_lossy(&request.bytes(name)?).into_owned())
 }
 
-/// The position at which the page begins. If the list has become too short for it, that of the last page.
+/// Returns the offset of the requested page, or of the last page if the list has shrunk.
 pub(super) fn first_in(request: &ViewRequest<'_>, total: usize, page_length: usize) -> usize {
     let last = total.saturating_sub(1) / page_length * page_length;
     request.text("first").parse().map_or(0, |first: usize| first.min(last))
 }
 
-/// Leaves out the target of a probe, whose headers may hold credentials.
+/// Converts a check to JSON. The probe target is omitted, because its headers may contain
+/// credentials.
 pub(super) fn check_json(check: &Check) -> Value {
     json!({
         "id": label(&check.id),

@@ -1,4 +1,4 @@
-//! The services of the catalog, and the instances of one.
+//! Lists the catalog's services and their instances.
 
 use super::page::{check_json, first_in, label, read, text_in};
 use crate::frontend::dashboard::views::request::{Refusal, ViewRequest};
@@ -10,20 +10,21 @@ use std::collections::{BTreeMap, HashMap};
 const SERVICES_IN_PAGE: usize = 100;
 const INSTANCES_IN_PAGE: usize = 50;
 
-/// The bounds on what is shown of one instance.
+/// Limits on the checks and tags shown per instance.
 const CHECKS_MAX: usize = 16;
 const TAGS_MAX: usize = 32;
 
-/// How many instances have each status.
+/// Counts the instances with each health status.
 fn counts_json(all: &[Health]) -> Value {
     let count = |status: Health| (status.name(), all.iter().filter(|it| **it == status).count());
     Value::from_iter([Health::Passing, Health::Warning, Health::Critical].map(count))
 }
 
-/// A page of the services whose names contain `search`, with their instances counted by status.
+/// Returns a page of the services whose name contains `search`, with instance counts by status.
 pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let search = text_in(request, "search")?.to_ascii_lowercase();
-    // In this order, an instance that is registered in between is not shown without its checks.
+    // Read in this order, so that an instance registered between the reads is not shown without its
+    // checks.
     let catalog = read(request, Read::Services).await?;
     let checks = read(request, Read::Checks).await?;
     let mut all = statuses_by_name(&catalog, &checks);
@@ -41,7 +42,7 @@ pub(crate) async fn list(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     }))
 }
 
-/// A page of the instances of the service `name`, the worst first.
+/// Returns a page of the instances of service `name`, least healthy first.
 pub(crate) async fn instances(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
     let response = read(request, Read::Instances(text_in(request, "name")?)).await?;
     let mut all: Vec<_> = response.instances().collect();
@@ -59,7 +60,8 @@ pub(crate) async fn instances(request: &ViewRequest<'_>) -> Result<Value, Refusa
     }))
 }
 
-/// Each service by its name in lower case. The catalog ignores the case of the names of services and nodes.
+/// Groups the instance statuses by lowercase service name. Service and node names are
+/// case-insensitive in the catalog.
 fn statuses_by_name<'a>(
     catalog: &'a Response,
     checks: &Response,

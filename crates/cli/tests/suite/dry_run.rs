@@ -177,7 +177,7 @@ fn the_dry_run_accepts_what_the_start_accepts() {
     let alone = "--data-dir alone/trimaran --zookeeper-config alone.cfg";
     assert_both_accept(&dir, &format!("trimaran server {NODE} {alone}"));
     // These contradict the directories that exist now.
-    assert_both_refuse(&dir, &format!("etcd {NODE} --protocol zab"), "was made for raft");
+    assert_both_refuse(&dir, &format!("etcd {NODE} --protocol zab"), "was created for raft");
     assert_both_refuse(&dir, &format!("etcd {NODE} --data-dir new/deep/data"), "encrypted");
 }
 

@@ -190,7 +190,7 @@ fn follower_with_a_rolled_back_disk_is_repaired_and_rejoins_the_quorum() {
             servers.log(victim).contains("repaired the log from peers")
         });
         let log = servers.log(victim);
-        assert!(log.contains("older than what this node has acknowledged"), "{log}");
+        assert!(log.contains("the data directory was rolled back"), "{log}");
         servers.stop(other, Signal::KILL);
         servers.put(victim, "owner", "bob");
     }

@@ -1,18 +1,20 @@
-//! Keeps recently used large values in memory. A value is found through its handle, so the cache only decides what stays.
+//! Keeps recently used large values in memory.
 //!
-//! It is the clock algorithm (Corbató, 1968): a value that was used since the hand last passed it gets another round.
+//! Values are looked up through their handles, so the cache has no index and only decides which
+//! values to evict. It uses the clock algorithm (Corbató, 1968): a value gets a second chance if it
+//! has been used since the clock hand last passed it.
 
 use alloc::collections::VecDeque;
 use model::value::LoadedValue;
 
-/// What an entry takes beside its bytes.
+/// The memory overhead of a cache entry, in bytes.
 const ENTRY_BYTES: u64 = 128;
 
-/// The cache of one node, for all its replicas.
+/// The large value cache, shared by all replicas on a node.
 #[derive(Debug)]
 pub(crate) struct ValueCache {
     values: VecDeque<LoadedValue>,
-    /// I228: the cost of `values`, and at most `bytes_max`.
+    /// The total cost of `values`, which never exceeds `bytes_max` (I228).
     bytes: u64,
     bytes_max: u64,
 }
@@ -35,7 +37,8 @@ impl ValueCache {
             return;
         }
         self.bytes += cost(&value);
-        // Other threads use values meanwhile, so the hand could go round for ever.
+        // Limit the number of second chances. Other threads may keep marking values as used, so the
+        // loop might otherwise never end.
         let mut spared_max = self.values.len();
         while self.bytes > self.bytes_max
             && let Some(oldest) = self.values.pop_front()
@@ -48,6 +51,7 @@ impl ValueCache {
             }
         }
         self.values.push_back(value);
+        base::invariant!(I228, self.bytes <= self.bytes_max);
     }
 
     pub(super) fn validate(&self) {
@@ -64,7 +68,7 @@ mod tests {
     use model::value::{Checksum, ValueChunk, ValueHandle, ValueLocation};
 
     #[test]
-    fn a_value_that_is_used_outlives_any_number_that_are_not() {
+    fn a_frequently_used_value_is_not_evicted_by_unused_values() {
         let mut cache = ValueCache::new(4 * (ENTRY_BYTES + 5));
         let mut cached = || {
             let value = ValueHandle::new(Box::default(), Checksum::of(b"value"), b"value");

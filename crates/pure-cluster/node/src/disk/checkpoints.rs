@@ -1,8 +1,18 @@
 //! Tracks a group's checkpoints on disk, and the log growth that triggers the next one.
 //!
-//! If the log were trimmed up to the newest checkpoint, one bad sector in that checkpoint would lose the replica. So a
-//! group keeps two, in different slots (I79). The next one replaces the older, and the log is released only up to the
-//! older. After an install, or when a full disk needs the space, a group lacks that fallback until its next checkpoint.
+//! If the log were truncated up to the newest checkpoint, a single bad sector in that checkpoint
+//! would destroy the replica. Each group therefore keeps two checkpoints in separate *slots* (I79),
+//! and only releases the log up to the older one. Each new checkpoint replaces the older one.
+//!
+//! ```text
+//!            slot A: older      slot B: newest
+//!                  v                  v
+//! log:  released   | 101 ........ 200 | 201 ........ 230
+//! ```
+//!
+//! If slot B is damaged, the replica restores slot A and replays the log from entry 101. A group
+//! has no such *fallback* after it installs a fetched checkpoint or gives up the older one to free
+//! disk space. The fallback returns with the next checkpoint.
 
 use crate::job::values::ValueChunks;
 use crate::job::{CheckpointControl, StoredCheckpoint};
@@ -13,11 +23,13 @@ use base::{ChunkId, GroupId, Index};
 use core::sync::atomic::Ordering;
 use journal::checkpoint::{Chunk, Contents, Slot};
 
-/// A running checkpoint admits one byte of new writes for so many bytes of its own work. Storing a byte costs at most five (two
-/// copies, and as much again that is read and moved), so the next checkpoint is smaller than this one.
+/// The number of bytes that a running checkpoint must process for each byte of new writes that it
+/// admits. Storing one byte costs at most five bytes of work (two copies, plus reading and moving
+/// as much again), so each checkpoint is smaller than the previous one.
 const WORK_PER_LOG_BYTE: u64 = 8;
 
-/// Whether a size has fallen by more than sessions and other small changes make it vary.
+/// Returns true if a size has decreased by more than the normal fluctuation from sessions and other
+/// small changes.
 pub(crate) const fn is_clearly_less(now: u64, before: u64) -> bool {
     now < before - before / 64
 }
@@ -25,34 +37,40 @@ pub(crate) const fn is_clearly_less(now: u64, before: u64) -> bool {
 /// The checkpoints of one group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoredCheckpoints {
-    /// I79: newest.index >= older.index, and they are in different slots.
+    /// The newest checkpoint. It is never behind `older`, and is in a different slot (I79).
     newest: Option<StoredCheckpoint>,
     older: Option<StoredCheckpoint>,
-    /// The slots whose checkpoints were found damaged while the node ran, and are not replaced yet.
+    /// The slots whose checkpoints were found to be damaged at runtime, and have not been replaced
+    /// yet.
     damaged: Vec<Slot>,
-    /// The slots that have files under a former data key.
+    /// The slots that contain files encrypted with an old data key.
     under_former_key: Vec<Slot>,
-    /// The slot of an installed checkpoint, if it still has the chunks of a larger one. Only a local checkpoint removes those.
+    /// The slot of an installed checkpoint, if it still contains chunks from a larger, earlier
+    /// checkpoint. Only a local checkpoint deletes those chunks.
     with_leftovers: Option<Slot>,
-    /// The log does not go back to the older checkpoint, or to the empty state if there is none.
+    /// True if the log does not reach back to the older checkpoint, or to the empty state if there
+    /// is no older checkpoint.
     lacks_fallback: bool,
-    /// I221: the one that is being made. A second job would remove the files of the first as leftovers.
+    /// The checkpoint in progress. There is at most one, because a second job would delete the
+    /// first job's files as leftovers (I221).
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
     since: u64,
-    /// I224: all chunks of large values that the state, or what is left of an earlier one, may use. The next checkpoint
-    /// removes any other that no manifest lists.
+    /// All value chunks that the current state, or a snapshot of an earlier state, may still use
+    /// (I224). The next checkpoint deletes any other chunk that no manifest lists.
     pub(crate) value_chunks: ValueChunks,
-    /// A checkpoint must store or remove large values, although the state may not have changed.
+    /// True if a checkpoint is needed to store or delete large values, even if the state has not
+    /// changed.
     is_requested: bool,
-    /// The size of the last checkpoint without its values, if it did not fit.
+    /// The size of the last checkpoint attempt, excluding large values, if it ran out of disk
+    /// space.
     failed_bytes: Option<u64>,
 }
 
-/// A checkpoint that is being made.
+/// A checkpoint that is being written.
 #[derive(Clone, Debug)]
 struct CheckpointInProgress {
-    /// Log bytes written since it started.
+    /// Log bytes written since the checkpoint started.
     since: u64,
     control: Arc<CheckpointControl>,
     was_requested: bool,
@@ -60,28 +78,31 @@ struct CheckpointInProgress {
 }
 
 impl StoredCheckpoints {
-    /// Starts with the checkpoint that the state was restored from, and its fallback if that is usable.
+    /// Creates the tracker from the checkpoint that the state was restored from, and its fallback
+    /// if there is a usable one.
     pub(crate) fn found(newest: Option<StoredCheckpoint>, older: Option<StoredCheckpoint>) -> Self {
         Self { newest, older, ..Self::default() }
     }
 
-    /// Records, at a start, that the log has no entries up to `base`.
+    /// Records at startup that the log has no entries at or before `base`.
     pub(crate) fn on_log_opened(&mut self, base: Index) {
         self.lacks_fallback =
             base > self.older.as_ref().map_or(Index::ZERO, |it| it.contents.index);
     }
 
-    /// Whether damage to the newest checkpoint would lose the state, as after a restore, an install or a repair.
+    /// Returns true if the state could not be recovered locally after damage to the newest
+    /// checkpoint. This is the case after a restore, an install or a repair.
     pub(crate) const fn lacks_fallback(&self) -> bool {
         self.lacks_fallback
     }
 
-    /// Counts an appended entry with `body` bytes. Includes the record overhead, which dominates for small writes.
+    /// Counts an appended entry whose body has `body` bytes. This includes the record overhead,
+    /// which dominates for small writes.
     pub(crate) const fn on_entry(&mut self, body: usize) {
         self.on_bytes(journal::record::stored_bytes(body) as u64);
     }
 
-    /// Counts bytes as if they were written to the log.
+    /// Counts bytes as if they had been written to the log.
     pub(crate) const fn on_bytes(&mut self, bytes: u64) {
         self.since = self.since.saturating_add(bytes);
         if let Some(writing) = &mut self.writing {
@@ -89,7 +110,7 @@ impl StoredCheckpoints {
         }
     }
 
-    /// Log bytes written since the newest checkpoint.
+    /// Returns the number of log bytes written since the newest checkpoint.
     pub(crate) const fn since(&self) -> u64 {
         self.since
     }
@@ -98,7 +119,8 @@ impl StoredCheckpoints {
         self.writing.is_some()
     }
 
-    /// Whether both checkpoints are at `applied`, so that another would change nothing.
+    /// Returns true if both checkpoints are intact and at `applied`, so that another checkpoint
+    /// would change nothing.
     pub(crate) fn is_settled(&self, applied: Index) -> bool {
         let holds = |kept: &Option<StoredCheckpoint>| {
             kept.as_ref().is_some_and(|it| it.contents.index == applied)
@@ -110,7 +132,7 @@ impl StoredCheckpoints {
             && !self.is_requested
     }
 
-    /// Makes a checkpoint due, so that it stores or removes large values.
+    /// Requests a checkpoint in order to store or delete large values.
     pub(crate) const fn request(&mut self) {
         self.is_requested = true;
     }
@@ -119,7 +141,7 @@ impl StoredCheckpoints {
         self.is_requested
     }
 
-    /// The log bytes since the running checkpoint began that its progress has not made up for.
+    /// Returns the number of bytes by which writes have outpaced the running checkpoint.
     pub(crate) fn unpaced_bytes(&self) -> u64 {
         let earned = |it: &CheckpointInProgress| {
             it.control.done_bytes.load(Ordering::Relaxed) / WORK_PER_LOG_BYTE
@@ -127,24 +149,26 @@ impl StoredCheckpoints {
         self.writing.as_ref().map_or(0, |it| it.since.saturating_sub(earned(it)))
     }
 
-    /// Whether the running checkpoint began under another key. It would remove the files under this one as leftovers.
+    /// Returns true if the running checkpoint uses a key other than `key`. It would delete files
+    /// encrypted with `key` as leftovers.
     pub(crate) fn is_writing_without(&self, key: KeyId) -> bool {
         self.writing.as_ref().is_some_and(|it| it.key != key)
     }
 
-    /// Records that a slot must be written again for a rotation of the data key to end.
+    /// Records that a slot must be rewritten before the data key rotation can finish.
     pub(crate) fn on_former_key(&mut self, slot: Slot) {
         if !self.under_former_key.contains(&slot) {
             self.under_former_key.push(slot);
         }
     }
 
-    /// Whether a checkpoint must be replaced because it is damaged.
+    /// Returns true if a checkpoint is damaged and must be replaced.
     pub(crate) const fn is_damaged(&self) -> bool {
         !self.damaged.is_empty()
     }
 
-    /// Records that a chunk cannot be read. Returns its checkpoint if that is news: it may have been removed since.
+    /// Records that a chunk is unreadable. Returns the affected checkpoint if it is still in use
+    /// and was not already known to be damaged.
     pub(crate) fn on_unreadable(&mut self, slot: Slot, id: ChunkId) -> Option<&StoredCheckpoint> {
         let is_replaced = self.is_writing() && slot == self.next_slot();
         let mut kept = [&self.newest, &self.older].into_iter().flatten();
@@ -155,46 +179,48 @@ impl StoredCheckpoints {
         Some(news)
     }
 
-    /// The slot for the next checkpoint, which replaces the older one.
+    /// Returns the slot for the next checkpoint, which replaces the older one.
     pub(crate) fn next_slot(&self) -> Slot {
         self.newest.as_ref().map_or(Slot::A, |newest| newest.slot.other())
     }
 
-    /// Starts a checkpoint of the current state and returns what controls its job. The slot's old checkpoint stays
-    /// valid until the manifest is replaced.
+    /// Starts a checkpoint and returns the handle that controls its job. The previous checkpoint in
+    /// the slot remains valid until the manifest is replaced.
     pub(crate) fn begin(&mut self, key: KeyId) -> Arc<CheckpointControl> {
-        base::invariant!(I221, self.writing.is_none(), "a checkpoint is being written");
+        base::invariant!(I221, self.writing.is_none(), "a checkpoint is already in progress");
         let was_requested = core::mem::take(&mut self.is_requested);
         let writing =
             CheckpointInProgress { since: 0, control: Arc::default(), was_requested, key };
         Arc::clone(&self.writing.insert(writing).control)
     }
 
-    /// Cancels the checkpoint in progress. Its job ends soon.
+    /// Cancels the checkpoint in progress. Its job stops before the next disk operation.
     pub(crate) fn cancel(&self) {
         if let Some(writing) = &self.writing {
             writing.control.is_cancelled.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Forgets an unfinished checkpoint. The stored ones are unchanged.
+    /// Abandons the checkpoint in progress. The stored checkpoints are unaffected.
     pub(crate) fn abandon(&mut self) {
         self.is_requested |= self.writing.take().is_some_and(|it| it.was_requested);
     }
 
-    /// Forgets a checkpoint that did not fit, and records its size.
+    /// Abandons a checkpoint that ran out of disk space, and records its size.
     pub(crate) fn on_no_space(&mut self, bytes: u64) {
         self.abandon();
         self.failed_bytes = Some(bytes);
     }
 
-    /// The size of the last checkpoint without its values, whether it has fitted or not.
+    /// Returns the size of the last checkpoint attempt, excluding large values, whether or not it
+    /// succeeded.
     pub(crate) fn last_bytes(&self) -> u64 {
         self.failed_bytes.unwrap_or_else(|| self.newest().map_or(0, |it| it.contents.bytes()))
     }
 
-    /// The checkpoint that the next one replaces. `None` if the slot has no tracked checkpoint, even if
-    /// the disk holds a corrupt one or one from before an install.
+    /// Returns the checkpoint that the next one will replace. Returns `None` if no checkpoint is
+    /// tracked in that slot, even if the slot contains a damaged checkpoint or one from before an
+    /// install.
     pub(crate) fn next_in_place_of(&self) -> Option<StoredCheckpoint> {
         self.older.clone().filter(|older| older.slot == self.next_slot())
     }
@@ -217,11 +243,16 @@ impl StoredCheckpoints {
     fn assert_order(&self) {
         if let (Some(newest), Some(older)) = (&self.newest, &self.older) {
             base::invariant!(I79, newest.contents.index >= older.contents.index);
-            base::invariant!(I79, newest.slot != older.slot, "both are in one slot");
+            base::invariant!(
+                I79,
+                newest.slot != older.slot,
+                "both checkpoints are in the same slot"
+            );
         }
     }
 
-    /// Records a fetched checkpoint. Older ones are useless, because the log between them and it is missing.
+    /// Records an installed checkpoint. Earlier checkpoints can no longer serve as a fallback,
+    /// because the log entries after them are missing.
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
         let has_shrunk = is_clearly_less(kept.contents.bytes(), self.key_bytes());
         self.with_leftovers = has_shrunk.then_some(kept.slot);
@@ -233,8 +264,9 @@ impl StoredCheckpoints {
         self.since = 0;
     }
 
-    /// The index of the last install, which a local checkpoint inherits (I220). A checkpoint that records none may have
-    /// been installed itself.
+    /// Returns the index of the last installed checkpoint, which local checkpoints inherit (I220).
+    /// If the manifest does not record one, this assumes that the newest checkpoint was itself
+    /// installed.
     pub(crate) fn last_install(&self) -> Index {
         self.newest().map_or(Index::ZERO, |it| it.installed.unwrap_or(it.contents.index))
     }
@@ -247,17 +279,18 @@ impl StoredCheckpoints {
         self.older.as_ref()
     }
 
-    /// Both checkpoints, the newest first.
+    /// Returns both checkpoints, newest first.
     fn kept(&self) -> impl Iterator<Item = &StoredCheckpoint> {
         self.newest.iter().chain(&self.older)
     }
 
-    /// The newest checkpoint, unless it is known to be damaged.
+    /// Returns the newest checkpoint, unless it is known to be damaged.
     pub(crate) fn newest_intact(&self) -> Option<&StoredCheckpoint> {
         self.newest().filter(|newest| !self.damaged.contains(&newest.slot))
     }
 
-    /// The index up to which the log can be discarded while either checkpoint stays usable. Zero until there are two.
+    /// Returns the index up to which the log can be discarded while keeping both checkpoints
+    /// usable. This is zero until there are two checkpoints.
     pub(crate) fn released(&self) -> Index {
         let index = |kept: &Option<StoredCheckpoint>| {
             kept.as_ref().map_or(Index::ZERO, |it| it.contents.index)
@@ -265,7 +298,7 @@ impl StoredCheckpoints {
         base::mutant!(LogReleasedToNewest, index(&self.older), index(&self.newest))
     }
 
-    /// Where a chunk of a kept checkpoint is.
+    /// Finds a chunk and the stored checkpoint that contains it.
     pub(crate) fn find(&self, id: ChunkId) -> Option<(&StoredCheckpoint, Chunk)> {
         self.kept().find_map(|kept| {
             let chunk = kept.contents.chunks.iter().find(|chunk| chunk.id == id)?;
@@ -273,28 +306,29 @@ impl StoredCheckpoints {
         })
     }
 
-    /// A chunk of values that a kept checkpoint lists.
+    /// Finds a value chunk that one of the stored checkpoints lists.
     pub(crate) fn find_values(&self, id: ChunkId) -> Option<Chunk> {
         self.kept().flat_map(|it| &it.contents.values).find(|it| it.id == id).copied()
     }
 
-    /// The size of the chunks of values in the kept checkpoint that has most.
+    /// Returns the total size of the value chunks, for whichever stored checkpoint has more.
     pub(crate) fn value_bytes(&self) -> u64 {
         self.kept().map(|it| it.value_bytes).max().unwrap_or(0)
     }
 
-    /// The size of the kept checkpoint that is larger, without its values.
+    /// Returns the size of the larger stored checkpoint, excluding large values.
     pub(crate) fn key_bytes(&self) -> u64 {
         self.kept().map(|it| it.contents.bytes()).max().unwrap_or(0)
     }
 
-    /// The size of both checkpoints, with one copy of their values.
+    /// Returns the combined size of both checkpoints, counting their large values once.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.kept().map(|it| it.contents.bytes()).sum::<u64>() + self.value_bytes()
     }
 
-    /// Stops keeping the older checkpoint, so that the next one may take its space. Returns the index of the newest one, before
-    /// which the log is then useless, or `None` if there is no intact checkpoint to rely on.
+    /// Drops the older checkpoint, so that the next checkpoint can reuse its space. Returns the
+    /// index of the newest checkpoint, up to which the log can now be discarded. Does nothing and
+    /// returns `None` if the newest checkpoint is damaged or missing.
     pub(crate) fn give_up_fallback(&mut self) -> Option<Index> {
         let index =
             self.newest_intact().map(|it| it.contents.index).filter(|it| *it > Index::ZERO)?;
@@ -304,12 +338,12 @@ impl StoredCheckpoints {
         Some(index)
     }
 
-    /// The table of contents with this id.
+    /// Returns the table of contents with this ID.
     pub(crate) fn contents(&self, id: ChunkId) -> Option<&Contents> {
         self.kept().map(|kept| &kept.contents).find(|contents| contents.id() == id)
     }
 
-    /// Stops the process on a violation. For tests and the simulator.
+    /// Panics if an invariant is violated. Used by tests and the simulator.
     pub(crate) fn validate(&self, group: GroupId, is_fetching: bool) {
         self.assert_order();
         base::invariant!(I79, self.newest.is_some() || self.older.is_none());

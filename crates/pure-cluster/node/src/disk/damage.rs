@@ -1,7 +1,8 @@
-//! Knows which replicas have large values without a readable copy, and reports when that begins and when it ends.
+//! Tracks which replicas have large values with no readable local copy, and reports when that
+//! condition starts and ends.
 //!
-//! Such a replica serves its other keys and looks healthy, so an operator could remove the peer that has the last good
-//! copy. A chunk counts as damaged until a copy proves whole or no value is left in it.
+//! Such a replica still serves its other keys and looks healthy, so an operator might remove the
+//! peer that has the last good copy.
 
 use crate::event::{Action, Note};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -10,24 +11,26 @@ use alloc::vec::Vec;
 use base::{ChunkId, GroupId};
 use model::value::ValueChunk;
 
-/// The chunks of values that have no whole copy. One counts until none of its values is left in it: each was moved, supplied
-/// by a peer, or compacted.
+/// The value chunks that have no intact copy. A chunk stays in this set until a copy turns out to
+/// be intact, or until all of its values have been moved, fetched from a peer or compacted.
 #[derive(Default, Debug)]
 pub(crate) struct DamagedChunks {
-    /// A group stays until the next report, so that damage is reported however soon it is repaired.
+    /// The damaged chunks of each group. A group stays in the map until the next report, so that
+    /// damage is reported even if it is repaired immediately.
     by_group: BTreeMap<GroupId, BTreeMap<ChunkId, Weak<ValueChunk>>>,
     reported: BTreeSet<GroupId>,
 }
 
 impl DamagedChunks {
-    /// Records that no copy of a chunk is whole. The files of a removed replica are gone on purpose.
+    /// Records that a chunk has no intact copy. Chunks of removed replicas are ignored, because
+    /// their files were deleted on purpose.
     pub(crate) fn insert(&mut self, chunk: &Arc<ValueChunk>) {
         if !chunk.is_deleted() {
             self.by_group.entry(chunk.group).or_default().insert(chunk.id, Arc::downgrade(chunk));
         }
     }
 
-    /// Records that a copy is whole after all: the disk had failed only for a while.
+    /// Records that a chunk has an intact copy after all, because the read error was transient.
     pub(crate) fn remove(&mut self, chunk: &ValueChunk) {
         if let Some(chunks) = self.by_group.get_mut(&chunk.group) {
             chunks.remove(&chunk.id);
@@ -38,7 +41,8 @@ impl DamagedChunks {
         self.by_group.values().map(BTreeMap::len).sum()
     }
 
-    /// Forgets the chunks that are out of use, and reports what has changed. Runs once per heartbeat interval.
+    /// Drops the chunks that are no longer in use, and reports any changes. Called once per
+    /// heartbeat interval.
     pub(crate) fn report(&mut self, out: &mut Vec<Action>) {
         self.by_group.retain(|&group, chunks| {
             if self.reported.insert(group) {

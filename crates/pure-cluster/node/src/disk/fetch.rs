@@ -1,10 +1,19 @@
-//! Fetches a checkpoint from another node. The transfer is resumable: chunks left by any earlier attempt are not
-//! requested again.
+//! Fetches a checkpoint from another node.
 //!
-//! A chunk may take a minute on a slow link, so it is requested again after a loss, not after a timeout. The
-//! transport usually reports losses. To detect unreported ones, the contents are requested again after a while: they
-//! are small, and are sent after the chunks requested earlier. A chunk that is still missing when they arrive was
-//! lost.
+//! ```text
+//! Contents ------> ChunkSearch ------> Chunks --------> Install
+//! request the      find the chunks     request, verify  build the state,
+//! list of chunks   already on disk     and save others  write the manifest
+//! ```
+//!
+//! The transfer is resumable. Chunks are named by the hash of their contents, so any chunk left
+//! over from an earlier attempt is not requested again.
+//!
+//! A chunk can take a minute to arrive over a slow link, so requests are retried after a loss
+//! rather than after a timeout. The transport reports most losses. To detect the others, the fetch
+//! sends a *probe* after a period of inactivity, by requesting the table of contents again. The
+//! table is small and is sent after any chunks that were requested earlier, so a chunk that is
+//! still missing when it arrives must have been lost.
 
 use crate::peer::wire::Offer;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -14,33 +23,34 @@ use core::time::Duration;
 use journal::checkpoint::{Chunk, Contents};
 use placement::sizing::CopySize;
 
-/// The limit on chunks that are being requested or saved at one time.
+/// The maximum number of chunks that may be requested or being saved at the same time.
 const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
-/// Checks for a loss while nothing arrives. The first one comes after half an election timeout, and
-/// each pause is twice as long as the one before. After the last one, 31 election timeouts in all,
-/// the transfer begins anew with the chunks that are here.
+/// The maximum number of probes to send while nothing arrives. The first is sent after half an
+/// election timeout, and the delay doubles each time. After about 31 election timeouts in total,
+/// the fetch is abandoned. The next attempt reuses the chunks that were saved.
 const CHECKS_MAX: u32 = 5;
 
-/// The pause before chunks that could not be read back are fetched again doubles so often, from a quarter of an election
-/// timeout to 32 of them.
+/// The number of times that the backoff doubles before refetching chunks that could not be read
+/// back. It grows from a quarter of an election timeout to 32 election timeouts.
 const PAUSE_DOUBLINGS_MAX: u32 = 7;
 
-/// One checkpoint transfer in progress.
+/// A checkpoint transfer in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
     from: NodeId,
     offer: Offer,
     stage: FetchStage,
-    /// The other node does not have it any more, or does not answer.
+    /// True if the fetch has failed, for example because the source no longer has the checkpoint or
+    /// is unresponsive.
     gone: bool,
-    /// When something arrived or was requested last.
+    /// The time of the last request or response.
     since: Time,
-    /// How often the contents were requested again since then, to see whether something was lost.
+    /// The number of probes sent since `since`.
     checks: u32,
-    /// How often the fetched chunks could not be read back.
+    /// The number of times that saved chunks could not be read back.
     failures: u32,
-    /// After such a failure, nothing is requested before this time.
+    /// The end of the backoff after such a read failure. No requests are sent until then.
     paused_until: Option<Time>,
 }
 
@@ -50,14 +60,15 @@ enum FetchStage {
     Contents { requested: bool },
     /// Looking up which chunks are already on disk.
     ChunkSearch(Contents),
-    /// Chunks are fetched. I225: `requested` and `saving` are at most [`CHUNKS_IN_FLIGHT_MAX`] together.
+    /// Fetching chunks. At most [`CHUNKS_IN_FLIGHT_MAX`] are in `requested` and `saving` combined
+    /// (I225).
     Chunks {
         contents: Contents,
         lacking: VecDeque<Chunk>,
         requested: BTreeMap<ChunkId, Chunk>,
         saving: usize,
     },
-    /// The state is built.
+    /// Building the state from the chunks.
     Install(Contents),
 }
 
@@ -65,23 +76,23 @@ enum FetchStage {
 pub(crate) enum FetchStep {
     /// Request these chunks.
     Request(Vec<ChunkId>),
-    /// Everything is here: build the state.
+    /// All chunks are on disk, so build the state.
     Install(Contents),
 }
 
-/// How to handle received data.
+/// The action to take for received data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FetchedPart {
-    /// The contents: look up which of their chunks are here.
+    /// The table of contents arrived. Check which of its chunks are already on disk.
     ChunkSearch(Contents),
-    /// A chunk to verify and save.
+    /// A chunk arrived. Verify and save it.
     Save(Chunk),
-    /// Nothing to keep. Something may have to be requested again.
+    /// There is nothing to save, although some requests may need to be resent.
     Nothing,
 }
 
 impl Fetch {
-    /// Begins with asking for the contents.
+    /// Creates a fetch, which starts by requesting the table of contents.
     pub(crate) const fn new(from: NodeId, offer: Offer, now: Time) -> Self {
         let stage = FetchStage::Contents { requested: false };
         Self {
@@ -96,8 +107,9 @@ impl Fetch {
         }
     }
 
-    /// What the copy has yet to take, once it is known which chunks are missing. A second checkpoint follows the install, in the
-    /// place of one of `replaced_bytes`.
+    /// Returns the disk space and memory that the fetch still needs, or zero until the missing
+    /// chunks are known. This includes the second checkpoint that follows the install, which
+    /// replaces an existing checkpoint of `replaced_bytes`.
     pub(crate) fn need(&self, replaced_bytes: u64) -> CopySize {
         let (contents, missing) = match &self.stage {
             FetchStage::Contents { .. } | FetchStage::ChunkSearch(_) => return CopySize::default(),
@@ -113,7 +125,8 @@ impl Fetch {
         }
     }
 
-    /// The bytes that the copy and its second checkpoint would take on an empty disk; 0 until its chunks are known.
+    /// Returns the space that the copy and its second checkpoint would use on an empty disk, or 0
+    /// until the table of contents has arrived.
     pub(crate) fn whole_bytes(&self) -> u64 {
         match &self.stage {
             FetchStage::Contents { .. } => 0,
@@ -123,12 +136,12 @@ impl Fetch {
         }
     }
 
-    /// The log index of the checkpoint.
+    /// Returns the log index of the checkpoint.
     pub(crate) const fn index(&self) -> Index {
         self.offer.index
     }
 
-    /// The source node.
+    /// Returns the node that serves the checkpoint.
     pub(crate) const fn from(&self) -> NodeId {
         self.from
     }
@@ -164,7 +177,7 @@ impl Fetch {
         }
     }
 
-    /// Queues the chunks that were found missing or corrupt.
+    /// Queues the chunks that were found to be missing or damaged.
     pub(crate) fn on_lacking(&mut self, chunks: Vec<Chunk>) {
         let contents = match &self.stage {
             FetchStage::ChunkSearch(contents) | FetchStage::Install(contents) => contents.clone(),
@@ -175,14 +188,15 @@ impl Fetch {
         self.stage = FetchStage::Chunks { contents, lacking, requested, saving: 0 };
     }
 
-    /// Queues chunks that could not be read back. They are requested after a pause, because the disk may keep failing.
+    /// Queues chunks that could not be read back after saving. They are requested after a backoff,
+    /// because the disk may keep failing.
     pub(crate) fn on_damaged(&mut self, now: Time, patience: Duration, chunks: Vec<Chunk>) {
         self.paused_until = Some(now + patience / 4 * (1 << self.failures));
         self.failures = (self.failures + 1).min(PAUSE_DOUBLINGS_MAX);
         self.on_lacking(chunks);
     }
 
-    /// A chunk was saved, or failed verification.
+    /// Records that a chunk was saved, or queues it again if it failed verification.
     pub(crate) fn on_saved(&mut self, chunk: Chunk, good: bool) {
         if let FetchStage::Chunks { lacking, saving, .. } = &mut self.stage {
             *saving = saving.saturating_sub(1);
@@ -192,7 +206,7 @@ impl Fetch {
         }
     }
 
-    /// Aborts the fetch because the disk is full. Saved chunks stay for the next offer.
+    /// Aborts the fetch because the disk is full. The saved chunks are kept for the next attempt.
     pub(crate) const fn on_disk_full(&mut self) {
         self.gone = true;
         if let FetchStage::Chunks { saving, .. } = &mut self.stage {
@@ -200,7 +214,7 @@ impl Fetch {
         }
     }
 
-    /// Queues the outstanding requests again, because they or their responses may be lost.
+    /// Requeues the outstanding requests, because they or their responses may have been lost.
     pub(crate) fn on_lost(&mut self) {
         match &mut self.stage {
             FetchStage::Contents { requested } => *requested = false,
@@ -212,12 +226,13 @@ impl Fetch {
         }
     }
 
-    /// The source is unreachable. Another node will offer its own checkpoint.
+    /// Aborts the fetch because the source is unreachable. Another node will offer its own
+    /// checkpoint.
     pub(crate) const fn on_source_gone(&mut self) {
         self.gone = true;
     }
 
-    /// The next step. Call this after every event.
+    /// Returns the next step, if any. Must be called after every event.
     pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<FetchStep> {
         self.paused_until.take_if(|until| *until <= now);
         if self.gone || self.paused_until.is_some() {
@@ -243,7 +258,7 @@ impl Fetch {
             }
             FetchStage::Chunks { contents, lacking, requested, saving } => {
                 if lacking.is_empty() && requested.is_empty() && *saving == 0 {
-                    // `on_part` has refused any other list.
+                    // `on_part` rejects a table of contents with any other index.
                     base::invariant!(I225, contents.index == self.offer.index);
                     let contents = contents.clone();
                     self.stage = FetchStage::Install(contents.clone());
@@ -261,7 +276,7 @@ impl Fetch {
         }
     }
 
-    /// When to end a pause, check for a loss or give up.
+    /// Returns the time at which to end the backoff, send a probe or give up.
     pub(crate) fn deadline(&self, patience: Duration) -> Option<Time> {
         let waits = match &self.stage {
             FetchStage::Contents { .. } => true,
@@ -273,7 +288,8 @@ impl Fetch {
         self.paused_until.or(check).filter(|_| !self.gone)
     }
 
-    /// The source no longer has `id`. Late responses about ids that are not outstanding are ignored.
+    /// Aborts the fetch because the source no longer has `id`. Late responses for IDs that are not
+    /// outstanding are ignored.
     pub(crate) fn on_gone(&mut self, id: ChunkId) {
         self.gone |= match &self.stage {
             FetchStage::Contents { .. } => id == self.offer.id,
@@ -284,12 +300,14 @@ impl Fetch {
         };
     }
 
-    /// Whether the fetch can be dropped, because it failed or `applied` has made it obsolete.
+    /// Returns true if the fetch can be dropped, because it has failed or the replica has already
+    /// applied its index.
     pub(crate) fn is_over(&self, applied: Index) -> bool {
         (self.gone || self.offer.index <= applied) && !self.is_busy()
     }
 
-    /// Whether one of its jobs is running, which prevents dropping it.
+    /// Returns true if one of the fetch's jobs is running, in which case the fetch must not be
+    /// dropped.
     pub(crate) const fn is_busy(&self) -> bool {
         match &self.stage {
             FetchStage::ChunkSearch(_) | FetchStage::Install(_) => true,
@@ -311,7 +329,8 @@ mod tests {
         Time::ZERO + PATIENCE / 2 * halves
     }
 
-    /// A transfer that has requested both chunks of a checkpoint, and the contents of that.
+    /// Returns a fetch that has requested both chunks of a checkpoint, along with the encoded table
+    /// of contents and the chunk IDs.
     fn begun() -> (Fetch, Bytes, Vec<ChunkId>) {
         let chunk = |byte| Chunk { id: base::checksum::content_id(&[byte]), bytes: 1 };
         let chunks = Vec::from([1, 2].map(chunk));
@@ -349,7 +368,7 @@ mod tests {
         let (mut fetch, plain, ids) = begun();
         let id = fetch.offer.id;
         assert_eq!(fetch.on_part(at(0), id, &plain), FetchedPart::Nothing);
-        assert_eq!(fetch.next(at(0), PATIENCE), None, "nobody has asked for these");
+        assert_eq!(fetch.next(at(0), PATIENCE), None, "no probe was outstanding");
         assert_eq!(fetch.deadline(PATIENCE), Some(at(1)));
         assert_eq!(fetch.next(at(1), PATIENCE), Some(FetchStep::Request(Vec::from([id]))));
         assert_eq!(fetch.next(at(1), PATIENCE), None);
@@ -368,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_to_a_silent_peer_back_off_and_then_the_fetch_is_abandoned() {
+    fn requests_to_an_unresponsive_peer_back_off_and_then_the_fetch_is_abandoned() {
         let (mut fetch, ..) = begun();
         let requested: Vec<u32> =
             (1..100).filter(|halves| fetch.next(at(*halves), PATIENCE).is_some()).collect();

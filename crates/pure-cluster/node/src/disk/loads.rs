@@ -1,7 +1,8 @@
-//! The queue for reading checkpoint chunks for other nodes.
+//! Queues the checkpoint chunk reads that peers have requested.
 //!
-//! Only a few chunks are read at a time, and none for a peer whose connection is full. The other requests wait here,
-//! so their chunks take no memory yet and peers need not retry.
+//! Only a few chunks are read at a time, and none for a peer whose connection is backed up. The
+//! remaining requests wait in this queue, so their chunks use no memory yet and the peers do not
+//! have to retry.
 
 use crate::job::Load;
 use alloc::collections::VecDeque;
@@ -29,7 +30,7 @@ impl Loads {
         fits
     }
 
-    /// Starts the next read whose peer has capacity.
+    /// Starts the next read for a peer whose connection has capacity.
     pub(crate) fn next(&mut self, takes: impl Fn(NodeId) -> bool) -> Option<Load> {
         if self.reading >= LOADS_MAX {
             return None;

@@ -1,8 +1,11 @@
-//! Restores a group's state from its newest checkpoint, or from the older one if the newest is corrupt.
+//! Restores a group's state from its newest checkpoint, or from the older one if the newest is
+//! damaged.
 //!
-//! One bad sector should cost a longer replay and not the replica. Every chunk is verified before it is decoded, except
-//! those of large values, which stay on disk. A chunk that has the right hash and cannot be decoded comes from another
-//! release. It stops the start, because treating it as damage would discard good data.
+//! A bad sector should only result in a longer log replay, not in the loss of the replica. Every
+//! chunk is verified before it is decoded, except for large value chunks, which stay on disk.
+//!
+//! If a chunk has the correct hash but cannot be decoded, it was written by a different release. In
+//! that case startup fails, because treating the chunk as damaged would discard good data.
 
 use crate::disk::checkpoints::StoredCheckpoints;
 use crate::job::StoredCheckpoint;
@@ -25,24 +28,24 @@ use metadata::keyspace::ServiceKind;
 /// A group's state, restored from a checkpoint.
 #[derive(Debug)]
 pub struct Restored {
-    /// The state; the empty one if there is no checkpoint.
+    /// The state machine, which is empty if there is no checkpoint.
     pub machine: GroupMachine,
-    /// The log position of the state.
+    /// The position of the last log entry that the state includes.
     pub place: Place,
-    /// The log time there.
+    /// The log time at that position.
     pub log_time: u64,
-    /// The protocol named by the checkpoint; `None` means the cluster's bootstrap protocol.
+    /// The protocol recorded in the checkpoint. `None` means the cluster's bootstrap protocol.
     pub protocol: Option<ProtocolKind>,
-    /// The members, if a checkpoint records them.
+    /// The group's membership, if the checkpoint records it.
     pub members: Option<Members>,
-    /// The checkpoints.
+    /// The group's usable checkpoints.
     pub(crate) stored: StoredCheckpoints,
     /// Descriptions of unusable checkpoints, for operators.
     pub(crate) damaged: Vec<String>,
 }
 
 impl Restored {
-    /// The state of a group that has no usable checkpoint.
+    /// Returns the state of a group that has no usable checkpoint.
     pub(crate) fn empty(group: GroupId, damaged: Vec<String>) -> Self {
         let machine = GroupMachine::new(group, ServiceKind::default());
         let place = Place { ballot: Ballot::ZERO, index: Index::ZERO };
@@ -51,13 +54,13 @@ impl Restored {
     }
 }
 
-/// Why a node must not start from its checkpoints.
+/// An error in restoring a checkpoint that must prevent the node from starting.
 #[derive(Debug)]
 pub(crate) enum RestoreError {
-    /// The disk failed.
+    /// A disk operation failed.
     Disk(DiskError),
-    /// A chunk has the right hash and cannot be decoded, so another release wrote it. If it counted as damaged, the
-    /// node would discard good data.
+    /// A chunk has the correct hash but cannot be decoded, so it was written by a different
+    /// release. Treating it as damaged would discard good data.
     Newer(String),
 }
 
@@ -67,8 +70,9 @@ impl From<DiskError> for RestoreError {
     }
 }
 
-/// Reads the checkpoints of a group, `found` being the newest first. The chunks of a checkpoint that is not
-/// needed are not read here, but by a job of the running node.
+/// Restores a group from the first usable checkpoint in `found`, which is ordered newest first. The
+/// chunks of the fallback checkpoint are not read here. A background job verifies them once the
+/// node is running.
 pub(crate) fn restore(
     disk: &mut dyn Disk,
     owner: &Owner,
@@ -96,11 +100,12 @@ pub(crate) fn restore(
             }
         }
     }
-    // Only `default` begins without a checkpoint. Any other shard is damaged, and the caller must take its service from the metadata.
+    // Among shards, only `default` starts without a checkpoint. Any other shard is damaged, and the
+    // caller must get its data model from the metadata.
     Ok(Restored::empty(group, damaged))
 }
 
-/// The state of the checkpoint `kept`.
+/// Builds the result for a state machine that was restored from the checkpoint `kept`.
 pub(crate) fn restored(
     machine: GroupMachine,
     kept: StoredCheckpoint,
@@ -115,7 +120,8 @@ pub(crate) fn restored(
     Restored { machine, place, log_time, protocol, members, stored, damaged }
 }
 
-/// The checkpoint if it has all its files. Otherwise adds what is wrong to `damaged`.
+/// Returns the checkpoint if all of its files exist. Otherwise adds a description of the problem to
+/// `damaged`.
 fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredCheckpoint> {
     match found {
         FoundCheckpoint::Good { slot, key, installed, contents } => {
@@ -128,7 +134,7 @@ fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredChe
     }
 }
 
-/// The verified content of a chunk, or what is wrong with it.
+/// Reads and verifies a chunk. The inner error describes the damage.
 fn read_chunk(disk: &mut dyn Disk, file: &ChunkFile) -> Result<Result<Bytes, String>, DiskError> {
     let content = match disk.perform(file.read()) {
         DiskDone::Read(file) => file,
@@ -138,7 +144,7 @@ fn read_chunk(disk: &mut dyn Disk, file: &ChunkFile) -> Result<Result<Bytes, Str
     Ok(file.open(&content).map_err(|why| format!("{}: {why}", file.name())))
 }
 
-/// The state of one checkpoint, or what is wrong with it.
+/// Builds the state from one checkpoint. The inner error describes the damage.
 fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
@@ -173,9 +179,12 @@ fn read(
     }
     if ProtocolKind::from_u8(contents.protocol).is_none() {
         let number = contents.protocol;
-        return Ok(Err(format!("{}: a newer version wrote it, protocol {number}", name())));
+        return Ok(Err(format!(
+            "{}: written by a newer version (unknown protocol {number})",
+            name()
+        )));
     }
-    // The first checkpoint of a shard's replica has no chunks.
+    // The initial checkpoint of a shard replica has no chunks.
     if contents.index == Index::ZERO
         && contents.chunks.is_empty()
         && let Some(service) = ServiceKind::from_u8(contents.service)

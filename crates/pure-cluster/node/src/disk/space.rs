@@ -1,9 +1,13 @@
-//! Tracks full disks and schedules retries of operations that ran out of space. While the local disk is full, other
-//! nodes lead and serve this node's clients. Writes are rejected if too few disks have space.
+//! Tracks which disks in the cluster are full, and schedules retries for operations that ran out of
+//! space.
 //!
-//! A node that stopped on a full disk could not apply the deletions that free it, and a write that needs such a disk
-//! for its quorum would wait indefinitely. So nodes report full disks in their heartbeats, and a group without a quorum
-//! that has space admits only commands that free some or store nothing.
+//! A node keeps running when its disk is full, because it must be able to apply the deletions that
+//! free up space. In the meantime, other nodes take over its leaderships and serve its clients'
+//! requests.
+//!
+//! A write that needs a full disk for its quorum would wait indefinitely, so nodes report full
+//! disks in their heartbeats. If a group has no quorum with free space, it only accepts commands
+//! that free up space or store nothing.
 
 use super::account::DiskAccount;
 use super::account::state::FullCause;
@@ -16,34 +20,38 @@ use core::time::Duration;
 use model::Unavailable;
 use placement::sizing::{Headroom, LogRoom};
 
-/// The largest backoff factor for checkpoint retries. A checkpoint may write for minutes before it runs out of space.
+/// The maximum backoff factor for checkpoint retries. Retries are expensive, because a checkpoint
+/// may write for minutes before it runs out of space.
 const BACKOFF_MAX: u32 = 8;
-/// A rebuild may write one part in so many of the headroom per heartbeat interval.
+/// In each heartbeat interval, a rebuild may write the headroom divided by this number.
 const HEADROOM_PARTS: u64 = 16;
 
-/// The operations that ran out of disk space, and the peers whose disks are full.
+/// The free space status of the local disk and of the peers' disks, with the retry timers for
+/// failed operations.
 #[derive(Debug, Default)]
 pub(crate) struct DiskSpace {
     pub(crate) account: DiskAccount,
-    /// What rebuilds have written through this node in the present heartbeat interval.
+    /// The number of bytes that rebuilds have written through this node in the current heartbeat
+    /// interval.
     background_bytes: u64,
-    /// No log file is created before this time.
+    /// The earliest time to retry creating a log segment.
     log_due: Option<Time>,
-    /// No round of checkpoints begins before this time.
+    /// The earliest time to start the next round of checkpoints.
     checkpoint_due: Option<Time>,
-    /// Consecutive checkpoint failures.
+    /// The number of consecutive checkpoint failures.
     tries: u32,
-    /// No checkpoint is fetched before this time.
+    /// The earliest time to retry fetching a checkpoint.
     fetch_due: Option<Time>,
-    /// Until when leadership is not handed over again.
+    /// The earliest time to attempt another leadership transfer.
     lead_due: Option<Time>,
     /// The peers that were reachable at the last tick.
     reachable: BTreeSet<NodeId>,
     /// The reachable peers that report a full disk.
     full: BTreeSet<NodeId>,
-    /// What the reachable peers report of their room.
+    /// The headroom that each reachable peer has reported.
     headrooms: BTreeMap<NodeId, Headroom>,
-    /// This node or one of those peers had refused a copy at the last tick.
+    /// True if, at the last tick, this node or a reachable peer had rejected entries or a shard
+    /// copy for lack of space.
     has_refusals: bool,
 }
 
@@ -52,25 +60,28 @@ impl DiskSpace {
         Self { account: DiskAccount::new(reserve_bytes, election_timeout), ..Self::default() }
     }
 
-    /// Whether the local disk is full: see [`super::account::state::DiskState`].
+    /// Returns true if the local disk is full. See [`super::account::state::DiskState`].
     pub(crate) const fn is_full(&self) -> bool {
         self.account.state.is_full()
     }
 
-    /// Whether trimming the log would help to end the full state. It would not if only checkpoints are known to lack space.
+    /// Returns true if truncating the log could resolve the full disk. It cannot if only
+    /// checkpoints are known to have run out of space.
     pub(crate) fn needs_shorter_log(&self) -> bool {
         self.account.usage().is_none() || self.account.state.causes().any(|it| !it.is_checkpoint())
     }
 
-    /// The bytes of files that background work may add beside a rebuild.
+    /// Returns the disk space available to background work, excluding the space reserved for a
+    /// rebuild.
     pub(crate) fn spare_bytes(&self) -> u64 {
         if self.is_full() { 0 } else { self.account.spare().less(self.account.rebuild().size).disk }
     }
 
-    /// Admits a page of a rebuild, whose holders have so much `headroom`.
+    /// Admits one page of a rebuild, given the `headroom` that the receiving nodes have reported.
     ///
-    /// What they report is some heartbeats old. So only a small part of it may be used in each interval, and a copy slows down
-    /// before it reaches the clients' share.
+    /// Those reports are a few heartbeats old, so only a small fraction of the headroom may be used
+    /// in each interval. This makes the rebuild slow down before it reaches the space that is set
+    /// aside for clients.
     pub(crate) const fn admit_page(
         &mut self,
         bytes: u64,
@@ -83,12 +94,13 @@ impl DiskSpace {
         Ok(())
     }
 
-    /// Begins the next of those intervals.
+    /// Resets the rebuild's write budget at the start of a heartbeat interval.
     pub(crate) const fn renew_page_budget(&mut self) {
         self.background_bytes = 0;
     }
 
-    /// The bytes that a checkpoint may write to move values. The old files stay until the checkpoint after it, which moves more.
+    /// Returns the number of bytes that a checkpoint may write to move values. The old files remain
+    /// until the following checkpoint, which moves more values.
     pub(crate) fn move_bytes(&self) -> u64 {
         match self.account.usage() {
             _ if self.is_full() => 0,
@@ -97,34 +109,36 @@ impl DiskSpace {
         }
     }
 
-    /// Whether this node or a peer may lack the room for the entries of some group.
+    /// Returns true if this node or any peer may be out of space for the entries of some group.
     pub(crate) fn is_any_full(&self) -> bool {
         self.is_full() || !self.full.is_empty() || self.has_refusals
     }
 
-    /// Whether the last checkpoint of a group ran out of space.
+    /// Returns true if the group's last checkpoint ran out of space.
     pub(crate) fn has_failed(&self, group: GroupId) -> bool {
         self.account.state.has(FullCause::Checkpoint(group))
     }
 
-    /// The reserve was removed, so the failed operations are tried again at once.
+    /// Clears the retry timers after the reserve has been released, so that failed operations are
+    /// retried immediately.
     pub(crate) const fn on_reserve_removed(&mut self) {
         self.log_due = None;
         self.checkpoint_due = None;
         self.fetch_due = None;
     }
 
-    /// Which entries of a group a peer still takes while no quorum has space. One that does not report it is assumed to take deletions.
+    /// Returns the kinds of entries that a peer still accepts for a group while no quorum has free
+    /// space. A peer that has not reported this is assumed to accept deletions.
     pub(crate) fn log_room_of(&self, peer: NodeId, group: GroupId) -> LogRoom {
         match self.headroom_of(peer) {
-            // It stores no entry before it has caught up.
+            // The peer cannot store any new entries until it has caught up.
             Some(headroom) if headroom.refused.contains(&group) => LogRoom::Internal,
             Some(headroom) if self.is_peer_full(peer) => headroom.log,
             _ => LogRoom::Deletions,
         }
     }
 
-    /// Whether every voter `has_room`, or a quorum of reachable ones.
+    /// Returns true if `has_room` holds for all voters, or for a quorum of reachable voters.
     pub(crate) fn has_quorum_with(
         &self,
         me: NodeId,
@@ -135,21 +149,22 @@ impl DiskSpace {
         members.voters().into_iter().all(&has_room) || members.are_enough(can_store)
     }
 
-    /// Whether a group can accept writes: no member's disk is full, or a quorum has space. Otherwise a write would
-    /// wait indefinitely for a full disk.
+    /// Returns true if a group can accept writes, because no voter's disk is full or a quorum has
+    /// free space. Otherwise a write would wait indefinitely.
     pub(crate) fn is_enough(&self, me: NodeId, group: GroupId, members: &Members) -> bool {
         !self.is_any_full()
             || self.has_quorum_with(me, members, |id| !self.is_full_for(me, id, group))
     }
 
-    /// The voters of a group whose disks are full.
+    /// Returns the voters of a group whose disks are full.
     pub(crate) fn full_of(&self, me: NodeId, group: GroupId, members: &Members) -> Vec<NodeId> {
         let mut voters = members.voters();
         voters.retain(|id| self.is_full_for(me, *id, group));
         voters
     }
 
-    /// Whether a node stores no entries of a group: its disk is full, or it has refused the group's entries or copy.
+    /// Returns true if a node cannot store a group's entries, because its disk is full or it has
+    /// rejected the group's entries or checkpoint.
     pub(crate) fn is_full_for(&self, me: NodeId, node: NodeId, group: GroupId) -> bool {
         if node == me {
             return self.is_full() || self.account.has_refused(group);
@@ -158,28 +173,30 @@ impl DiskSpace {
             || self.headroom_of(node).is_some_and(|it| it.refused.contains(&group))
     }
 
-    /// Whether a peer is reachable, and has refused neither the entries nor the copy of a group. Its disk may still be full.
+    /// Returns true if a peer is reachable and has rejected neither the entries nor the checkpoint
+    /// of a group. Its disk may still be full.
     pub(crate) fn follows_log(&self, peer: NodeId, group: GroupId) -> bool {
         self.reachable.contains(&peer)
             && self.headroom_of(peer).is_none_or(|it| !it.refused.contains(&group))
     }
 
-    /// The reachable peers that have refused the entries or the copy of a group, with each such group.
+    /// Returns each reachable peer and group for which the peer has rejected entries or a
+    /// checkpoint.
     pub(crate) fn refusals_of_peers(&self) -> impl Iterator<Item = (NodeId, GroupId)> {
         self.headrooms.iter().flat_map(|(peer, it)| it.refused.iter().map(|group| (*peer, *group)))
     }
 
-    /// Whether a peer is reachable and has disk space.
+    /// Returns true if a peer is reachable and has free disk space.
     pub(crate) fn has_space(&self, node: NodeId) -> bool {
         self.reachable.contains(&node) && !self.is_peer_full(node)
     }
 
-    /// Whether another node says that its disk is full.
+    /// Returns true if a peer reports that its disk is full.
     pub(crate) fn is_peer_full(&self, node: NodeId) -> bool {
         self.full.contains(&node)
     }
 
-    /// Another node says whether its disk is full.
+    /// Records whether a peer's heartbeat reports a full disk.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, full: bool) {
         if full {
             self.full.insert(from);
@@ -188,12 +205,13 @@ impl DiskSpace {
         }
     }
 
-    /// The room that a peer has reported.
+    /// Returns the headroom that a peer last reported.
     pub(crate) fn headroom_of(&self, peer: NodeId) -> Option<&Headroom> {
         self.headrooms.get(&peer)
     }
 
-    /// Records a peer's report, and returns the groups that it no longer refuses.
+    /// Records a peer's headroom, and returns the groups whose entries the peer has started
+    /// accepting again.
     pub(crate) fn on_headroom(&mut self, from: NodeId, headroom: Headroom) -> Vec<GroupId> {
         let mut resumed = self.headrooms.remove(&from).map(|it| it.refused).unwrap_or_default();
         resumed.retain(|group| !headroom.refused.contains(group));
@@ -210,7 +228,8 @@ impl DiskSpace {
         self.reachable = reachable;
     }
 
-    /// Whether to transfer this node's leaderships now. Rate-limited.
+    /// Returns true if this node should transfer its leaderships now because its disk is full. This
+    /// is rate limited.
     pub(crate) fn should_hand_over(&mut self, now: Time, patience: Duration) -> bool {
         let should = self.is_full() && is_due(&mut self.lead_due, now);
         if should {
@@ -219,13 +238,13 @@ impl DiskSpace {
         should
     }
 
-    /// Records that a log file ran out of space.
+    /// Records that a log segment could not be created for lack of space.
     pub(crate) fn on_log_full(&mut self, now: Time, patience: Duration) {
         self.account.state.add(FullCause::LogSegment);
         self.log_due = Some(now + patience);
     }
 
-    /// Records whether the log still lacks a file.
+    /// Records whether the WAL is still waiting for a new segment.
     pub(crate) fn on_log(&mut self, lacks_segment: bool) {
         if lacks_segment {
             self.account.state.add(FullCause::LogSegment);
@@ -241,7 +260,7 @@ impl DiskSpace {
         self.checkpoint_due = Some(now + patience * self.tries);
     }
 
-    /// A group has a checkpoint, or needs none.
+    /// Records that a group has written its checkpoint, or no longer needs one.
     pub(crate) fn on_checkpoint(&mut self, group: GroupId) {
         self.account.state.resolve(|it| it == FullCause::Checkpoint(group));
         if !self.account.state.causes().any(FullCause::is_checkpoint) {
@@ -249,34 +268,35 @@ impl DiskSpace {
         }
     }
 
-    /// No group needs a checkpoint.
+    /// Records that no group needs a checkpoint.
     pub(crate) fn no_checkpoint_needed(&mut self) {
         self.account.state.resolve(FullCause::is_checkpoint);
         self.tries = 0;
     }
 
-    /// Records that a fetched checkpoint ran out of space.
+    /// Records that a checkpoint fetch ran out of space.
     pub(crate) fn on_fetch_full(&mut self, now: Time, patience: Duration) {
         base::sometimes!(FetchNoSpace);
         self.fetch_due = Some(now + patience * (BACKOFF_MAX / 2));
     }
 
-    /// Whether the log's files may be worked on now.
+    /// Returns true if WAL maintenance may run now.
     pub(crate) fn may_log(&mut self, now: Time) -> bool {
         is_due(&mut self.log_due, now)
     }
 
-    /// Whether a round of checkpoints may be begun now.
+    /// Returns true if a round of checkpoints may start now.
     pub(crate) fn may_checkpoint(&mut self, now: Time) -> bool {
         is_due(&mut self.checkpoint_due, now)
     }
 
-    /// Whether a checkpoint may be fetched now.
+    /// Returns true if a checkpoint may be fetched for this group now.
     pub(crate) fn may_fetch(&mut self, now: Time, group: GroupId) -> bool {
         is_due(&mut self.fetch_due, now) && self.account.may_fetch(now, group)
     }
 
-    /// The time of the next retry. Fetches need no timer, because peers repeat their offers.
+    /// Returns the time of the next retry. Fetches need no timer, because peers repeat their
+    /// offers.
     pub(crate) fn deadline(&self) -> Option<Time> {
         earliest(self.log_due, self.checkpoint_due)
     }
@@ -305,7 +325,7 @@ mod tests {
         assert!(space.is_full() && !space.may_log(Time(6)));
         assert_eq!(space.deadline(), Some(Time(5) + SECOND));
         assert!(space.may_log(Time(5) + SECOND) && space.is_full());
-        assert_eq!(space.deadline(), None, "it is under way");
+        assert_eq!(space.deadline(), None, "the retry is in progress");
         space.on_log(true);
         assert!(space.is_full());
         space.on_log(false);
@@ -318,7 +338,7 @@ mod tests {
         let others = [NodeId(2), NodeId(3)];
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
         let mut space = DiskSpace::new(0, SECOND);
-        assert!(space.is_enough(me, GroupId::DEFAULT, &members), "before anybody was heard");
+        assert!(space.is_enough(me, GroupId::DEFAULT, &members), "no heartbeats received yet");
         space.on_tick(others.into());
         space.on_log_full(Time(0), SECOND);
         assert!(
@@ -330,7 +350,7 @@ mod tests {
         space.on_heartbeat(others[0], false);
         assert!(space.is_enough(me, GroupId::DEFAULT, &members));
         space.on_tick([others[0]].into());
-        assert!(!space.is_enough(me, GroupId::DEFAULT, &members), "the full one would be needed");
+        assert!(!space.is_enough(me, GroupId::DEFAULT, &members), "the quorum needs the full disk");
     }
 
     #[test]

@@ -1,9 +1,12 @@
-//! Detects stalled disks. A disk has stalled when one log operation, or one read of a large value, has lasted several election
-//! timeouts: there is no error, but nothing becomes durable or can be read.
+//! Detects stalled disks.
 //!
-//! Such a node still sends heartbeats, so its peers would take it for healthy. It therefore reports the stall in them,
-//! and is passed over for leaderships, votes and new replicas. An operation must be overdue at two ticks in a row, so
-//! that a pause of the process does not count as a stall.
+//! A disk has stalled when a WAL operation or a large value read has been pending for several
+//! election timeouts. There is no error, but the node cannot persist or read anything. It still
+//! sends heartbeats, so its peers would consider it healthy. The node therefore reports the stall
+//! in its heartbeats, and is then avoided when choosing leaders, voters and new replicas.
+//!
+//! An operation must be overdue on two consecutive ticks, so that a process pause is not mistaken
+//! for a stall.
 
 use crate::event::Note;
 use alloc::collections::BTreeSet;
@@ -12,25 +15,26 @@ use base::{NodeId, Time};
 use consensus::members::Members;
 use core::time::Duration;
 
-/// The stall threshold in election timeouts. Disks that are merely slow respond within one or two, and elections
-/// still succeed.
+/// The stall threshold, in election timeouts. A disk that is merely slow responds within one or
+/// two, and elections can still succeed.
 pub(crate) const STALL_ELECTIONS: u32 = 3;
 
 /// The latency of the local disk, and the peers whose disks have stalled.
 #[derive(Debug, Default)]
 pub(crate) struct Stall {
-    /// An operation that takes longer means that the disk has stalled.
+    /// The operation latency at which the disk counts as stalled.
     bound: Duration,
-    /// When the operation under way began, or when records began to wait for the file of the next
-    /// segment.
+    /// The time at which the current operation started, or at which records started waiting for a
+    /// new segment.
     begun: Option<Time>,
-    /// How long the last one took.
+    /// The duration of the last completed operation.
     last: Option<Duration>,
-    /// Whether the current operation was overdue at the last heartbeat.
+    /// True if the current operation was overdue at the last tick.
     late: bool,
-    /// Since when this disk has stalled.
+    /// The start of the current stall, if any.
     since: Option<Time>,
-    /// The start of the read of values that was overdue at the last heartbeat, and for how long that has stalled.
+    /// The start time of the value read that was overdue at the last tick. `read_stall` is its
+    /// duration once it counts as a stall.
     late_read: Option<Time>,
     read_stall: Option<Duration>,
     /// The peers that report a stalled disk.
@@ -42,35 +46,36 @@ impl Stall {
         Self { bound: election * STALL_ELECTIONS, ..Self::default() }
     }
 
-    /// How long the operation under way has lasted.
+    /// Returns how long the current operation has been pending.
     pub(crate) fn wait(&self, now: Time) -> Duration {
         self.begun.map_or(Duration::ZERO, |begun| now.since(begun))
     }
 
-    /// How long the last operation took, or the one under way if that has taken longer. `unknown` stands for the
-    /// last one until there is one.
+    /// Returns the duration of the last operation or of the current one, whichever is longer. If no
+    /// operation has completed yet, `unknown` is used as the last duration.
     pub(crate) fn latency(&self, now: Time, unknown: Duration) -> Duration {
         self.wait(now).max(self.last.unwrap_or(unknown))
     }
 
-    /// Whether this disk has stalled.
+    /// Returns true if the local disk has stalled.
     pub(crate) const fn is_stalled(&self) -> bool {
         self.since.is_some() || self.read_stall.is_some()
     }
 
-    /// The disk's latency, if it has stalled.
+    /// Returns the disk's latency if it has stalled, and `None` otherwise.
     pub(crate) fn stalled(&self, now: Time) -> Option<Duration> {
         self.since.map(|_| self.latency(now, Duration::ZERO)).max(self.read_stall)
     }
 
-    /// The operation under way has ended.
+    /// Records the completion of the current operation.
     pub(crate) fn on_done(&mut self, now: Time) {
         self.last = Some(self.wait(now));
         self.begun = None;
     }
 
-    /// Ends a turn; `waits` is whether anything waits for the disk. Returns the duration of a stall that has just
-    /// ended. A disk whose every operation is overdue stays stalled.
+    /// Updates the timer at the end of a turn. `waits` is true if anything is waiting for the disk.
+    /// Returns the duration of the stall if one has just ended. A stall continues for as long as
+    /// every operation exceeds the threshold.
     pub(crate) fn end_turn(&mut self, now: Time, waits: bool) -> Option<Duration> {
         if waits {
             self.begun.get_or_insert(now);
@@ -82,8 +87,9 @@ impl Stall {
         self.read_stall.is_none().then(|| now.since(since))
     }
 
-    /// Forgets unreachable peers and checks the local disk. Returns the wait so far if it has just stalled. That
-    /// takes two consecutive ticks, because after a process pause the first tick precedes the disk's response.
+    /// Drops unreachable peers and checks the local disk. If a new stall is detected, returns its
+    /// duration so far. Detection takes two consecutive ticks, because after a process pause the
+    /// first tick arrives before the disk's response.
     pub(crate) fn on_tick(
         &mut self,
         now: Time,
@@ -101,7 +107,8 @@ impl Stall {
         Some(wait)
     }
 
-    /// Checks the reads of values, of which the oldest began at `since`. Returns the start or the end of a stall.
+    /// Checks for stalled value reads, given the start time of the oldest one. Returns a note if a
+    /// stall has started or ended.
     pub(crate) fn on_read_tick(&mut self, now: Time, since: Option<Time>) -> Option<Note> {
         let late = since.filter(|it| now.since(*it) >= self.bound);
         let was_late = core::mem::replace(&mut self.late_read, late).is_some();
@@ -114,7 +121,7 @@ impl Stall {
         }
     }
 
-    /// Another node says whether its disk has stalled.
+    /// Records whether a peer's heartbeat reports a stalled disk.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, stalled: bool) {
         if stalled {
             self.others.insert(from);
@@ -123,20 +130,21 @@ impl Stall {
         }
     }
 
-    /// The voters of a group whose disks have stalled.
+    /// Returns the voters of a group whose disks have stalled.
     pub(crate) fn of(&self, me: NodeId, members: &Members) -> Vec<NodeId> {
         let mut voters = members.voters();
         voters.retain(|id| self.has(me, *id));
         voters
     }
 
-    /// The stalled voters if they block writes; empty if the others form a quorum.
+    /// Returns the stalled voters if they block writes, or an empty list if the other voters form a
+    /// quorum.
     pub(crate) fn blocking(&self, me: NodeId, members: &Members) -> Vec<NodeId> {
         let enough = members.are_enough(|id| !self.has(me, id));
         if enough { Vec::new() } else { self.of(me, members) }
     }
 
-    /// Whether the disk of a node has stalled.
+    /// Returns true if the given node's disk has stalled.
     pub(crate) fn has(&self, me: NodeId, node: NodeId) -> bool {
         if node == me { self.is_stalled() } else { self.others.contains(&node) }
     }
@@ -153,14 +161,15 @@ mod tests {
         Time::ZERO + SECOND * seconds
     }
 
-    /// A disk that has not answered since the first second, seen at each one from the fourth on.
+    /// Returns a disk with an operation that has been pending since time 1, after checking it at
+    /// times 3 to 6.
     fn stalled() -> Stall {
         let mut stall = Stall::new(SECOND);
         stall.end_turn(at(1), true);
-        assert_eq!(stall.on_tick(at(3), |_| true), None, "it is slow");
-        assert_eq!(stall.on_tick(at(4), |_| true), None, "the whole process may have slept");
+        assert_eq!(stall.on_tick(at(3), |_| true), None, "slow, but not stalled");
+        assert_eq!(stall.on_tick(at(4), |_| true), None, "the process may have been paused");
         assert_eq!(stall.on_tick(at(5), |_| true), Some(SECOND * 4));
-        assert_eq!(stall.on_tick(at(6), |_| true), None, "it is said once");
+        assert_eq!(stall.on_tick(at(6), |_| true), None, "a stall is reported only once");
         assert_eq!(stall.stalled(at(9)), Some(SECOND * 8));
         stall
     }
@@ -197,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn stalled_disks_block_writes_only_if_the_others_are_no_quorum() {
+    fn stalled_disks_block_writes_only_if_there_is_no_quorum_without_them() {
         let me = NodeId(1);
         let other = NodeId(2);
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
@@ -207,6 +216,6 @@ mod tests {
         stall.on_heartbeat(other, true);
         assert_eq!(stall.blocking(me, &members), [me, other]);
         stall.on_tick(at(9), |node| node != other);
-        assert_eq!(stall.of(me, &members), [me], "a node that is gone says nothing");
+        assert_eq!(stall.of(me, &members), [me], "unreachable peers are forgotten");
     }
 }

@@ -1,12 +1,18 @@
-//! The table of all work that waits for large values. It reads them from the disk, or from a peer if no copy has them, and
-//! resumes the work with them or with a [`LoadFailure`].
+//! Loads large values from disk, and tracks the work that is waiting for them.
 //!
-//! Large values stay on disk, and a read inside the event loop would stop every group of the lane. So work that lacks a
-//! value is suspended here while jobs read it. A load waits until there is memory for it, unless it is for a committed
-//! entry, which must be applied in any case.
+//! Large values are stored on disk rather than in memory, and reading them in the event loop would
+//! block every group in the lane. Work that needs such values is therefore suspended while
+//! background jobs read them. If no local copy is intact, the values are requested from peers. The
+//! work is then resumed with either the values or a [`LoadFailure`].
 //!
-//! A few jobs read at a time. Small and large loads take turns. Entries go before other small ones, and large ones run one after the
-//! other, so that none takes the memory of all. A value that cannot be read is tried again for as long as somebody waits.
+//! A *load* is the set of values that one piece of work needs. Loads are scheduled as follows:
+//!
+//! - A load waits until there is enough memory for it, unless it is for a committed entry, which
+//!   must be applied in any case.
+//! - Only a few jobs read at a time, and they alternate between small and large loads.
+//! - Loads for entries go ahead of other small loads.
+//! - Large loads run one after another, so that they do not compete for memory.
+//! - An unreadable value is retried for as long as any work is waiting for it.
 
 use super::cache::ValueCache;
 use super::damage::DamagedChunks;
@@ -28,45 +34,52 @@ use journal::checkpoint::ValueFiles;
 use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueNeeds};
 use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
 
-/// The jobs that read at one time.
+/// The maximum number of concurrent read jobs.
 const JOBS_MAX: usize = 8;
 
-/// A job takes values until it has so many bytes, or so many values: it reads one after the other.
+/// The size at which a job stops accepting more values, in bytes. The count is limited too, because
+/// a job reads its values sequentially.
 const JOB_BYTES: u64 = 256 << 10;
 const JOB_VALUES_MAX: usize = 64;
 
-/// A load of more is large.
+/// The maximum size of a small load, in bytes.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
-/// However small the memory is, loads may have so many bytes.
+/// The minimum memory budget for loads, regardless of the node's memory limit.
 const LOADED_BYTES_MIN: u64 = 16 << 20;
 
-/// The values that are read for peers at one time. A peer asks again.
+/// The maximum number of values being read for peers at a time. Further requests are dropped, and
+/// the peers retry them.
 const PEER_VALUES_MAX: usize = 256;
 
-/// The pause before an unreadable value is tried again doubles so often, from an eighth of an election timeout.
+/// The number of times that the retry backoff for an unreadable value doubles. It starts at one
+/// eighth of an election timeout.
 const PAUSE_DOUBLINGS_MAX: u32 = 4;
 
-/// After so many further attempts, which take about two election timeouts, the requests and watches that need a value fail.
+/// The number of retries after which the requests and watches that need an unreadable value fail.
+/// The retries take about two election timeouts in total.
 const FAILURES_MAX: u32 = 4;
 
 /// Work that is suspended until its values are in memory.
 #[derive(Clone, Debug)]
 pub(crate) enum Suspended {
-    /// The next entry of a replica. It has no deadline, and does not wait for memory.
+    /// The next entry that a replica must apply. It has no deadline, and is exempt from the memory
+    /// limit.
     Entry(GroupId),
-    /// A watch or a checkpoint of a replica.
+    /// A replica's watch or checkpoint.
     Replica(GroupId),
-    /// A response that lacks values, and its deadline.
+    /// A response that needs values, with its deadline.
     Response(Box<QueuedResponse>, Time),
-    /// A part of a backup for another node.
+    /// A part of a backup that is being sent to another node.
     Part(PeerCall, PartId),
-    /// The answer to a peer that cannot read a value. It is tried once, or two nodes would ask each other for ever.
+    /// The response to a peer that cannot read a value. The read is only attempted once, because
+    /// two nodes could otherwise request the value from each other forever.
     Peer { to: NodeId, group: GroupId, value: ValueHandle },
 }
 
 impl Suspended {
-    /// Whether it reads a piece of a list or a backup, or reads for a peer. Those values are not cached.
+    /// Returns true if the values are for part of a scan or a backup, or for a peer. Such values
+    /// are not cached.
     fn is_stream(&self) -> bool {
         match self {
             Self::Response(queued, _) => matches!(queued.response, Response::Values(_)),
@@ -76,33 +89,37 @@ impl Suspended {
     }
 }
 
-/// Work whose wait has an outcome.
+/// Suspended work whose load has succeeded or failed.
 #[derive(Debug)]
 pub(crate) struct Resumed {
     pub(crate) work: Suspended,
     pub(crate) outcome: Result<(), LoadFailure>,
-    /// Its values, unless a [`ValueLoad`] holds them.
+    /// The loaded values, unless a [`ValueLoad`] holds them.
     pub(crate) held: Vec<LoadedValue>,
 }
 
-/// Values that are being loaded. Dropping it cancels that, or lets them leave the memory in the next turn.
+/// A handle to a load. Dropping it cancels the load, or allows the loaded values to be evicted in
+/// the next turn.
 #[derive(Debug)]
 pub(crate) struct ValueLoad(Arc<u64>);
 
 #[derive(Debug)]
 struct LoadState {
-    /// `None` if the work is nowhere but in this table, which it leaves when it is resumed.
+    /// The load's [`ValueLoad`] handle. `None` if the loader owns the work, in which case the load
+    /// is removed when the work is resumed.
     owner: Option<Weak<u64>>,
     work: Suspended,
-    /// The values that no job has yet, the last one first.
+    /// The values that have not been assigned to a job yet, in reverse order.
     unread: Vec<ValueHandle>,
-    /// How many values are not in `held`. I226: until the load fails, each is unread, in a job, or waits for another attempt.
+    /// The number of values that are not in `held`. Until the load fails, each of them is in
+    /// `unread`, in a job, or waiting for a retry (I226).
     missing: usize,
     held: Vec<LoadedValue>,
-    /// The memory that it needs; 0 once it has begun.
+    /// The memory that the load needs in order to start, in bytes. Set to 0 once it has started.
     bytes: u64,
     is_large: bool,
-    /// A single value is cached. More are a list, which would only displace others.
+    /// True if the value should be cached. Loads of several values come from scans, which would
+    /// only evict more useful values.
     is_cached: bool,
     failure: Option<LoadFailure>,
 }
@@ -117,18 +134,19 @@ impl LoadState {
     }
 }
 
-/// Why work does not get its values.
+/// The reason why a load failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LoadFailure {
-    /// A value could not be read in many attempts. They go on while a [`ValueLoad`] is held.
+    /// A value is still unreadable after several attempts. Retries continue for as long as a
+    /// [`ValueLoad`] is held.
     Lost,
-    /// A value was deleted with its replica.
+    /// A value was deleted because its replica was removed from this node.
     Moved,
-    /// The values exceed the memory for reads.
+    /// The values exceed the memory budget for reads.
     TooLarge,
-    /// Other responses have that memory.
+    /// Other responses are using the memory budget.
     Busy,
-    /// The disk has not given them by the deadline.
+    /// The disk did not return the values before the deadline.
     TimedOut,
 }
 
@@ -144,7 +162,7 @@ impl From<LoadFailure> for RequestError {
     }
 }
 
-/// A value of a load.
+/// A value that a load is waiting for.
 #[derive(Debug)]
 struct WantedValue {
     load: u64,
@@ -159,44 +177,44 @@ struct Unreadable {
     retry_at: Time,
 }
 
-/// A value that a peer should be asked for.
+/// A request to fetch an unreadable value from a peer.
 #[derive(Debug)]
 pub(crate) struct PeerQuestion {
     pub(crate) group: GroupId,
     pub(crate) name: Bytes,
-    /// How often that was done before.
+    /// The number of earlier attempts to fetch this value.
     pub(crate) attempt: u32,
 }
 
-/// The loads of one node.
+/// Schedules all large value loads on a node.
 #[derive(Debug)]
 pub(crate) struct ValueLoader {
-    /// The files of values. A rotation of the keys replaces this field.
+    /// The value files. This field is replaced when the encryption keys are rotated.
     pub(crate) files: ValueFiles,
     cache: ValueCache,
     loaded_bytes: LoadedBytes,
-    /// The limit of those bytes beside the cache, for all loads but those of entries.
+    /// The memory budget for loaded values outside the cache. Loads for entries are exempt.
     pub(crate) loaded_bytes_max: u64,
     loads: BTreeMap<u64, LoadState>,
     small: VecDeque<u64>,
     large: VecDeque<u64>,
     jobs: BTreeMap<u64, Vec<WantedValue>>,
-    /// When a tick first saw each job.
+    /// The time of the first tick after each job started.
     jobs_seen_at: BTreeMap<u64, Time>,
     unreadable: BTreeMap<(GroupId, Bytes), Vec<Unreadable>>,
     retried: VecDeque<WantedValue>,
     last_load: u64,
     last_job: u64,
-    /// The loads that have ended, and that somebody may still hold.
+    /// The completed loads whose handles may still be held.
     ended: Vec<u64>,
-    /// The loads whose work is to be resumed.
+    /// The loads whose work is ready to be resumed.
     resumed: BTreeSet<u64>,
-    /// I227: the load of each suspended response.
+    /// The load for each suspended response (I227).
     responses: BTreeMap<RequestId, u64>,
-    /// I227: how many loads are for peers.
+    /// The number of loads on behalf of peers (I227).
     for_peers: usize,
     pub(crate) questions: Vec<PeerQuestion>,
-    /// The chunks of which a copy has failed.
+    /// The chunks for which reading a copy has failed.
     pub(crate) suspects: Vec<Arc<ValueChunk>>,
     pub(crate) damaged: DamagedChunks,
     reads: u64,
@@ -204,7 +222,7 @@ pub(crate) struct ValueLoader {
 }
 
 impl ValueLoader {
-    /// `data_bytes_max` is the memory that the node's replicas may hold.
+    /// Creates a loader. `data_bytes_max` is the memory limit for the node's replicas.
     pub(crate) fn new(files: ValueFiles, cache_bytes: u64, data_bytes_max: Option<u64>) -> Self {
         Self {
             files,
@@ -234,14 +252,15 @@ impl ValueLoader {
         }
     }
 
-    /// Begins to load the missing values, of which there must be one. All of `needs` stay in memory while the result exists.
+    /// Starts loading the missing values in `needs`, which must include at least one. All values in
+    /// `needs` stay in memory until the returned handle is dropped.
     pub(crate) fn load(&mut self, needs: ValueNeeds, work: Suspended) -> ValueLoad {
         let load = ValueLoad(Arc::new(self.last_load + 1));
         self.insert(needs, work, Some(Arc::downgrade(&load.0)));
         load
     }
 
-    /// Keeps a response until its values are in memory, or it fails.
+    /// Suspends a response until its values are in memory or the load fails.
     pub(crate) fn suspend_response(
         &mut self,
         needs: ValueNeeds,
@@ -260,7 +279,8 @@ impl ValueLoader {
         Ok(())
     }
 
-    /// Reads a value for a peer, unless too many are being read for peers.
+    /// Starts reading a value for a peer. The request is dropped if too many are already in
+    /// progress.
     pub(crate) fn load_for_peer(&mut self, needs: ValueNeeds, work: Suspended) {
         if self.for_peers < PEER_VALUES_MAX {
             self.for_peers += 1;
@@ -289,7 +309,7 @@ impl ValueLoader {
         self.loads.insert(load, state);
     }
 
-    /// The next work that can go on.
+    /// Returns the next piece of work that can be resumed.
     pub(crate) fn next_resumed(&mut self) -> Option<Resumed> {
         loop {
             let load = self.resumed.pop_first()?;
@@ -307,32 +327,34 @@ impl ValueLoader {
         }
     }
 
-    /// Drops the response of a client that has gone.
+    /// Drops the suspended response for a client that has disconnected.
     pub(crate) fn forget(&mut self, id: RequestId) {
         if let Some(load) = self.responses.remove(&id) {
             self.loads.remove(&load);
         }
     }
 
-    /// The requests whose responses are suspended.
+    /// Returns the IDs of the requests whose responses are suspended.
     pub(crate) fn requests(&self) -> impl Iterator<Item = RequestId> {
         self.responses.keys().copied()
     }
 
-    /// Whether the values for the response to a write may be read. An entry cannot wait for memory, and its client may never read
-    /// the response, so large ones must leave the reserve for small loads free.
+    /// Returns true if there is enough memory to load the values for a write's response. An entry
+    /// cannot wait for memory, and its client might never read the response. Large responses must
+    /// therefore not use the memory that is set aside for small loads.
     pub(crate) fn has_room_for_response(&self, needs: &ValueNeeds) -> bool {
         let bytes = needs.missing_bytes();
         let taken = if bytes > SMALL_BYTES_MAX { self.bytes_beside_cache() } else { 0 };
         taken + bytes <= self.loaded_bytes_max
     }
 
-    /// Whether one revision has too many values for a watch. They are in memory three times: as read, in the events, and encoded.
+    /// Returns true if the values of one revision are too large to deliver to a watch. They would
+    /// be in memory three times: as loaded, in the events, and encoded.
     pub(crate) fn is_too_much_for_events(&self, needs: &ValueNeeds) -> bool {
         needs.is_too_large() || needs.missing_bytes() > self.loaded_bytes_max / 3
     }
 
-    /// Bytes that were read from the disk, and that responses hold.
+    /// Returns the size of the loaded values that are held by responses rather than by the cache.
     pub(crate) fn bytes_beside_cache(&self) -> u64 {
         self.loaded_bytes.get().saturating_sub(self.cache.bytes())
     }
@@ -341,17 +363,19 @@ impl ValueLoader {
         self.last_load > 0
     }
 
-    /// `None` while a load goes on.
+    /// Returns the result of a load, or `None` if it is still in progress.
     pub(crate) fn outcome(&self, load: &ValueLoad) -> Option<Result<(), LoadFailure>> {
         self.loads.get(&*load.0).map_or(Some(Ok(())), LoadState::outcome)
     }
 
-    /// Whether the values of a load are in memory.
+    /// Returns true if all values of a load are in memory.
     pub(crate) fn has_ended(&self, load: &ValueLoad) -> bool {
         self.outcome(load) == Some(Ok(()))
     }
 
-    /// A client may keep a large response unread. Single gets, lists and backups have a higher limit, so that they go on.
+    /// Returns true if there is enough memory to start a load. A client can hold on to memory by
+    /// not reading a large response, so gets, scans and backups have a higher limit that lets them
+    /// continue.
     fn has_room(&self, load: &LoadState) -> bool {
         let bytes_max =
             if load.is_large { self.loaded_bytes_max } else { self.loaded_bytes_max * 7 / 4 };
@@ -359,16 +383,17 @@ impl ValueLoader {
             <= self.cache.bytes() + bytes_max
     }
 
-    /// Caches values that a checkpoint has stored.
+    /// Adds values that a checkpoint has just stored to the cache.
     pub(crate) fn cache(&mut self, values: Vec<LoadedValue>) {
         for value in values {
-            // That a value was written says nothing about how often it is read.
+            // Clear the usage flag, because writing a value does not predict that it will be read.
             let _ = value.take_use();
             self.cache.add(value);
         }
     }
 
-    /// Releases the loads that were dropped, and starts the jobs that there is room for.
+    /// Releases the loads whose handles were dropped, and starts as many read jobs as the limits
+    /// allow.
     pub(crate) fn end_turn(&mut self, out: &mut Vec<Action>) {
         let Self { loads, ended, .. } = self;
         ended.retain(|load| {
@@ -404,7 +429,8 @@ impl ValueLoader {
         job
     }
 
-    /// The next value of the first small or large load, unless that must wait for memory.
+    /// Returns the next value from the first small or large load, unless that load must wait for
+    /// memory.
     fn next_value(&mut self, is_large: bool) -> Option<WantedValue> {
         loop {
             let load = *self.queue(is_large).front()?;
@@ -429,7 +455,7 @@ impl ValueLoader {
         if is_large { &mut self.large } else { &mut self.small }
     }
 
-    /// Takes the results of a job.
+    /// Handles the results of a read job.
     pub(crate) fn on_read(
         &mut self,
         now: Time,
@@ -483,7 +509,7 @@ impl ValueLoader {
         let Some(state) = self.loads.get_mut(&load) else { return };
         loaded.iter().filter(|_| state.is_cached).for_each(|it| self.cache.add(it.clone()));
         state.held.extend(loaded);
-        base::invariant!(I226, state.missing > 0, "a value has come twice");
+        base::invariant!(I226, state.missing > 0, "a value was delivered twice");
         state.missing -= 1;
         if state.missing == 0 {
             self.ended.push(load);
@@ -491,7 +517,8 @@ impl ValueLoader {
         }
     }
 
-    /// A peer has sent a value. Returns whether it was needed: a checkpoint must then store it.
+    /// Handles a value received from a peer. Returns true if the value was needed, in which case a
+    /// checkpoint must store it.
     pub(crate) fn on_peer_value(&mut self, group: GroupId, name: Bytes, bytes: &[u8]) -> bool {
         let key = (group, name);
         let mut is_repaired = false;
@@ -514,7 +541,8 @@ impl ValueLoader {
         is_repaired
     }
 
-    /// Fails the responses that have waited too long. Each had `timeout` at first.
+    /// Fails the responses that have waited too long. `timeout` is the total time that each
+    /// response was allowed.
     fn expire(&mut self, now: Time, timeout: Duration, is_disk_stalled: bool) {
         let overdue = |load: &u64| {
             let state = self.loads.get(load).filter(|it| it.failure.is_none())?;
@@ -523,7 +551,8 @@ impl ValueLoader {
             if !has_begun && !self.has_room(state) && deadline.since(now) < timeout / 2 {
                 return Some((*load, LoadFailure::Busy));
             }
-            // A poll outlasts its deadline while the disk reads its values: a retry would start the same reads from the beginning.
+            // Let a poll exceed its deadline while its values are being read, because a retry would
+            // only repeat the same reads.
             let is_advancing_poll =
                 matches!(queued.response, Response::Changes(_)) && has_begun && !is_disk_stalled;
             (*deadline <= now && !is_advancing_poll).then_some((*load, LoadFailure::TimedOut))
@@ -533,7 +562,7 @@ impl ValueLoader {
         }
     }
 
-    /// Forgets the loads that were dropped before their end, and tries unreadable values again. Runs once per heartbeat interval.
+    /// Removes cancelled loads and retries unreadable values. Called once per heartbeat interval.
     pub(crate) fn tick(&mut self, now: Time, timeout: Duration, is_disk_stalled: bool) {
         self.expire(now, timeout, is_disk_stalled);
         let Self { loads, unreadable, retried, .. } = self;
@@ -548,13 +577,15 @@ impl ValueLoader {
             }));
             !all.is_empty()
         });
-        // A queue whose first load waits for memory does not move.
+        // Remove cancelled loads here, because a queue does not advance while its first load is
+        // waiting for memory.
         [&mut self.small, &mut self.large]
             .into_iter()
             .for_each(|queue| queue.retain(|it| loads.contains_key(it)));
     }
 
-    /// Since when the oldest job has been reading, apart from `per_value` for each of its values. Call it once per heartbeat interval.
+    /// Returns the start time of the oldest running job, adjusted by an allowance of `per_value`
+    /// for each of its values. Must be called once per heartbeat interval.
     pub(crate) fn reading_since(&mut self, now: Time, per_value: Duration) -> Option<Time> {
         let Self { jobs, jobs_seen_at, .. } = self;
         jobs_seen_at.retain(|job, _| jobs.contains_key(job));
@@ -565,7 +596,7 @@ impl ValueLoader {
         jobs.iter().map(since).min()
     }
 
-    /// How many awaited values have failed to be read.
+    /// Returns the number of values that are still needed and have failed to load at least once.
     pub(crate) fn unreadable(&self) -> usize {
         let is_retried = |it: &&WantedValue| it.failures > 0;
         self.unreadable.len()
@@ -573,7 +604,8 @@ impl ValueLoader {
             + self.jobs.values().flatten().filter(is_retried).count()
     }
 
-    /// The loader's statistics, together with the two figures that the replicas supply.
+    /// Returns the loader's statistics, combined with two values that the caller computes from the
+    /// replicas.
     pub(crate) fn counts(&self, stored_bytes: u64, stuck_shards: usize) -> ValueCounts {
         ValueCounts {
             stored_bytes,
@@ -588,7 +620,7 @@ impl ValueLoader {
         }
     }
 
-    /// Stops the process on a violation. For tests and the simulator.
+    /// Panics if an invariant is violated. Used by tests and the simulator.
     pub(crate) fn validate(&self) {
         self.cache.validate();
         let mut begun: BTreeMap<u64, usize> = BTreeMap::new();

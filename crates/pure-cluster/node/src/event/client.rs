@@ -1,4 +1,4 @@
-//! The inputs and outputs of an ordered connection.
+//! Defines the inputs and outputs of an ordered client connection.
 
 use crate::request::Request;
 use alloc::boxed::Box;
@@ -7,56 +7,63 @@ use base::KeyspaceId;
 use model::RequestError;
 use model::contract::{Change as _, Response as _};
 
-/// An input of an ordered connection. Its requests take effect and are answered in the order in which they came, and a
-/// watch event comes before any response that shows its change.
+/// An input from an ordered connection, which provides the guarantees of a ZooKeeper session.
+///
+/// Requests on the connection take effect, and receive their responses, in the order in which they
+/// arrived. A watch event is delivered before any response that reflects the same change.
 #[derive(Clone, Debug)]
 pub enum ClientInput {
-    /// The connection begins.
+    /// The client opened a connection to this keyspace.
     Open(KeyspaceId),
-    /// A write or a read of that keyspace's service. The driver bounds how many have no response yet.
+    /// A read or write in the connection's keyspace. The driver limits the number of outstanding
+    /// requests.
     Request(Box<Request>),
-    /// The client is alive, and wants to hear that its session is.
+    /// A keepalive for the client's session.
     Ping,
-    /// The client has received outputs with so many [`ClientOutput::bytes`].
+    /// Returns flow control credit for outputs that the client has received, measured by
+    /// [`ClientOutput::bytes`].
     Credit(u64),
-    /// The connection has ended. Its session goes on, and a write that was begun may still take effect.
+    /// The connection was closed. Its session remains open, and a write in progress may still take
+    /// effect.
     Close,
 }
 
-/// An output of an ordered connection.
+/// An output for an ordered connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClientOutput {
-    /// The response to the oldest request without one. After an error the request has had no effect.
+    /// The response to the oldest outstanding request. An error means that the request had no
+    /// effect.
     Response(Result<ServiceResponse, RequestError>),
     /// A watch has fired.
     Event(Change),
     /// The response to a ping.
     Pong,
-    /// The node has ended the connection. The requests without a response may have taken effect.
+    /// The node closed the connection. Outstanding requests may or may not have taken effect.
     Closed(CloseReason),
 }
 
-/// Why a node ends an ordered connection.
+/// The reason why a node closed an ordered connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CloseReason {
     /// No leader has confirmed the session for two thirds of its timeout.
     Unconfirmed,
-    /// The session has expired, or another connection has taken it up.
+    /// The session has expired or has moved to another connection.
     Detached,
-    /// The outcome of a write is unknown, so no later request may begin.
+    /// The outcome of a write is unknown, so later requests can no longer be ordered after it.
     OutcomeUnknown,
-    /// Watch events were lost, or the client does not take them.
+    /// Watch events were lost, or the client is not reading them.
     EventsLost,
-    /// A watch has fired, and the caller must log in again, or the node cannot confirm its rights.
+    /// A watch fired, but the caller must authenticate again or the node cannot confirm the
+    /// caller's permissions.
     RightsChanged,
-    /// It began without a leader, and now there is one.
+    /// The connection was opened while there was no leader, and a leader has since been elected.
     LeaderFound,
     /// This node has stopped serving.
     Stopped,
 }
 
 impl ClientOutput {
-    /// The credit that it takes.
+    /// Returns the flow control credit that this output consumes, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         match self {

@@ -1,4 +1,20 @@
-//! The interface of a lane: input events and output actions.
+//! Defines the interface between a lane and its driver: [`Event`]s go in, and [`Action`]s come out.
+//!
+//! A lane never blocks. To write to disk, it emits an action and later receives an event with the
+//! result. For example, a write at the leader of a three-node group takes these turns:
+//!
+//! ```text
+//! events from the driver     actions from the lane
+//! Request, TurnEnd           Disk (append and sync), Send, Send
+//! Disk, TurnEnd              (the entry is durable, but has no quorum yet)
+//! Frame (ack), TurnEnd       Respond, Send, Send (the new commit index)
+//! ```
+//!
+//! The driver does not have to order disk writes and messages. The lane emits a message only after
+//! the writes that it depends on are durable.
+//!
+//! A *frame* is a batch of messages for one peer. A [`Note`] is purely informational: the driver
+//! turns it into log messages and metrics.
 
 mod client;
 mod start_status;
@@ -41,180 +57,196 @@ pub use trust::Trust;
 
 /// An input to a lane.
 ///
-/// The driver delivers all pending events, then [`Event::TurnEnd`]. Only then does the lane emit messages, disk
-/// operations and watch events, so inputs that arrive together are written, synced and sent as one batch.
+/// The driver delivers all pending events, followed by [`Event::TurnEnd`]. The lane buffers
+/// messages, disk operations and watch events until then, so inputs that arrive together are
+/// written, synced and sent as one batch.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The deadline may have passed.
+    /// The lane's deadline may have passed. Spurious timeouts are harmless.
     Timeout,
-    /// Begins a turn on a thread that has other duties. The lane postpones all work that may be costly.
+    /// Starts a short turn, for a thread that must return to other work quickly. The lane postpones
+    /// any work that could be expensive.
     ShortTurn,
-    /// Goes on with postponed work. If `Lane::has_postponed_work` after a turn that was not short, the driver performs that
-    /// turn's actions, and then runs one turn with only this event, at the same time.
+    /// Resumes postponed work.
+    ///
+    /// If `Lane::has_postponed_work` returns true after a turn that was not short, the driver first
+    /// performs that turn's actions. It then runs another turn with only this event, without
+    /// advancing the time.
     Resume,
-    /// The turn is over.
+    /// Ends the turn and flushes the buffered output.
     TurnEnd,
-    /// The disk operation in flight ended.
+    /// The in-flight WAL operation has completed.
     Disk(DiskDone),
-    /// A job of [`Action::Job`] has ended.
+    /// A job started by [`Action::Job`] has finished.
     JobDone(JobDone),
-    /// A frame from another node, over a connection whose handshake passed.
+    /// A frame arrived from a peer, over a connection that has completed its handshake.
     Frame {
-        /// The node at the other end.
+        /// The sender.
         from: NodeId,
-        /// The frame, without its length.
+        /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// The connections to a peer are open, or closed or refused.
+    /// The connections to a peer were established, closed or refused.
     Link {
         /// The peer.
         peer: NodeId,
-        /// Whether frames can be sent.
+        /// True if frames can be sent to the peer.
         up: bool,
     },
-    /// Frames sent over this connection may be lost, because it was replaced or overflowed. Later frames arrive once
-    /// and in order, until the next such event.
+    /// Frames sent over a connection may have been lost, because the connection was replaced or its
+    /// queue overflowed. Subsequent frames arrive exactly once and in order, until the next such
+    /// event.
     Lost {
         /// The peer.
         peer: NodeId,
-        /// Which connection.
+        /// The affected connection.
         class: Class,
     },
-    /// A connection dialled for [`Connections::DialBeside`] has completed its handshake and is on standby.
+    /// A spare connection requested with [`Connections::DialBeside`] has completed its handshake.
     Greeted {
         /// The peer.
         peer: NodeId,
     },
-    /// Backpressure: a connection has no capacity while much of its data is unsent. Entries wait in the log
-    /// meanwhile, at no extra cost.
+    /// Signals backpressure. A connection has no capacity while it has too much unsent data. In the
+    /// meantime, entries wait in the log, where they use no additional memory.
     Capacity {
         /// The peer.
         peer: NodeId,
-        /// Which connection.
+        /// The affected connection.
         class: Class,
-        /// Whether it has capacity. A new connection always has.
+        /// True if the connection can accept more data. This is always the case for a new
+        /// connection.
         free: bool,
     },
-    /// A client request. It gets exactly one [`Action::Respond`], unless [`Event::Forget`] cancels that.
+    /// A client request. The lane emits exactly one [`Action::Respond`] for it, unless it is
+    /// cancelled with [`Event::Forget`].
     Request {
-        /// Identifies the response; never reused.
+        /// The ID that matches the response to this request. IDs are never reused.
         id: RequestId,
         /// The request, boxed because it is large and moved several times.
         request: Box<Request>,
     },
-    /// Reads the large values that a scan or a snapshot has asked for. It is answered like a request, with
-    /// [`Response::Values`] or an error.
+    /// Loads the large values that a scan or snapshot needs. The lane responds as it does to a
+    /// request, with [`Response::Values`] or an error.
     LoadValues {
-        /// Identifies the response; never reused.
+        /// The ID that matches the response to this request. IDs are never reused.
         id: RequestId,
-        /// The values. Whoever has them was allowed to read them.
+        /// The values to load. Permissions are not checked again, because the handles come from an
+        /// authorized read.
         needs: Box<ValueNeeds>,
     },
-    /// The client has gone and needs no response. The request may still take effect.
+    /// The client disconnected and no longer needs a response. The request may still take effect.
     Forget {
-        /// The request.
+        /// The ID of the abandoned request.
         id: RequestId,
     },
-    /// Something has happened on an ordered connection of a client.
+    /// An input from an ordered client connection.
     Client {
         /// The connection.
         id: ConnectionId,
-        /// What has happened.
+        /// The input.
         input: ClientInput,
     },
     /// Opens a watch.
     Watch {
-        /// Identifies the watch's events; never reused.
+        /// The key that identifies this watch in later events and actions. Keys are never reused.
         key: WatchKey,
-        /// What is watched.
+        /// The parameters of the watch.
         open: WatchOpen,
     },
-    /// Grants each watch credit for more event batches. Watches that get credit together stay in one cohort and share
-    /// their batches.
+    /// Grants watches credit for more event batches. Watches that receive credit at the same time
+    /// stay in the same cohort, so they can share their batches.
     Credit {
-        /// The watches.
+        /// The watches that receive the credit.
         keys: Vec<WatchKey>,
-        /// How many batches.
+        /// The number of additional batches that each watch may receive.
         batches: u32,
     },
-    /// Requests progress notifications, one for each shard. At the end of the turn, after all other events, the first
-    /// watch in a shard receives [`WatchEvent::Progress`] if all in that shard are up to date. Otherwise nothing is sent.
+    /// Requests one progress notification per shard. If all listed watches in a shard are up to
+    /// date at the end of the turn, the first of them receives [`WatchEvent::Progress`] after all
+    /// other events. Otherwise no notification is sent.
     Progress {
         /// The watches that must be up to date.
         all: Vec<WatchKey>,
     },
-    /// Starts a graceful shutdown. The lane transfers its leaderships and emits [`Note::Left`] on completion or
-    /// timeout.
+    /// Starts a graceful shutdown. The lane transfers leadership of its groups, and emits
+    /// [`Note::Left`] when the transfers finish or time out.
     Leave,
-    /// Says what the start of the node has decided so far.
+    /// Updates the restrictions that the startup state machine places on the lane.
     StartStatus(Box<StartStatus>),
-    /// Changes the keys of the data directory. A [`Note::Encryption`] with the next `handled` answers it.
+    /// Rotates the encryption keys of the data directory. The lane acknowledges this with a
+    /// [`Note::Encryption`] in which `handled` is incremented.
     RotateKeys(Box<Rotation>),
     /// Closes a watch. It receives no further events.
     Unwatch {
-        /// The watch.
+        /// The watch to close.
         key: WatchKey,
     },
 }
 
-/// An output of a lane, for the driver to perform.
+/// An output of a lane, which the driver must perform.
 #[derive(Debug)]
 pub enum Action {
-    /// Perform this disk operation; there is never more than one in flight.
+    /// Perform this WAL operation, and report the result with [`Event::Disk`]. At most one
+    /// operation is in flight at a time.
     Disk(DiskOp),
-    /// Run this job in the background and report the result with [`Event::JobDone`]. Jobs may run in any order; their
-    /// number is bounded.
+    /// Run this job in the background, and report the result with [`Event::JobDone`]. Jobs may run
+    /// in any order. The lane limits how many are outstanding.
     Job(Job),
-    /// Send this frame; it may be lost.
+    /// Send this frame to a peer. Delivery is best effort.
     Send {
-        /// The receiver.
+        /// The recipient.
         to: NodeId,
-        /// Over which connection.
+        /// The connection to use.
         class: Class,
-        /// The frame, without its length.
+        /// The frame, without its length prefix.
         frame: Bytes,
     },
-    /// Do this with the connections to a peer.
+    /// Manage the connections to a peer.
     Connect {
         /// The peer.
         peer: NodeId,
-        /// What to do.
+        /// The operation to perform.
         connections: Connections,
     },
-    /// How callers are authenticated from now on; until the first of these, authentication is disabled.
+    /// Use these settings to authenticate callers from now on. Authentication is disabled until the
+    /// first such action.
     Identity(Identity),
-    /// The level that this node enforces without users; `None` while it cannot know.
+    /// Enforce this protection level while authentication is disabled. `None` means that the level
+    /// is not known yet.
     Protection(Option<Protection>),
-    /// Replace the set of peers, which is initially the one given at startup.
+    /// Replace the set of peers. The initial set is the one returned at startup.
     Peers(Vec<Peer>),
     /// Respond to a client's request.
     Respond {
-        /// The request.
+        /// The ID of the request.
         id: RequestId,
-        /// Where in which log it was served; `None` exactly if the response is [`Response::Error`].
+        /// The group and log position at which the request was served. This is `None` if and only
+        /// if the response is [`Response::Error`].
         served: Option<Served>,
         /// The response.
         response: Response,
     },
-    /// Pass this on to an ordered connection, in the order of the actions.
+    /// Write this output to an ordered connection. Outputs must be delivered in the order of their
+    /// actions.
     Client {
         /// The connection.
         id: ConnectionId,
-        /// What it gets.
+        /// The output to deliver.
         output: ClientOutput,
     },
     /// Deliver a watch event.
     Watch {
-        /// Which watch.
+        /// The watch that receives the event.
         key: WatchKey,
-        /// The term that clients see.
+        /// The term to report to the client.
         term: u64,
         /// The event.
         event: WatchEvent,
     },
-    /// Log an event for operators.
+    /// Report an event to operators.
     Note(Note),
-    /// The lane has stopped permanently and acknowledges nothing more.
+    /// The lane has stopped permanently. It will not acknowledge any further writes.
     Halt(Halt),
 }
 
@@ -224,23 +256,23 @@ impl Action {
     }
 }
 
-/// Another node of the cluster.
+/// Another node in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Its id.
+    /// The node ID.
     pub id: NodeId,
-    /// Its name; empty until it is published.
+    /// The member name. Empty until the node has published it.
     pub name: String,
-    /// Where it is reached.
+    /// The peer URLs.
     pub urls: Vec<String>,
-    /// Its disk, if this node's metadata has registered one.
+    /// The incarnation of the node's disk, or `None` if the local metadata has no record of one.
     pub registered: Option<Incarnation>,
-    /// How far this node believes it.
+    /// The trust level, which determines the messages that are accepted from the node.
     pub trust: Trust,
 }
 
 impl Peer {
-    /// A member without a registered disk.
+    /// Creates a peer that is trusted as a member and has no registered disk.
     #[must_use]
     pub const fn new(id: NodeId, name: String, urls: Vec<String>) -> Self {
         Self { id, name, urls, registered: None, trust: Trust::Member }
@@ -253,48 +285,54 @@ impl From<&Member> for Peer {
     }
 }
 
-/// The information that a cluster gives to a joining node.
+/// The information that a node receives from the cluster that it is joining.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Joining {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// The id of the member at its peer URLs. If that has had another disk, the node has it replaced.
+    /// The ID of the member that is registered at this node's peer URLs. If that member previously
+    /// had a different disk, the node requests a new ID.
     pub me: NodeId,
-    /// The protocol of its groups.
+    /// The consensus protocol of the cluster.
     pub protocol: ProtocolKind,
-    /// The members, with this node.
+    /// All members, including this node.
     pub members: Vec<Member>,
 }
 
 impl Joining {
-    /// Creates the join information from raw cluster and node ids.
+    /// Creates the join information from raw cluster and node IDs.
     #[must_use]
     pub const fn new(cluster: u64, me: u64, protocol: ProtocolKind, members: Vec<Member>) -> Self {
         Self { cluster: ClusterId(cluster), me: NodeId(me), protocol, members }
     }
 }
 
-/// A command for the open outbound connections to a peer. The driver redials closed connections on its own.
+/// An operation on the open outbound connections to a peer. The driver redials closed connections
+/// automatically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Connections {
-    /// They may be dead: dial standby connections and report each completed handshake with [`Event::Greeted`].
+    /// The connections may be dead. Dial spare connections, and report each completed handshake
+    /// with [`Event::Greeted`].
     DialBeside,
-    /// They are dead: replace each with its standby connection, now or after the handshake.
+    /// The connections are dead. Replace each one with its spare as soon as the spare has completed
+    /// its handshake.
     Replace,
-    /// They work: close the standby connections.
+    /// The connections are working. Close the spares.
     Keep,
 }
 
-/// Which connection to a peer a frame takes, so that bulk never delays an election, and a
-/// checkpoint never delays a write.
+/// The traffic class of a frame.
+///
+/// Each class has its own connection to a peer. This prevents log entries from delaying an
+/// election, and checkpoint transfers from delaying a write.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum Class {
-    /// Votes, heartbeats, reads, small answers.
+    /// Votes, heartbeats, reads and small responses.
     Urgent = 0,
     /// Log entries and forwarded client requests.
     Bulk = 1,
-    /// Chunks of checkpoints.
+    /// Checkpoint chunks.
     Checkpoints = 2,
 }
 
@@ -305,7 +343,8 @@ impl Class {
     pub const COUNT: usize = Self::ALL.len();
 }
 
-/// A change of leader, as one replica saw it. Times count from the last moment at which it knew the old leader to be at work.
+/// A leader change, as observed by one replica. All durations are measured from the last time that
+/// the old leader was known to be active.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Failover {
     /// The group.
@@ -314,453 +353,481 @@ pub struct Failover {
     pub term: u64,
     /// The old leader.
     pub from: NodeId,
-    /// The new leader, which may be the same node.
+    /// The new leader, which may be the same node as the old one.
     pub to: NodeId,
-    /// Why the old leader was lost.
+    /// The reason for the leader change.
     pub cause: FailoverCause,
-    /// Until the replica gave up the old leader.
+    /// The time until the replica considered the old leader lost.
     pub detected: Duration,
-    /// Until it knew the new leader.
+    /// The time until the replica learned of the new leader.
     pub elected: Duration,
-    /// Until it applied the new leader's first entry.
+    /// The time until the replica applied the new leader's first entry.
     pub outage: Duration,
 }
 
-/// Why a group lost its leader.
+/// The reason why a group lost its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FailoverCause {
-    /// Its connections closed.
+    /// The connections to the leader closed.
     Disconnected,
-    /// Its heartbeats stopped.
+    /// The leader's heartbeats stopped arriving.
     Silent,
-    /// It handed over.
+    /// The leader transferred its leadership.
     Transfer,
-    /// It was still there, but no longer led.
+    /// The leader stepped down, but remained reachable.
     SteppedDown,
 }
 
-/// A change of a node's keys.
+/// A request to rotate a node's encryption keys.
 #[derive(Clone, Debug)]
 pub struct Rotation {
-    /// The master key from now on. It may be the old one.
+    /// The new master key, which may be the same as the current one.
     pub master: Key,
-    /// Whether all files are written again under a new data key.
+    /// True to also generate a new data key and re-encrypt all files with it.
     pub renews_data_key: bool,
 }
 
-/// The keys of a node's log and checkpoints.
+/// The encryption status of a node's log and checkpoints.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct EncryptionStatus {
-    /// The key that wraps the data keys; `None` if the directory is plain.
+    /// The key that wraps the data keys, or `None` if the data directory is not encrypted.
     pub master_key: Option<KeyId>,
-    /// The key of new files.
+    /// The key that encrypts new files.
     pub data_key: KeyId,
-    /// Whether some file may have plaintext.
+    /// True if some files may still contain plaintext.
     pub has_plaintext: bool,
-    /// Whether some file may be under a former data key, or under none although there is one.
+    /// True if some files may not be encrypted with the current data key yet.
     pub is_rotating: bool,
-    /// How far that rotation is, once it is known.
+    /// The progress of the rotation, or `None` if it is not known yet.
     pub progress: Option<RotationProgress>,
-    /// How many [`Event::RotateKeys`] this process has answered.
+    /// The number of [`Event::RotateKeys`] requests that this process has handled.
     pub handled: u64,
-    /// Why the last of them has changed nothing, if so.
+    /// The error from the most recent rotation request, if it failed. A failed request changes
+    /// nothing.
     pub failure: Option<String>,
 }
 
-/// What a rotation of the data key has left to do.
+/// The progress of a data key rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RotationProgress {
-    /// Bytes of the files that are not under the current key.
+    /// The size of the files that are not yet encrypted with the current key, in bytes.
     pub left_bytes: u64,
-    /// Bytes of all files.
+    /// The size of all files, in bytes.
     pub total_bytes: u64,
-    /// Some of them are a damaged log, which stays until the node is repaired.
+    /// True if the remaining files include a quarantined log, which is kept until the repair
+    /// finishes.
     pub awaits_repair: bool,
 }
 
-/// An event for operators, which the driver logs.
+/// An event that is of interest to operators. The driver logs it and updates its metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Note {
-    /// The keys of the data directory have changed, or a rotation has made progress.
+    /// The encryption keys have changed, or a rotation has made progress.
     Encryption(Box<EncryptionStatus>),
-    /// The known leader of a group changed.
+    /// A replica's view of its group's leader has changed.
     Lead {
         /// The group.
         group: GroupId,
-        /// The term that clients see.
+        /// The term, as reported to clients.
         term: u64,
-        /// The leader, if known.
+        /// The leader, or `None` if no leader is known.
         leader: Option<NodeId>,
     },
-    /// A group has had no leader for some election timeouts, and lacks voters of its newest configuration.
+    /// A group has had no leader for several election timeouts, and some voters in its latest
+    /// configuration are unavailable.
     AwaitsVoters {
         /// The group.
         group: GroupId,
-        /// The voters that this node does not reach, or that have lost their disks.
+        /// The voters that are unreachable from this node or have a wiped disk.
         voters: Vec<NodeId>,
-        /// Their names, as far as the metadata has them.
+        /// The names of those voters that the metadata still lists.
         names: Vec<String>,
     },
     /// A group has committed the first entry of a new leader.
     Failover(Failover),
-    /// The leader of `default` that this node names to its clients changed.
+    /// The leader of `default`, as reported to this node's clients, has changed.
     DefaultLeader(Option<NodeId>),
-    /// This node knows that no shard of a named keyspace has a leader, or no longer does.
+    /// All shards of a named keyspace have lost their leaders, or that condition has ended.
     KeyspaceLeader {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// False while it is known to have none.
+        /// False while the keyspace is known to have no leader.
         has_leader: bool,
     },
-    /// The move of a shard that this node holds has taken no step for long.
+    /// The move of a local shard has made no progress for a long time.
     MoveStalled {
-        /// The group of the shard.
+        /// The shard's group.
         group: GroupId,
-        /// What it waits for.
+        /// The obstacle that blocks the move.
         obstacle: MoveObstacle,
     },
-    /// This node, as the metadata leader, has taken a step to keep the cluster whole.
+    /// This node, as the metadata leader, has taken an automatic step to keep the cluster healthy.
     Repair(RepairStep),
-    /// Another node is no longer a member, and the metadata forgets its name.
+    /// Another member was removed. The note includes the name because the metadata no longer has
+    /// it.
     MemberRemoved {
-        /// Its id.
+        /// The ID of the removed member.
         node: NodeId,
-        /// Its name.
+        /// The name of the removed member.
         name: String,
     },
-    /// A removed member has ignored the notices of its removal, and keeps sending. Its messages are dropped.
+    /// A removed member has ignored its removal notices and is still sending messages, which are
+    /// dropped.
     RemovedMemberActive {
-        /// Its id.
+        /// The ID of the removed member.
         node: NodeId,
-        /// Its last peer URLs.
+        /// The member's last known peer URLs.
         urls: Vec<String>,
     },
-    /// The members of a group changed.
+    /// A group's membership has changed.
     Members {
         /// The group.
         group: GroupId,
-        /// The new members.
+        /// The new membership.
         members: Members,
     },
-    /// The cluster version has risen to this one.
+    /// The cluster was upgraded to this version.
     VersionRaised(Version),
-    /// A dead member is removed without draining. Its shards are re-replicated from the remaining replicas.
+    /// A dead member is being removed without being drained. Its shards are re-replicated from the
+    /// remaining replicas.
     GivenUp {
-        /// The member.
+        /// The dead member.
         node: NodeId,
     },
-    /// The connections to another node are open, or closed: a dead process closes them at once.
+    /// The connections to a peer have opened or closed. They close immediately when the peer's
+    /// process exits.
     Link {
-        /// The other node.
+        /// The peer.
         peer: NodeId,
-        /// Whether they are open.
+        /// True if the connections are open.
         up: bool,
     },
-    /// Another node has been silent for the failure timeout of its link. The groups that it leads may elect another.
+    /// A peer has been unresponsive for longer than the failure timeout of its link. The groups
+    /// that it leads may elect a new leader.
     Suspected {
-        /// The other node.
+        /// The peer.
         peer: NodeId,
-        /// The time since its last frame.
+        /// The time since the last frame from the peer.
         silent_for: Duration,
     },
-    /// A suspected node was heard again within the election timeout, which is now its failure timeout for a while.
+    /// A suspected peer responded again within the election timeout. Its failure timeout is
+    /// temporarily raised to the election timeout.
     FalseAlarm {
-        /// The other node.
+        /// The peer.
         peer: NodeId,
-        /// The length of its silence.
+        /// The time for which the peer was unresponsive.
         silent_for: Duration,
     },
-    /// This node, as the metadata leader, assigned a shard to other nodes or to another leader.
+    /// This node, as the metadata leader, has changed a shard's placement or preferred leader.
     Assigned {
-        /// The group of the shard.
+        /// The shard's group.
         group: GroupId,
-        /// The previous nodes.
+        /// The nodes that the shard was assigned to before.
         from: Vec<NodeId>,
-        /// The new nodes.
+        /// The nodes that the shard is assigned to now.
         to: Vec<NodeId>,
         /// The preferred leader.
         leader: NodeId,
-        /// Why.
+        /// The reason for the change.
         why: Reason,
     },
     /// A frame or message was dropped.
     Dropped {
         /// The sender.
         from: NodeId,
-        /// Why.
+        /// The reason, which is also used as a metric label.
         why: &'static str,
     },
-    /// For the first time, every local group knows a leader, the metadata lists this node, and it votes where it
-    /// should. The node can serve clients and be advertised to them.
+    /// The node is ready to serve clients and to be advertised to them. This is emitted once, when
+    /// every local group has a leader, the metadata lists this node, and the node votes in every
+    /// group in which it should.
     Ready,
-    /// The node lost an earlier disk and the promises on it. It counts for no quorum, and asks to be replaced.
+    /// This node's disk was wiped, so it has forgotten its votes and acknowledgements. It counts
+    /// towards no quorum, and requests a new member ID.
     NonVoting,
-    /// The metadata leader does not replace it for now. The node keeps asking.
+    /// The metadata leader cannot give this wiped node a new member ID yet. The node keeps
+    /// retrying.
     NotReplaced(ReplacementObstacle),
-    /// A leader has shown that this node lacks entries which it had acknowledged. It does not vote until it is
-    /// repaired.
+    /// A leader has shown that this node is missing entries that it acknowledged, so the data
+    /// directory was rolled back. The node does not vote until it is repaired.
     RolledBack {
-        /// The group of those entries.
+        /// The group in which the entries are missing.
         group: GroupId,
-        /// The evidence.
+        /// A description of the missing entries.
         why: String,
     },
-    /// A peer has committed other entries than this node. The two replicas ignore each other.
+    /// A peer has committed different entries than this node. The two replicas now ignore each
+    /// other's messages.
     Contradicted {
         /// The group.
         group: GroupId,
-        /// The other node.
+        /// The peer.
         peer: NodeId,
-        /// The lowest index that is known to differ.
+        /// The lowest index at which the logs are known to differ.
         index: Index,
     },
-    /// A quorum has committed other entries than this node. It stops serving and keeps its data.
+    /// A quorum has committed different entries than this node. The node stops serving, but keeps
+    /// its data because it may have the only copy of some acknowledged writes.
     Diverged {
-        /// The evidence.
+        /// A description of the conflict.
         why: String,
     },
-    /// A chunk of a local checkpoint cannot be read. A new checkpoint replaces it.
+    /// A chunk of a local checkpoint is damaged. The node replaces the checkpoint with a new one.
     CheckpointDamaged {
-        /// The chunk's file.
+        /// The name of the chunk file.
         file: String,
     },
-    /// A copy of a chunk of large values is damaged.
+    /// A file that stores large values is damaged.
     ValuesDamaged {
-        /// Its file.
+        /// The name of the file.
         file: String,
-        /// Whether it was written again from the other copy. Otherwise its values are moved, and peers supply the damaged ones.
+        /// True if the file was restored from its second local copy. Otherwise the intact values
+        /// are moved to a new file, and the damaged ones are fetched from peers.
         is_repaired: bool,
     },
-    /// Chunks of values lacked a copy, as after a fetched checkpoint, a new key or a deleted file, and have it now.
+    /// Missing copies of value chunks were written. Copies can be missing after a checkpoint fetch,
+    /// a key rotation or the deletion of a file.
     ValueCopiesWritten {
-        /// How many copies were written.
+        /// The number of files written.
         files: usize,
     },
-    /// A replica has large values without a readable copy on this node. It asks its peers for them.
+    /// Some of a replica's large values have no readable copy on this node. The replica requests
+    /// them from its peers.
     ValuesMissing {
-        /// Its shard.
+        /// The shard's group.
         group: GroupId,
     },
-    /// That has ended: each of those values was supplied by a peer, read after all, or compacted.
+    /// A replica is no longer missing any large values. Each one was fetched from a peer, became
+    /// readable again, or was compacted.
     ValuesComplete {
-        /// The shard.
+        /// The shard's group.
         group: GroupId,
     },
-    /// Neither the disk nor a peer gives a large value that somebody waits for.
+    /// A large value is needed, but cannot be read from the local disk or from any peer.
     ValueUnreadable {
-        /// Its shard.
+        /// The shard's group.
         group: GroupId,
-        /// Its key and revision, for an operator.
+        /// The key and revision of the value, formatted for an operator.
         value: String,
     },
-    /// The rebuild of a keyspace has reached a stage. The leader of the metadata reports that.
+    /// A keyspace rebuild has entered a new stage. Only the metadata leader reports this.
     Rebuild {
-        /// Its name.
+        /// The name of the keyspace.
         keyspace: String,
-        /// The stage.
+        /// The new stage.
         stage: RebuildStage,
     },
-    /// The node's damaged log is repaired, and the node votes again.
+    /// The repair of this node's log has finished, and the node votes again.
     Healed,
-    /// After [`Event::Leave`], the leadership transfers have finished or timed out. The node may stop.
+    /// The leadership transfers started by [`Event::Leave`] have finished or timed out. The driver
+    /// may now stop the node.
     Left,
-    /// The disk is full. Writes that need space are rejected here; everything else continues.
+    /// The disk is full. This node rejects writes that need more space, but keeps serving other
+    /// requests.
     DiskFull {
-        /// The failed operation.
+        /// The error from the operation that ran out of space.
         why: DiskError,
     },
-    /// The copy of a shard does not fit, so the local replica cannot catch up.
+    /// There is not enough space to fetch a copy of a shard, so the local replica cannot catch up.
     CopyRefused {
-        /// Its group.
+        /// The shard's group.
         group: GroupId,
-        /// What this node lacks.
+        /// The space that is needed and the space that is available.
         shortfall: placement::sizing::Shortfall,
-        /// A rebuild has reserved room, which the copy may get afterwards.
+        /// True if a rebuild has reserved space, which may become available when the rebuild
+        /// finishes.
         is_reserved: bool,
     },
-    /// The node has deleted a replica that was behind, because a current copy fits only in its place. The replica does not vote
-    /// until [`Note::Healed`].
+    /// The node deleted a lagging replica, because there was not enough space to keep it while
+    /// fetching an up-to-date copy. The replica does not vote until [`Note::Healed`].
     ReplicaDiscarded {
-        /// Its group.
+        /// The shard's group.
         group: GroupId,
     },
-    /// A local shard has an alarm, and refuses writes.
+    /// A local shard has raised an alarm and is rejecting writes.
     Alarm {
-        /// Its group.
+        /// The shard's group.
         group: GroupId,
-        /// The name of its keyspace.
+        /// The name of the shard's keyspace.
         keyspace: String,
-        /// Its most severe alarm.
+        /// The most severe active alarm.
         kind: model::AlarmKind,
-        /// The node whose memory limit has raised it, if one has.
+        /// The node that reached its memory limit, if that caused the alarm.
         out_of_memory: Option<NodeId>,
     },
-    /// A local shard no longer has an alarm.
+    /// All alarms of a local shard have been cleared.
     AlarmEnded {
-        /// Its group.
+        /// The shard's group.
         group: GroupId,
     },
     /// The disk has free space again.
     DiskHasSpace,
-    /// An operation of the log has lasted for several election timeouts, and nothing becomes
-    /// durable here until it ends.
+    /// A disk operation has been pending for several election timeouts. Nothing becomes durable on
+    /// this node while a WAL operation is stalled.
     DiskStalled {
-        /// For how long the disk has not answered.
+        /// The time for which the disk has been unresponsive.
         silent_for: Duration,
     },
-    /// The disk answers again.
+    /// A stalled disk is responding again.
     DiskAnswers {
-        /// For how long it had stalled.
+        /// The duration of the stall.
         lasted: Duration,
     },
-    /// A follower that is reachable needs more than five seconds for the entries of a group that this node leads.
+    /// A reachable follower is more than five seconds behind in a group that this node leads.
     Lagging {
-        /// Which follower.
+        /// The lagging follower.
         peer: NodeId,
     },
-    /// A checkpoint was made.
+    /// A checkpoint was written.
     Checkpoint {
         /// The group.
         group: GroupId,
-        /// The log index that it covers.
+        /// The last log index that the checkpoint includes.
         index: Index,
-        /// How many chunks it has.
+        /// The number of chunks.
         chunks: usize,
-        /// Their uncompressed size.
+        /// The uncompressed size, in bytes.
         bytes: u64,
     },
-    /// The peers no longer have the entries that this node needs, so it fetches a checkpoint.
+    /// This node is fetching a checkpoint, because its peers no longer have the log entries that it
+    /// needs.
     Behind {
         /// The group.
         group: GroupId,
-        /// The log index that the checkpoint covers.
+        /// The last log index that the checkpoint includes.
         index: Index,
-        /// Its uncompressed size.
+        /// The uncompressed size, in bytes.
         bytes: u64,
-        /// The source node.
+        /// The node that serves the checkpoint.
         from: NodeId,
     },
     /// A fetched checkpoint was installed.
     Installed {
         /// The group.
         group: GroupId,
-        /// The log index that the checkpoint covers.
+        /// The last log index that the checkpoint includes.
         index: Index,
-        /// Its uncompressed size.
+        /// The uncompressed size, in bytes.
         bytes: u64,
     },
-    /// A checkpoint of another node cannot be read by this version.
+    /// This release cannot decode a checkpoint that was fetched from a peer.
     Unreadable {
         /// The group.
         group: GroupId,
-        /// Why.
+        /// The decoding error.
         why: String,
     },
 }
 
-/// Why a shard gets other nodes or another leader, or a vote moves.
+/// The reason for moving a replica, a leadership or a vote to another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
-    /// A node that held it was declared dead.
+    /// The previous node was declared dead.
     Dead {
-        /// The node.
+        /// The dead node.
         node: NodeId,
     },
-    /// A node that held it is drained.
+    /// The previous node is being drained.
     Drained {
-        /// The node.
+        /// The drained node.
         node: NodeId,
     },
-    /// The disk of a node that held it, or was to, has no room for it or has stalled.
+    /// The current or intended node does not have enough disk space, or its disk has stalled.
     Full {
-        /// The node.
+        /// The node with the full or stalled disk.
         node: NodeId,
     },
-    /// It is on fewer nodes than it should be: one has left the cluster.
+    /// The shard is under-replicated because a node has left the cluster.
     Missing,
-    /// Others hold or lead less than their share.
+    /// Other nodes have less than their share of replicas or leaderships.
     Balance,
-    /// One zone has too many of its replicas, or too many voters.
+    /// Too many of the replicas or voters are in the same zone.
     Zones,
 }
 
-/// A step that the cluster takes by itself.
+/// A step that the cluster takes automatically in response to member failures. This is unrelated to
+/// the repair of a damaged log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RepairStep {
-    /// A member is declared dead.
+    /// A member was declared dead.
     Dead {
         /// The member.
         node: NodeId,
-        /// How long it has been silent.
+        /// The time for which the member has been unresponsive.
         silent_for: Duration,
     },
-    /// A dead member answers again.
+    /// A member that was declared dead is responding again.
     Returned(NodeId),
-    /// A member that has returned on an empty disk gets a new id.
+    /// A member that returned with a wiped disk was given a new ID.
     Replaced {
-        /// Its id so far, which is retired.
+        /// The old ID, which is never used again.
         old: NodeId,
-        /// The new one.
+        /// The new ID.
         new: NodeId,
     },
-    /// A vote moves.
+    /// A voter is being demoted, a standby is being promoted, or both.
     Vote {
-        /// The voter that loses it; `None` if it was free.
+        /// The voter to demote, or `None` if there were too few voters.
         from: Option<NodeId>,
-        /// The standby that gets it; `None` if there are too many voters.
+        /// The standby to promote, or `None` if there were too many voters.
         to: Option<NodeId>,
-        /// Why a voter loses it to a standby.
+        /// The reason for replacing the voter with a standby.
         why: Reason,
     },
-    /// A dead member that has no vote and no shards is removed.
+    /// A dead member that no longer has a vote or any shards was removed.
     Removed {
         /// The member.
         node: NodeId,
-        /// How long it has been silent since it was declared dead.
+        /// The time for which the member has been unresponsive since it was declared dead.
         silent_for: Duration,
     },
-    /// Half of the members or more are silent. The cluster takes no step until more answer.
+    /// At least half of the members are unresponsive. The cluster takes no automatic steps until
+    /// more of them respond.
     Paused {
-        /// The silent members.
+        /// The number of unresponsive members.
         silent: usize,
-        /// All members that have started.
+        /// The number of members that have started at least once.
         members: usize,
     },
-    /// More than half of the members answer again.
+    /// More than half of the members are responding again, so automatic steps resume.
     Resumed,
 }
 
-/// Why a member that has returned on an empty disk is not replaced, although the metadata group has a leader.
+/// The reason why a member with a wiped disk cannot be given a new ID, even though the metadata
+/// group has a leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplacementObstacle {
-    /// Another process runs as that member.
+    /// Another process is running as the same member.
     DuplicateProcess,
-    /// This shard has no majority without the lost disk.
+    /// This shard has no quorum without the wiped member.
     Shard(GroupId),
 }
 
-/// Why a lane stopped.
+/// The reason why a lane stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Halt {
-    /// The disk failed. The lane does not use it again.
+    /// A disk operation failed. The lane does not access the disk again.
     Disk(DiskError),
-    /// The log holds a command that this version does not know.
+    /// The log contains a command that this release cannot decode.
     UnknownCommand {
-        /// In which group.
+        /// The group whose log contains the command.
         group: GroupId,
-        /// Where.
+        /// The log index of the command.
         index: Index,
     },
-    /// The checkpoints of this shard are gone, and its log cannot replace them.
+    /// This shard's checkpoints are missing, and its state cannot be rebuilt from the log.
     LostReplica(GroupId),
     /// This build does not support the cluster version. The data directory is intact.
     Version(Unsupported),
-    /// The node would close a cluster whose clients use etcd's API without users. It has not been ready.
+    /// This node's settings would block unauthenticated access, but clients are using the etcd API
+    /// without credentials. The node stops before it becomes ready.
     EtcdInUse,
-    /// The node requires authentication, which is disabled and which it cannot enable. It has not been ready.
+    /// This node requires authentication, but authentication is disabled and the node cannot enable
+    /// it. The node stops before it becomes ready.
     AuthDisabled,
     /// The node was removed from the cluster.
     Removed,
-    /// The node has never voted, and its member has a new id. The driver boots it again with this.
+    /// The node's member was given a new ID before the node ever voted. The driver must boot the
+    /// node again with this join information.
     Rejoin(Box<Joining>),
 }

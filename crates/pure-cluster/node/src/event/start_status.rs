@@ -1,45 +1,56 @@
-//! What a lane and the start of its node tell each other.
+//! Defines the state that a lane exchanges with the startup state machine in the `startup` crate.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// What a lane may do, by the decisions of its node's start (docs/decisions/0090-startup.md). The default restricts nothing.
+/// The restrictions that the startup state machine places on a lane. The default value imposes
+/// none.
+///
+/// The `startup` crate decides whether a node bootstraps a cluster, joins one, or may run at a new
+/// address. The lane can already be running while those decisions are pending. See
+/// docs/decisions/0090-startup.md.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartStatus {
-    /// The directory may be a copy: the lane exchanges no frames, and serves only its status.
+    /// True if the data directory may be a copy of another node's. A fenced lane does not
+    /// communicate with its peers, and serves only status requests.
     pub is_fenced: bool,
-    /// The node has heard that its cluster exists, and must not found it.
+    /// True if the node has learned that its cluster already exists, so it must not bootstrap it
+    /// again.
     pub knows_of_cluster: bool,
-    /// It still listens for an earlier cluster. It founds none, and does not let the other founders begin without it.
+    /// True while the node is still checking for an existing cluster. Until then, it does not
+    /// bootstrap a cluster, and does not let the other initial members bootstrap one without it.
     pub is_listening: bool,
-    /// [`Progress::start`]. With 0 the heartbeats carry no progress.
+    /// The value to send as [`Progress::start`]. If it is 0, heartbeats do not include the
+    /// progress.
     pub start: u64,
-    /// The peer URLs that the metadata is to record for this node; empty if it has not moved.
+    /// The new peer URLs to record in the metadata. Empty unless the node's address has changed.
     pub new_peer_urls: Vec<String>,
-    /// The lines of its `zoo.cfg`, if it has read that again since its start.
+    /// The server list from `zoo.cfg`, if the node has reloaded that file since it started.
     pub servers: Option<Vec<model::servers::Server>>,
 }
 
-/// How far a data directory has come (docs/decisions/0091-addresses.md).
+/// A measure of how recent a data directory is, used to tell it apart from an older copy. See
+/// docs/decisions/0091-addresses.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// The number of its last start; 0 if that is unknown.
+    /// The sequence number of the most recent startup, or 0 if unknown.
     pub start: u64,
-    /// The durable position of its log.
+    /// The durable LSN of the WAL.
     pub lsn: base::Lsn,
 }
 
 base::record!(Progress { start, lsn });
 
-/// What a lane knows of its link to a peer.
+/// The state of a lane's link to a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkStatus {
-    /// Whether its heartbeats arrive.
+    /// True if the peer's heartbeats are arriving.
     pub is_heard: bool,
-    /// Whether they do, or the connections are open and no heartbeat is due.
+    /// True if the peer's heartbeats are arriving, or if the connections are open and no heartbeat
+    /// is overdue.
     pub is_linked: bool,
-    /// When its last heartbeat has arrived.
+    /// The arrival time of the last heartbeat.
     pub heard_at: Option<base::Time>,
-    /// What its last heartbeat has said.
+    /// The progress that the peer reported in its last heartbeat.
     pub progress: Option<Progress>,
 }

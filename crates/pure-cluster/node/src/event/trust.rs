@@ -1,24 +1,31 @@
-//! Defines the levels of trust in other nodes.
+//! Defines the trust levels that determine which messages a node accepts from a peer.
 
-/// How far this node believes another one.
+/// The level of trust that this node places in a peer.
+///
+/// A node cannot simply ignore peers that its metadata does not list, because its metadata may be
+/// out of date. Instead, it accepts a restricted set of messages from them.
 ///
 /// ```text
-///   Unknown --announces itself--> Announced --the metadata lists it--> Member --every group has dropped it--> Removed
-///      ^                              |
-///      +---this node finds a leader---+
+/// Unknown --announces itself--> Announced --listed in the metadata--> Member
+///    ^                              |                                   |
+///    +---this node finds a leader---+            dropped by every group |
+///                                                                       v
+///                                                                    Removed
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// A member, or a removed one that some group has not dropped yet. It may send anything.
+    /// A current member, or a removed member that is still part of some group. All messages are
+    /// accepted.
     Member,
-    /// The metadata does not list it, but this node follows no leader that it knows, so its metadata may be outdated. The peer may
-    /// help to elect a metadata leader, and bring this node's metadata up to date.
+    /// The peer is not in the local metadata, but that may be out of date because this node is not
+    /// following a known leader. The peer may take part in electing a metadata leader, and may
+    /// update this node's metadata.
     Announced,
-    /// It claims to be a member, although this node is the only voter. It may compare timelines, which shows whether this node
-    /// has gone back to an old copy of its disk.
+    /// The peer claims to be a member, although this node is the only voter. It may exchange
+    /// leadership histories, which reveals whether this node's data directory was rolled back.
     Outsider,
-    /// It may only announce addresses.
+    /// The peer may only announce addresses.
     Unknown,
-    /// It may only learn that it was removed.
+    /// The peer was removed from the cluster. It may only confirm its own removal.
     Removed,
 }

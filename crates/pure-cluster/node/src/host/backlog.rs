@@ -1,7 +1,9 @@
-//! Shares one budget among the logs that keep entries for absent or lagging members (`replica::log::backlog`).
+//! Enforces a shared memory budget for the entries that logs retain for offline or lagging members
+//! (see `replica::log::backlog`).
 //!
-//! Each log keeps those entries in memory, so with many groups one absent node could exhaust the memory of the others.
-//! When the budget is used up, the largest backlogs are dropped whole, and their members catch up from checkpoints.
+//! With many groups, a single offline node could otherwise exhaust the memory of the other nodes.
+//! When the budget is exceeded, the largest backlogs are dropped, and the affected members catch up
+//! from checkpoints instead.
 
 use super::ReplicaHost;
 use crate::replica::Replica;
@@ -9,8 +11,9 @@ use alloc::vec::Vec;
 use base::{GroupId, Time};
 use core::cmp::Reverse;
 
-/// Tells the logs what to keep. The largest backlogs are dropped until the others fit: a part of one is of no use. Runs once
-/// per heartbeat interval, before the replicas tick and evict.
+/// Updates the backlog of each log, dropping the largest backlogs until the rest fit in the budget.
+/// A backlog is dropped entirely, because a partial one is useless. Called once per heartbeat
+/// interval, before the replicas tick and evict entries.
 pub(crate) fn share_backlog(host: &mut ReplicaHost, now: Time) {
     let may_keep = |it: &Replica| !it.quiescence.has_begun() || backlog_bytes(it) > 0;
     let replicas = host.groups.iter().filter(|(_, it)| may_keep(it));

@@ -1,8 +1,9 @@
-//! Has all replicas of the node remove their garbage, and replies when the files are gone.
+//! Implements defragmentation, which removes the garbage from the files of all replicas on a node.
 //!
-//! A compaction frees no disk space until checkpoints have replaced the files that hold the old data. The caller of
-//! etcd's `Defragment` expects that space when the call returns. So the request outlasts the node's request timeout
-//! while its caller waits, unless an unreadable value blocks the work.
+//! Compaction does not free any disk space until checkpoints have replaced the files that contain
+//! the old data. Callers of the etcd `Defragment` RPC expect the space to be free when the call
+//! returns. The request is therefore exempt from the node's request timeout for as long as the
+//! caller waits, unless an unreadable value blocks the work.
 
 use super::ReplicaHost;
 use crate::event::{Request, RequestError, Response};
@@ -13,15 +14,15 @@ use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time};
 use model::Unavailable;
 
-/// The defragmentation of a node.
+/// Tracks the defragmentation requests on a node.
 #[derive(Debug, Default)]
 pub(crate) struct Defragmentation {
-    /// The admitted requests that wait for its end.
+    /// The admitted requests that are waiting for defragmentation to finish.
     waiting: Vec<RequestId>,
 }
 
 impl Defragmentation {
-    /// Begins a defragmentation. It goes on if the caller leaves.
+    /// Starts a defragmentation. It continues even if the caller disconnects.
     pub(crate) fn begin(
         &mut self,
         host: &mut ReplicaHost,
@@ -38,7 +39,8 @@ impl Defragmentation {
         Ok(())
     }
 
-    /// Replies if no replica has garbage left. Runs once per heartbeat interval.
+    /// Responds to the waiting requests once all replicas have finished. Called once per heartbeat
+    /// interval.
     pub(crate) fn complete(&mut self, groups: &Groups, requests: &mut Requests) {
         if self.waiting.is_empty() || groups.iter().any(|(_, it)| it.checkpoints.is_defragmenting())
         {
@@ -50,8 +52,8 @@ impl Defragmentation {
         }
     }
 
-    /// Takes the defragmentations out of the `expired` requests: they may take as long as their callers wait, unless a value cannot
-    /// be moved.
+    /// Removes the defragmentation requests from `expired` and extends their deadlines. They fail
+    /// instead if an unreadable value is blocking progress.
     pub(crate) fn extend(
         &mut self,
         groups: &Groups,

@@ -20,11 +20,12 @@ use journal::record::Owner;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Factory {
     pub(crate) owner: Owner,
-    /// The cluster's bootstrap protocol, used by groups whose state names none.
+    /// The cluster's bootstrap protocol, used for groups whose state does not specify one.
     pub(crate) protocol: ProtocolKind,
     pub(crate) timing: Timing,
     pub(crate) retention: Retention,
-    /// What all logs together may keep for absent or lagging members.
+    /// The total memory that all logs may use to retain entries for offline or lagging members, in
+    /// bytes.
     pub(crate) backlog_bytes: usize,
     pub(crate) limits: Limits,
     pub(crate) space: SpaceLimits,
@@ -36,11 +37,11 @@ pub(crate) struct NewReplica {
     pub(crate) group: GroupId,
     pub(crate) state: Restored,
     pub(crate) stable: Stable,
-    /// The members, until the log or a checkpoint names others.
+    /// The membership to use until the log or a checkpoint provides one.
     pub(crate) first: Members,
-    /// Whether its promises are lost, or may be.
+    /// True if the node may have forgotten votes or acknowledgements because its disk is new.
     pub(crate) non_voting: bool,
-    /// Whether part of the log was lost.
+    /// True if the replica starts under repair, which also makes it non-voting.
     pub(crate) healing: bool,
     /// The vote retained from this and earlier replicas of the group on this node.
     pub(crate) retained: RetainedVote,
@@ -77,7 +78,8 @@ impl Factory {
         Ok(replica)
     }
 
-    /// The sender of messages for a group, whether or not this node hosts it.
+    /// Returns the sender information for messages about a group, whether or not this node has a
+    /// replica of it.
     pub(crate) const fn sender(&self, group: GroupId) -> Sender {
         Sender { group, era: FIRST_ERA, incarnation: self.owner.incarnation }
     }

@@ -1,8 +1,10 @@
-//! Finds out who leads the groups of which this node has no replica.
+//! Discovers the leaders of groups that have no replica on this node.
 //!
-//! The metadata says who should hold and lead a shard. Only its replicas know who does. So a node that uses such a group
-//! *tracks* it for some seconds: it asks the leader a few times in each election timeout, and all holders while it knows
-//! none. One message carries the questions for all groups of a peer, and wakes none of them.
+//! The metadata specifies which nodes should hold and lead a shard, but only the shard's replicas
+//! know the actual leader. A node that uses such a group therefore *tracks* it for a few seconds.
+//! It queries the leader several times per election timeout, or all of the shard's holders if no
+//! leader is known. The queries for all groups on a peer are batched into one message, and do not
+//! wake quiescent groups.
 
 use crate::host::groups::Groups;
 use crate::host::network::Network;
@@ -13,10 +15,12 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use core::time::Duration;
 
-/// How often a group's holders are asked in one election timeout. A report is valid for that timeout.
+/// The number of times per election timeout that a tracked group is queried. A report stays valid
+/// for one election timeout.
 const QUERIES_PER_ELECTION: u32 = 4;
 
-/// The tracked groups: at most all groups of the cluster.
+/// The remote groups whose leaders are being tracked. Its size is bounded by the number of groups
+/// in the cluster.
 #[derive(Debug)]
 pub(crate) struct TrackedLeaders {
     election_timeout: Duration,
@@ -29,18 +33,19 @@ struct Tracked {
     since: Time,
     until: Time,
     next_query: Time,
-    /// The newest report of each holder, and when it came.
+    /// The latest report from each holder, with its arrival time.
     reports: BTreeMap<NodeId, (Time, LeaderReport)>,
 }
 
-/// What this node knows of a group without a local replica.
+/// The leadership status of a group that has no local replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RemoteLead<'a> {
-    /// The group is not tracked, or its holders have not had the time to answer.
+    /// The group is not being tracked, or its holders have not had time to respond.
     Unknown,
-    /// A holder has named a leader.
+    /// A holder has reported a leader.
     Led { source: NodeId, at: Time, report: &'a LeaderReport },
-    /// No holder that answers knows a leader. `newest` is the report with the newest term, and when it came.
+    /// None of the responding holders knows of a leader. `newest` is the report with the highest
+    /// term, with its arrival time.
     Leaderless { newest: Option<(Time, &'a LeaderReport)> },
 }
 
@@ -49,14 +54,15 @@ impl TrackedLeaders {
         Self { election_timeout, request_timeout, tracked: BTreeMap::new() }
     }
 
-    /// Tracks the leader of a group for as long as a request may take.
+    /// Tracks the leader of a group for the duration of one request timeout.
     pub(crate) fn track(&mut self, now: Time, group: GroupId) {
         let until = now + self.request_timeout;
         let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new() };
         self.tracked.entry(group).or_insert_with(new).until = until;
     }
 
-    /// The groups to ask about now. Forgets old reports, and the groups that nobody uses any more.
+    /// Returns the groups that are due to be queried. Also drops expired reports, and stops
+    /// tracking groups that are no longer in use.
     pub(super) fn take_due(&mut self, now: Time) -> Vec<GroupId> {
         let timeout = self.election_timeout;
         let mut due = Vec::new();
@@ -76,14 +82,14 @@ impl TrackedLeaders {
             let Some(tracked) = self.tracked.get_mut(&report.group) else { continue };
             let had_leader = tracked.reports.get(&from).is_some_and(|(_, it)| it.leader.is_some());
             if had_leader && report.leader.is_none() {
-                // The other holders may have elected one.
+                // The other holders may have elected a new leader, so query them now.
                 tracked.next_query = now;
             }
             tracked.reports.insert(from, (now, report));
         }
     }
 
-    /// What a peer has reported no longer holds: its connections have closed.
+    /// Discards a peer's reports after its connections have closed.
     pub(crate) fn forget(&mut self, peer: NodeId) {
         for tracked in self.tracked.values_mut() {
             if tracked.reports.remove(&peer).is_some() {
@@ -93,7 +99,8 @@ impl TrackedLeaders {
     }
 }
 
-/// Says who leads a group, from the local replica, the heartbeats or the reports of other nodes.
+/// Looks up the leader of any group, using the local replica, heartbeats, or reports from other
+/// nodes.
 pub(crate) struct Leaders<'a> {
     pub(super) me: NodeId,
     pub(super) groups: &'a Groups,
@@ -102,7 +109,7 @@ pub(crate) struct Leaders<'a> {
 }
 
 impl<'a> Leaders<'a> {
-    /// The leader of `default` and its term, as far as this node knows them.
+    /// Returns the leader of `default` and its term, if known.
     pub(crate) fn default_leader(&self, now: Time) -> Option<(NodeId, u64)> {
         match self.groups.get(GroupId::DEFAULT).filter(|_| self.groups.holds(GroupId::DEFAULT)) {
             Some(Replica { log, .. }) => Some((log.leader()?, log.term())),
@@ -110,7 +117,7 @@ impl<'a> Leaders<'a> {
         }
     }
 
-    /// Whether a group has a leader; `None` if that is unknown.
+    /// Returns whether a group has a leader, or `None` if that is unknown.
     pub(crate) fn has_leader(&self, now: Time, group: GroupId) -> Option<bool> {
         if self.groups.is_informed(group) {
             return self.groups.get(group).map(|it| it.log.leader().is_some());
@@ -122,7 +129,8 @@ impl<'a> Leaders<'a> {
         }
     }
 
-    /// The leader of a tracked group. Of the reports that name one, the newest term counts, and then the leader's own word.
+    /// Returns the leadership status of a tracked group. Among the reports that name a leader, the
+    /// highest term wins, and ties are resolved in favor of the leader's own report.
     pub(crate) fn remote_lead(&self, now: Time, group: GroupId) -> RemoteLead<'a> {
         let Some(tracked) = self.remote.tracked.get(&group) else { return RemoteLead::Unknown };
         let timeout = self.remote.election_timeout;
@@ -143,8 +151,9 @@ impl<'a> Leaders<'a> {
         }
     }
 
-    /// The other nodes that may serve a group, best first: its leader, the holder that has named it, and the other
-    /// [holders](Self::holders). A node may be listed twice.
+    /// Returns the other nodes that may be able to serve a group, in order of preference: the
+    /// leader, the holder that reported the leader, and then the other [holders](Self::holders).
+    /// The list may contain duplicates.
     pub(crate) fn candidates(&self, now: Time, group: GroupId) -> Vec<NodeId> {
         let mut all = self.holders(now, group);
         if let RemoteLead::Led { source, report, .. } = self.remote_lead(now, group) {
@@ -154,8 +163,8 @@ impl<'a> Leaders<'a> {
         all
     }
 
-    /// The other nodes that should hold a group: its preferred leader, its assigned nodes, and those that hold it until
-    /// a move ends.
+    /// Returns the other nodes that should have a replica of a group: the preferred leader, the
+    /// assigned nodes, and any nodes that keep a replica until a move finishes.
     fn holders(&self, now: Time, group: GroupId) -> Vec<NodeId> {
         let mut all = Vec::new();
         let mut add = |node: NodeId| {
@@ -165,7 +174,8 @@ impl<'a> Leaders<'a> {
         };
         if group == GroupId::DEFAULT {
             self.default_leader(now).into_iter().for_each(|(leader, _)| add(leader));
-            // The same nodes vote in the metadata group. A node that has just joined does not know them yet.
+            // `default` has the same voters as the metadata group. A node that has just joined does
+            // not know them yet, so it tries all peers.
             let voters = self.groups.get(GroupId::METADATA).map(|it| it.log.members().voters());
             let voters = voters.filter(|it| !it.is_empty());
             voters.unwrap_or_else(|| self.net.peers.ids().collect()).into_iter().for_each(add);
@@ -179,7 +189,8 @@ impl<'a> Leaders<'a> {
         all
     }
 
-    /// The nodes to ask about a group: only its leader, if that has lately answered.
+    /// Returns the nodes to query about a group. If the leader has responded recently, only the
+    /// leader is queried.
     pub(super) fn informants(&self, now: Time, group: GroupId) -> Vec<NodeId> {
         let is_recent = |at| now.since(at) < self.remote.election_timeout / 2;
         match self.remote_lead(now, group) {

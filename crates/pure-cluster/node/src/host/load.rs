@@ -1,5 +1,5 @@
-//! Counts the requests that this node serves for each shard. Nothing runs for a shard without requests: its rate is
-//! worked out when somebody asks.
+//! Counts the requests that this node serves for each shard. Rates are computed on demand, so idle
+//! shards have no overhead.
 
 use super::groups::Groups;
 use super::quota::Quotas;
@@ -10,23 +10,24 @@ use alloc::vec::Vec;
 use base::limits::GROUPS_MAX;
 use base::{GroupId, Time};
 
-/// Rates cover the current window and the one before it.
+/// The length of a measurement window. Rates are averaged over the current and the previous window.
 const WINDOW_MS: u64 = 5_000;
 
-/// At this many entries, those of deleted shards are dropped.
+/// The number of counters at which the counters of deleted shards are dropped.
 const COUNTERS_MAX: usize = 2 * GROUPS_MAX;
 
-/// The counters of all shards that this node has served. They outlive a replica that moves away, so that the totals
-/// of a keyspace never fall.
+/// The request counters for all shards that this node has served. A counter is kept when its
+/// replica moves away, so that a keyspace's totals never decrease.
 #[derive(Debug, Default)]
 pub(crate) struct LoadMeter(BTreeMap<GroupId, LoadCounter>);
 
 #[derive(Debug, Default)]
 struct LoadCounter {
     total: Load,
-    /// The window of the last request.
+    /// The number of the window that contains the last request.
     window: u64,
-    /// `total` at the start of that window, and of the one before it.
+    /// The value of `total` at the start of `window`. `at_previous` is its value one window
+    /// earlier.
     at_window: Load,
     at_previous: Load,
 }
@@ -42,7 +43,7 @@ impl LoadCounter {
         self.total = self.total.combine(load, u64::saturating_add);
     }
 
-    /// `total` at the start of the window before `window`.
+    /// Returns the value of `total` at the start of the window before `window`.
     const fn before(&self, window: u64) -> Load {
         match window.saturating_sub(self.window) {
             0 => self.at_previous,
@@ -51,7 +52,7 @@ impl LoadCounter {
         }
     }
 
-    /// Rounded up, so that only an idle shard shows zero.
+    /// Returns the current rate. It is rounded up, so that only an idle shard reports zero.
     fn per_second(&self, now: Time) -> Load {
         let now_ms = now.millis_since(Time::ZERO);
         let before = self.before(now_ms / WINDOW_MS);
@@ -61,12 +62,13 @@ impl LoadCounter {
 }
 
 impl LoadMeter {
-    /// What this node has served of a shard in the last 5 to 10 s, per second.
+    /// Returns the load that this node has served for a shard, per second, averaged over the last 5
+    /// to 10 seconds.
     pub(crate) fn per_second(&self, now: Time, group: GroupId) -> Load {
         self.0.get(&group).map(|it| it.per_second(now)).unwrap_or_default()
     }
 
-    /// Counts a request that is addressed to a local replica, unless it is the cluster's own.
+    /// Counts a request for a local replica. Internal requests are not counted.
     pub(crate) fn count(&mut self, groups: &Groups, now: Time, request: &Request, load: Load) {
         if matches!(request.caller, Caller::Node) {
             return;
@@ -77,7 +79,7 @@ impl LoadMeter {
         }
     }
 
-    /// This node's part of each keyspace, `default` first.
+    /// Returns this node's share of the load for each keyspace, starting with `default`.
     pub(crate) fn keyspace_loads(
         &self,
         replicas: &Groups,
@@ -127,7 +129,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn a_rate_follows_the_requests_and_falls_to_zero_without_any() {
+    fn the_rate_tracks_requests_and_drops_to_zero_when_idle() {
         let at = |ms| Time::ZERO + Duration::from_millis(ms);
         let mut counter = LoadCounter::default();
         let read = Load::ONE_READ;

@@ -1,13 +1,15 @@
-//! The replicas of a lane, and the disk, network and request table that they share.
+//! Hosts the replicas of a lane, along with the disk, network and request table that they share.
 //!
-//! With a log and connections for each group, syncs and frames would multiply with the shards. So a replica owns
-//! neither: the host lends them for one call, and writes the records of all groups together. It releases messages, and
-//! tells replicas that their writes are durable, only up to the LSN that the log has confirmed (I71, I76).
+//! If each group had its own log and connections, the number of syncs and frames would grow with
+//! the number of shards. Replicas therefore own neither. The host lends them these resources for
+//! the duration of a call, and writes the records of all groups in one batch. It only releases
+//! messages and reports durability up to the LSN that the WAL has confirmed (I71, I76).
 //!
-//! The host itself only joins its parts: [`Groups`], [`Storage`], [`Network`], [`Requests`] and [`Quotas`]. A function
-//! takes the whole host if it runs a replica or needs most of them, and otherwise the parts that it uses.
+//! The host itself only ties its components together: [`Groups`], [`Storage`], [`Network`],
+//! [`Requests`] and [`Quotas`]. By convention, a function takes the whole host only if it runs a
+//! replica or needs most of the components.
 //!
-//! It may use `replica` and the folders below it.
+//! This module may use `replica` and the modules below it.
 
 pub(crate) mod backlog;
 pub(crate) mod defrag;
@@ -46,27 +48,30 @@ use metadata::member::Role;
 use metadata::state::{LocalNode, Metadata};
 use model::Version;
 
-/// Runs replicas. It knows nothing of routing, authorization or placement: those are its callers.
+/// Runs the replicas of a lane. Routing, authorization and placement are the responsibility of its
+/// callers.
 #[derive(Debug)]
 pub(crate) struct ReplicaHost {
     /// This node's identity and addresses.
     pub(crate) own: LocalNode,
     pub(crate) start_status: StartStatus,
-    /// The cluster version as of the last [`Self::follow_metadata`]. The true one is never lower.
+    /// The cluster version as of the last call to [`Self::follow_metadata`]. The actual version is
+    /// never lower.
     pub(crate) version: Version,
     pub(crate) groups: Groups,
     pub(crate) factory: Factory,
     pub(crate) disk: Storage,
     pub(crate) net: Network,
-    /// What each shard may hold.
+    /// The space limits of the shards.
     pub(crate) quotas: Quotas,
     pub(crate) requests: Requests,
-    /// The work that each keyspace may still do in this turn.
+    /// The work budget that each keyspace has left in this turn.
     pub(crate) budget: TurnBudget,
     pub(crate) meter: LoadMeter,
     pub(crate) delays: Delays,
     pub(crate) votes: VoteProgress,
-    /// The role for which this member has all its votes; `None` while it lacks one, or cannot tell.
+    /// The role for which this member votes in all required groups, or `None` if it does not or
+    /// cannot tell yet.
     pub(crate) ready_as: Option<Role>,
     pub(crate) tracked_leaders: TrackedLeaders,
     pub(crate) prng: Prng,
@@ -135,7 +140,8 @@ impl ReplicaHost {
         (&mut self.groups, turn)
     }
 
-    /// Wakes the replica of a group and runs `work` on it. Returns `None` if this node has none.
+    /// Wakes the replica of a group and runs `work` on it. Returns `None` if this node has no such
+    /// replica.
     pub(crate) fn with_replica<T>(
         &mut self,
         now: Time,
@@ -179,12 +185,12 @@ impl ReplicaHost {
         self.groups.wake(now, group, &self.net.links)
     }
 
-    /// Wakes the replicas that match, and those that have been quiescent for the longest allowed time.
+    /// Wakes the matching replicas, and any replicas that have been quiescent for the maximum time.
     pub(crate) fn wake_if(&mut self, now: Time, matches: impl Fn(&Replica) -> bool) {
         self.groups.wake_if(now, &self.net.links, matches);
     }
 
-    /// Goes on with the work that has waited for this turn.
+    /// Resumes the work that was postponed to this turn.
     pub(crate) fn resume_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
         self.budget.resume(now);
         while self.halt.is_none()
@@ -194,8 +200,11 @@ impl ReplicaHost {
         }
     }
 
-    /// Ends a turn. A request takes several turns, and each could wait for another costly entry. So such entries yield while
-    /// other keyspaces have requests in flight, unless their own backlog would cause refusals.
+    /// Decides at the end of a turn when to run postponed work.
+    ///
+    /// A request takes several turns, and could be delayed by an expensive entry in each of them.
+    /// Keyspaces with expensive entries therefore yield while other keyspaces have requests in
+    /// flight, unless their own backlog is about to cause rejections.
     pub(crate) fn schedule_postponed_work(&mut self, now: Time) {
         let Self { budget, groups, .. } = self;
         budget.end_turn(now, groups.metadata());
@@ -205,7 +214,7 @@ impl ReplicaHost {
             && !groups.awake().any(|it| is_costly(it) && it.has_long_backlog(now));
     }
 
-    /// Quiesces the replicas that have decided to in this turn.
+    /// Quiesces the replicas that were scheduled to quiesce in this turn.
     pub(crate) fn quiesce_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
         let mut quiescent = Vec::new();
         self.for_replicas(Selection::Touched, now, out, |replica, turn| {
@@ -216,7 +225,7 @@ impl ReplicaHost {
         quiescent.into_iter().for_each(|(group, until)| self.groups.quiesce(group, until));
     }
 
-    /// Starts one disk operation for all records of the turn, unless one is running.
+    /// Starts one WAL operation for all pending records, unless an operation is already in flight.
     pub(crate) fn flush_wal(&mut self, now: Time, out: &mut Vec<Action>) {
         if let Some(op) = self.disk.wal.next_op(now) {
             out.push(Action::Disk(op));
@@ -226,7 +235,7 @@ impl ReplicaHost {
         self.disk.end_turn(now, out);
     }
 
-    /// A disk operation of the write-ahead log has ended.
+    /// Handles the completion of a WAL operation.
     pub(crate) fn on_disk(&mut self, now: Time, done: DiskDone, out: &mut Vec<Action>) {
         self.disk.stall.on_done(now);
         match self.disk.wal.on_done(now, done) {
@@ -242,7 +251,8 @@ impl ReplicaHost {
         }
     }
 
-    /// Sends this node's heartbeat to a peer, with those of the groups that they share.
+    /// Sends this node's heartbeat to a peer, including the heartbeats of the groups that both
+    /// nodes share.
     pub(crate) fn send_heartbeat(&mut self, now: Time, to: NodeId, groups: Vec<GroupHeartbeat>) {
         let default = self.groups.get(GroupId::DEFAULT).map(|it| &it.log).filter(|log| log.leads());
         let node = NodeHeartbeat {
@@ -255,9 +265,11 @@ impl ReplicaHost {
                 includes: log.participants().contains(&to),
             }),
         };
-        // The stamp names this process, which the peer must know as soon as it hears it.
+        // Send the stamp first. It identifies this process, and the peer needs it as soon as the
+        // heartbeat arrives.
         self.net.send(to, PeerMessage::Stamp(self.net.round_trips.stamp(now, to)));
-        // A peer that hears the heartbeat must know the headroom, or it would take this node for one that reports none.
+        // Send the headroom before the heartbeat too, or the peer would assume that this node does
+        // not report any.
         if let Some(headroom) = self.disk.headroom(self.own.me) {
             self.net.send(to, PeerMessage::Headroom(headroom));
         }
@@ -268,7 +280,8 @@ impl ReplicaHost {
         }
     }
 
-    /// Asks a peer for its heartbeats, for some seconds. If it is alive, the first comes within a round trip.
+    /// Subscribes to a peer's heartbeats for a few seconds. If the peer is alive, the first one
+    /// arrives within a round trip.
     pub(crate) fn monitor(&mut self, now: Time, peer: NodeId) {
         if self.net.peers.has(peer) && self.net.links.monitor(now, peer) {
             self.send_heartbeat(now, peer, Vec::new());
@@ -279,7 +292,7 @@ impl ReplicaHost {
         self.factory.timing.election
     }
 
-    /// The cluster's metadata, as far as this node has applied it.
+    /// Returns this node's applied copy of the cluster metadata.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
         self.groups.metadata()
     }
@@ -294,27 +307,31 @@ impl ReplicaHost {
         metadata.check_version(&self.own, replica.healing.is_none().then(unapplied))
     }
 
-    /// Takes over the cluster version and what a rebuild reserves. Halts the lane if this build does not support the version.
+    /// Updates the cluster version and the rebuild reservation from the metadata. Halts the lane if
+    /// this build does not support the version.
     pub(crate) fn follow_metadata(&mut self, now: Time) {
         let Some(metadata) = self.groups.metadata() else { return };
         self.version = metadata.version();
         if let Err(why) = self.check_version() {
             self.halt = Some(Halt::Version(why));
         }
-        // The entry that begins a recovery also begins repairs, so its reservation cannot wait for the next tick.
+        // The entry that starts a shard recovery also triggers repairs, so the reservation cannot
+        // wait for the next tick.
         if metadata.applied() != self.disk.space.account.rebuild().as_of {
             space::follow_rebuild(self, now);
         }
     }
 
-    /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled
-    /// disk cannot: it buffers one window of entries, and then the leader sends no more.
+    /// Returns true if the local replica of a group can serve requests without delay. A follower
+    /// with a full or stalled disk cannot, because the leader stops sending entries after one
+    /// unacknowledged window.
     pub(crate) fn can_serve(&self, group: GroupId) -> bool {
         let is_current = |it: &Replica| it.is_caught_up() && self.disk.stores(group);
         self.groups.get(group).is_some_and(|it| it.log.leads() || is_current(it))
     }
 
-    /// Whether a member has a working disk and the room for another replica, as far as this node knows.
+    /// Returns true if a member has a working disk and enough space for another replica, as far as
+    /// this node knows.
     pub(crate) fn has_room(&self, node: NodeId) -> bool {
         let is_memory_full = if node == self.own.me {
             self.quotas.memory().is_full
@@ -324,12 +341,13 @@ impl ReplicaHost {
         !self.disk.is_full(node) && !is_memory_full && !self.disk.stall.has(self.own.me, node)
     }
 
-    /// See [`crate::event::KeyspaceStatus::lacks_vote`].
+    /// Returns true unless this member is known to vote in every group in which it should. See
+    /// [`crate::event::KeyspaceStatus::lacks_vote`].
     pub(crate) fn lacks_vote(&self) -> bool {
         base::mutant!(ReadyWithoutVote, self.ready_as.is_none(), false)
     }
 
-    /// What this node knows of the leaders of all groups.
+    /// Returns a view for looking up the leader of any group.
     pub(crate) const fn leaders(&self) -> Leaders<'_> {
         Leaders {
             me: self.own.me,

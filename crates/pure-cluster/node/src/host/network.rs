@@ -1,4 +1,5 @@
-//! The network as all replicas of a lane share it: who the peers are, which of them answer, and the messages to them.
+//! Holds the network state that all replicas in a lane share: the peers, their reachability, and
+//! the outgoing messages.
 
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
@@ -10,11 +11,11 @@ use consensus::contract::Timing;
 use consensus::coordinator::lately;
 use journal::record::Owner;
 
-/// The network of a lane. It knows no replica.
+/// The network state of a lane. It is independent of any particular replica.
 #[derive(Debug)]
 pub(crate) struct Network {
     owner: Owner,
-    /// That of the metadata group, which stands for the node.
+    /// The sender information of the metadata group, which is also used for node-level messages.
     sender: Sender,
     pub(crate) peers: Peers,
     pub(crate) links: Connectivity,
@@ -23,7 +24,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// `process` identifies this process to other nodes.
+    /// Creates the network state. `process` identifies this process to other nodes.
     pub(crate) fn new(
         owner: Owner,
         sender: Sender,
@@ -41,7 +42,7 @@ impl Network {
         }
     }
 
-    /// Sends a message that concerns the node and not one group.
+    /// Sends a node-level message, which does not belong to any group.
     pub(crate) fn send(&mut self, to: NodeId, message: PeerMessage) {
         self.outgoing.send(self.sender, to, message);
     }
@@ -52,7 +53,7 @@ impl Network {
         self.outgoing.send(sender, to, message);
     }
 
-    /// Whether `node` is this one, or messages get through in both directions.
+    /// Returns true if `node` is this node, or if messages are getting through in both directions.
     pub(crate) fn reaches(&self, now: Time, node: NodeId) -> bool {
         node == self.owner.node || self.links.reaches(now, node)
     }

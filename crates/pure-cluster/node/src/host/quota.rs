@@ -1,10 +1,11 @@
-//! Knows what each shard may hold: its part of its keyspace's quota, and the memory of the nodes that hold it.
-//! [`model::quota`] has the rule that uses it.
+//! Computes the space limits of each shard, from its share of the keyspace quota and the memory of
+//! the nodes that hold it. [`model::quota`] enforces these limits.
 //!
-//! Every replica must apply what is committed, so a follower with little memory cannot refuse an entry; it would run
-//! out of memory instead. Writes must be refused before they are proposed. So nodes report a shortage in their
-//! heartbeats, and one holder at its limit stops the growth of the shard. Admitted writes count at once, so that a
-//! burst cannot pass between two measurements.
+//! Every replica must apply every committed entry. A follower that is low on memory cannot reject
+//! an entry, and would run out of memory instead. Writes must therefore be rejected before they are
+//! proposed. Nodes report memory shortages in their heartbeats, and a shard stops growing as soon
+//! as any of its holders reaches its limit. Admitted writes are counted immediately, so that a
+//! burst cannot slip through between two measurements.
 
 use super::groups::Groups;
 use crate::disk::space::DiskSpace;
@@ -19,32 +20,34 @@ use base::{GroupId, NodeId};
 use model::Summary;
 use model::quota::{Shortage, Space, is_history_too_large, is_history_worth_freeing};
 
-/// The limits that a node was started with.
+/// The space limits that a node was configured with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SpaceLimits {
-    /// The quota of a keyspace that has none of its own.
+    /// The default quota for keyspaces that do not set their own, in bytes.
     pub(crate) quota: Option<u64>,
-    /// Bytes that all replicas of the node may hold together.
+    /// The memory limit for all replicas on the node combined, in bytes.
     pub(crate) data_bytes: Option<u64>,
-    /// The size of the reserve on its disk.
+    /// The size of the disk reserve, in bytes.
     pub(crate) reserve_bytes: u64,
-    /// Whether history is kept for a period, which ends early if space is short.
+    /// True if history has a retention period. The period is cut short if space runs low.
     pub(crate) has_retention: bool,
 }
 
-/// The limits of this node, and how near it and its peers are to them.
+/// This node's space limits, and the memory usage of this node and its peers.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     limits: SpaceLimits,
-    /// What the replicas held at the last tick, plus the growth of the writes in flight then and admitted since.
+    /// The memory used by the replicas at the last tick, plus the growth from writes that were in
+    /// flight then or have been admitted since.
     used: u64,
-    /// The most history that a replica should keep, if all of it together took too much memory at the last tick.
+    /// The maximum amount of history that each replica should keep. Only set if history used too
+    /// much memory at the last tick.
     history_max: Option<u64>,
-    /// The peers that are heard and say that they are short of memory.
+    /// The reachable peers that report being low on memory.
     short_peers: BTreeMap<NodeId, MemoryHealth>,
     /// The groups that had an alarm at the last tick.
     alarmed: BTreeSet<GroupId>,
-    /// The groups that this node leads, and must compact because disks are full.
+    /// The groups that this node leads and must compact because of full disks.
     on_full_disks: BTreeSet<GroupId>,
 }
 
@@ -53,23 +56,24 @@ impl Quotas {
         Self { limits, ..Self::default() }
     }
 
-    /// What this node tells its peers.
+    /// Returns the memory status to report in heartbeats.
     pub(crate) fn memory(&self) -> MemoryHealth {
         let is_full = self.limits.data_bytes.is_some_and(|most| self.used >= most);
         MemoryHealth { is_full, history_max: self.history_max }
     }
 
-    /// The memory that background work may fill. The last eighth is the clients' share.
+    /// Returns the memory available for background work. The last eighth of the limit is reserved
+    /// for client writes.
     pub(crate) fn headroom(&self) -> u64 {
         self.limits.data_bytes.map_or(u64::MAX, |most| (most - most / 8).saturating_sub(self.used))
     }
 
-    /// Whether a peer says that it has reached its memory limit.
+    /// Returns true if a peer reports that it has reached its memory limit.
     pub(crate) fn is_full(&self, peer: NodeId) -> bool {
         self.short_peers.get(&peer).is_some_and(|it| it.is_full)
     }
 
-    /// A shard's part of the quota of its keyspace.
+    /// Returns a shard's share of its keyspace's quota.
     pub(crate) fn quota_of(&self, groups: &Groups, group: GroupId) -> u64 {
         let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
         let whole = keyspace.and_then(|it| it.quota).or(self.limits.quota).unwrap_or(u64::MAX);
@@ -78,8 +82,8 @@ impl Quotas {
         (whole / shards as u64).min(service.shard_bytes_max())
     }
 
-    /// What the shard of a local replica may hold. Every replica must store what is committed, so one without memory
-    /// stops the growth of the shard.
+    /// Returns the space limits for the shard of a local replica. Every replica must store all
+    /// committed data, so the shard cannot grow if any of them is out of memory.
     pub(crate) fn space_of(&self, groups: &Groups, replica: &Replica) -> Space {
         let log = &replica.log;
         let group = log.sender.group;
@@ -104,7 +108,7 @@ impl Quotas {
         self.used = self.used.saturating_add(growth);
     }
 
-    /// Another node says how near it is to its memory limit.
+    /// Records the memory status from a peer's heartbeat.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, memory: MemoryHealth) {
         if memory == MemoryHealth::default() {
             self.short_peers.remove(&from);
@@ -113,12 +117,14 @@ impl Quotas {
         }
     }
 
-    /// Whether the leader of a group compacts its history when space is short. Otherwise only clients do.
+    /// Returns true if the group's leader compacts history automatically when space is low.
+    /// Otherwise only clients compact it.
     fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
         self.limits.has_retention || is_sharded(groups, group)
     }
 
-    /// The groups that this node leads and that have more history than one of their holders has memory for.
+    /// Returns the groups that this node leads and whose history exceeds the memory limit of one of
+    /// their holders.
     fn with_too_much_history(&self, groups: &Groups) -> Vec<GroupId> {
         if self.history_max.is_none() && self.short_peers.is_empty() {
             return Vec::new();
@@ -133,8 +139,8 @@ impl Quotas {
         led.filter(|(_, it)| has_too_much(it)).map(|(group, _)| group).collect()
     }
 
-    /// The groups that this node leads and must compact, because their history takes too much memory or is in the way on
-    /// a full disk. A deletion frees nothing before that.
+    /// Returns the groups that this node leads and must compact, because their history uses too
+    /// much memory or is filling a disk. Deletions do not free any space until they are compacted.
     pub(super) fn find_compactions(&mut self, groups: &Groups, space: &DiskSpace) -> Vec<GroupId> {
         self.on_full_disks.clear();
         if space.account.usage().is_some() && space.is_any_full() {
@@ -144,8 +150,9 @@ impl Quotas {
                 let Summary { bytes, history, .. } = replica.machine().summary();
                 let have_writes_stopped =
                     self.compacts(groups, group) && !space.is_enough(log.me, group, log.members());
-                // No client can compact a keyspace with several shards, so a deletion alone must be able to free a full voter.
-                // But that must not cost the others a short history, which would free little.
+                // Clients cannot compact a keyspace with several shards, so deletions alone must be
+                // enough to free up a voter's full disk. A short history is kept, however, because
+                // compacting it would free little space.
                 let fills_voter = is_sharded(groups, group)
                     && history > bytes / 4
                     && all_history > self.limits.reserve_bytes / 2
@@ -161,7 +168,8 @@ impl Quotas {
         compacting
     }
 
-    /// The group that should write a checkpoint early, because the large values that wait for one take much of a small memory.
+    /// Returns a group that should write a checkpoint early, if the large values that are waiting
+    /// for a checkpoint use a significant share of the memory limit.
     pub(crate) fn with_too_many_unsaved_values(&self, groups: &Groups) -> Option<GroupId> {
         let unsaved = groups
             .iter()
@@ -173,7 +181,8 @@ impl Quotas {
         unsaved.into_iter().max().filter(|_| is_too_much).map(|(_, group)| group)
     }
 
-    /// Measures the replicas, reports the alarms that began or ended, and tells the awake replicas their space.
+    /// Measures the memory usage of the replicas, reports alarms that were raised or cleared, and
+    /// updates the space limits of the awake replicas.
     pub(crate) fn tick(
         &mut self,
         groups: &mut Groups,
@@ -202,7 +211,7 @@ impl Quotas {
                 out.push(Action::Note(Note::AlarmEnded { group }));
             }
         }
-        // The longest histories are halved first, so a keyspace with little history keeps it.
+        // Halve the longest histories first, so that keyspaces with little history are unaffected.
         let is_too_large = |most| is_history_too_large(most, self.used, history);
         self.history_max = self.limits.data_bytes.is_some_and(is_too_large).then_some(longest / 2);
         let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, it));
@@ -216,19 +225,21 @@ fn history_in_memory(replica: &Replica) -> u64 {
     replica.machine().summary().history - replica.machine().large_values().history
 }
 
-/// At most the bytes of a replica's large values that are in memory because no checkpoint has them yet.
+/// Returns an upper bound on the size of the large values that are in memory because they have not
+/// been checkpointed yet.
 fn unsaved_bytes(replica: &Replica) -> u64 {
     replica.machine().large_values().bytes.min(replica.checkpoints.stored.since())
 }
 
-/// Whether a group's keyspace has other shards. Without the metadata it may, and its alarm must not wait for a command
-/// that cannot reach it.
+/// Returns true if a group's keyspace has more than one shard. If the metadata is unavailable, this
+/// is assumed for all groups but `default`, so that an alarm never waits for a command that cannot
+/// reach the shard.
 fn is_sharded(groups: &Groups, group: GroupId) -> bool {
     let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
     keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1)
 }
 
-/// The node whose memory limit has raised the alarm of a replica's shard.
+/// Returns the node whose memory limit caused the alarm on this replica's shard, if any.
 pub(crate) fn out_of_memory(replica: &Replica) -> Option<NodeId> {
     match replica.machine().service().and_then(State::shortage)? {
         Shortage::Memory(node) => Some(node),

@@ -1,8 +1,9 @@
-//! Tells the account of the disk what the replicas hold, and what they have yet to write.
+//! Estimates the current and future disk usage of the replicas, for the disk space accounting.
 //!
-//! The free space that the file system reports is too high: data that only the log has will also need room in
-//! checkpoints, and fetches and rebuilds have more to write. If clients got that space, the checkpoint that trims the
-//! log might not fit. So these future writes are estimated here and counted in advance.
+//! The free space reported by the file system is too optimistic. Data that is only in the log will
+//! also need space in checkpoints, and running fetches and rebuilds have more to write. If client
+//! writes used that space, the checkpoint that truncates the log might not fit. These future writes
+//! are therefore estimated and accounted for in advance.
 
 use super::ReplicaHost;
 use crate::disk::account::{PendingWrites, RebuildReservation};
@@ -24,7 +25,8 @@ use metadata::state::Metadata;
 use model::AlarmKind;
 use placement::sizing::{CopySize, DataSize, FIXED_SEGMENTS, Headroom};
 
-/// Measures what the replicas hold. Runs once per heartbeat interval.
+/// Measures the space used by the replicas, and triggers any compactions or checkpoints that are
+/// needed. Called once per heartbeat interval.
 pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     host.disk.space.renew_page_budget();
     host.disk
@@ -32,7 +34,7 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
         .account
         .forget_caught_up(|group| Some(host.groups.get(group)?.machine().applied()));
     let compacting = host.quotas.find_compactions(&host.groups, &host.disk.space);
-    // A quiescent leader would not compact.
+    // Wake these leaders, because a quiescent leader does not compact.
     for group in compacting {
         host.with_replica(now, out, group, |_, _| ());
     }
@@ -55,7 +57,8 @@ pub(crate) fn measure_space(host: &mut ReplicaHost, now: Time, out: &mut Vec<Act
     follow_default_while_full(host, now);
 }
 
-/// A leader keeps resending entries that a full follower drops, and would offer no checkpoint as long as it has them.
+/// Offers checkpoints to followers that are dropping entries for lack of space. Otherwise the
+/// leader would keep resending those entries for as long as they are in its log.
 fn offer_states_to_full_followers(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let refusals = host.disk.space.refusals_of_peers();
     for (peer, group) in Vec::from_iter(refusals.filter(|(_, group)| host.groups.leads(*group))) {
@@ -63,7 +66,8 @@ fn offer_states_to_full_followers(host: &mut ReplicaHost, now: Time, out: &mut V
     }
 }
 
-/// Takes a peer's report of its space. If it accepts a group's entries again, the leader resends those that it has dropped.
+/// Handles a peer's headroom report. If the peer accepts a group's entries again, the leader
+/// resends the entries that it dropped.
 pub(crate) fn on_headroom(
     host: &mut ReplicaHost,
     now: Time,
@@ -79,8 +83,11 @@ pub(crate) fn on_headroom(
     }
 }
 
-/// A voter that stays full becomes a standby, and its replica of `default` gets no more entries. It would keep its files after the
-/// data is deleted. So it asks to follow the log while the disk is full, as a standby does that repairs its log.
+/// Keeps a standby's replica of `default` up to date while the disk is full.
+///
+/// A voter whose disk stays full is demoted to a standby, and stops receiving entries for
+/// `default`. It would then keep its files even after the data was deleted. To avoid that, it
+/// requests to follow the log in the same way as a standby that is under repair.
 fn follow_default_while_full(host: &mut ReplicaHost, now: Time) {
     if !host.disk.space.is_full() || !is_standby(host) {
         return;
@@ -98,15 +105,17 @@ fn is_standby(host: &ReplicaHost) -> bool {
     host.metadata().is_some_and(|it| it.members().has_role(host.own.me, Role::Standby))
 }
 
-/// The least number of bytes that this node's disk lacks for its replicas to keep up. Unless that is 0, the node is not ready: its
-/// replicas count for no quorum. A standby's replica of `default` counts for none anyway.
+/// Returns the minimum additional disk space that this node needs for its replicas to keep up, in
+/// bytes. The node is not ready unless this is 0, because those replicas cannot contribute to a
+/// quorum. A standby's replica of `default` is ignored, since it never does.
 pub(crate) fn missing_bytes(host: &ReplicaHost, now: Time) -> u64 {
     let Storage { space, wal, .. } = &host.disk;
     let counts = |group| host.groups.has(group) && !(group == GroupId::DEFAULT && is_standby(host));
     space.account.missing_bytes(now, wal.is_disk_full() && wal.waits_for_segment(), counts)
 }
 
-/// The members that are known to have no space to keep up with a group in which they vote.
+/// Returns the members that are known to have too little space to keep up with a group in which
+/// they vote.
 pub(super) fn members_without_space(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
     let mut members = Vec::new();
     for (peer, group) in host.disk.space.refusals_of_peers() {
@@ -142,16 +151,18 @@ pub(crate) fn pending_writes(groups: &Groups, disk: &Storage) -> PendingWrites {
     PendingWrites { worst_case: allowed.saturating_sub(used), ..pending }
 }
 
-/// Whether checkpoints would remove enough to be worth the reserve. Another program may take that while it is removed.
+/// Returns true if checkpoints would free enough space to justify releasing the reserve. Releasing
+/// it is a risk, because another program could take the space.
 pub(crate) fn has_garbage(groups: &Groups, disk: &Storage) -> bool {
     let bytes: u64 = groups.iter().map(|(_, it)| garbage_bytes(it)).sum();
     bytes > disk.space.account.slack_bytes() / 8
 }
 
-/// A group that should not wait until its checkpoint is worth its cost, because that may soon not fit. A large state would grow
-/// by half before a failure showed that the disk is full, and all of that would have to be deleted again.
+/// Returns a group that should write a checkpoint early, because a later one might not fit.
+/// Otherwise a large state could grow by half before a failed checkpoint revealed the full disk,
+/// and all of that data would have to be deleted again.
 fn with_checkpoint_at_risk(groups: &Groups, disk: &Storage) -> Option<GroupId> {
-    // A running fetch has reserved the space that the checkpoint would take.
+    // A running fetch has reserved the space that the checkpoint would use.
     if disk.space.is_full() || !groups.awake().all(|it| it.checkpoints.is_idle()) {
         return None;
     }
@@ -162,13 +173,14 @@ fn with_checkpoint_at_risk(groups: &Groups, disk: &Storage) -> Option<GroupId> {
     groups.awake().find(is_at_risk).map(|it| it.log.sender.group)
 }
 
-/// The most severe alarm of a shard. Full disks count as a lack of space.
+/// Returns the most severe alarm of a shard. Full disks that block writes count as a space alarm.
 pub(crate) fn alarm(space: &DiskSpace, replica: &Replica) -> Option<AlarmKind> {
     let full = blocking_full_disks(space, replica);
     replica.machine().summary().alarms_with_disks(&full).iter().map(|it| it.kind).max()
 }
 
-/// The members whose full disks stop the writes of a group; empty if a quorum has space.
+/// Returns the members whose full disks are blocking a group's writes, or an empty list if a quorum
+/// has free space.
 pub(crate) fn blocking_full_disks(space: &DiskSpace, replica: &Replica) -> Vec<NodeId> {
     let members = replica.log.members();
     let group = replica.log.sender.group;
@@ -179,7 +191,7 @@ pub(crate) fn blocking_full_disks(space: &DiskSpace, replica: &Replica) -> Vec<N
     }
 }
 
-/// What it takes to fill shards with so many replicas.
+/// Returns the parameters for estimating the space needed by shards with this replication factor.
 pub(crate) fn fill_cost(host: &ReplicaHost, replicas: usize) -> FillCost {
     FillCost {
         copies: Copies::for_voters(replicas).count() as u64,
@@ -188,7 +200,8 @@ pub(crate) fn fill_cost(host: &ReplicaHost, replicas: usize) -> FillCost {
     }
 }
 
-/// Updates the reservation of the rebuild. When it ends, requests the checkpoints that resume the second copies of values.
+/// Updates the space reserved for the running rebuild. When the reservation ends, requests
+/// checkpoints to write any postponed second copies of values.
 pub(super) fn follow_rebuild(host: &mut ReplicaHost, now: Time) {
     let as_of = host.metadata().map_or(Index::ZERO, Metadata::applied);
     let none = RebuildReservation { as_of, ..Default::default() };
@@ -204,7 +217,8 @@ pub(super) fn follow_rebuild(host: &mut ReplicaHost, now: Time) {
     }
 }
 
-/// What the planner has counted on for the running rebuild, less what its shards have taken on this node.
+/// Returns the space that the planner allocated to the running rebuild on this node, minus the
+/// space that its shards already use.
 fn rebuild_reservation(host: &ReplicaHost) -> Option<RebuildReservation> {
     let metadata = host.metadata()?;
     let rebuild = metadata.rebuilds().newest().filter(|it| it.can_be_cancelled())?;
@@ -222,7 +236,8 @@ fn rebuild_reservation(host: &ReplicaHost) -> Option<RebuildReservation> {
     Some(RebuildReservation { as_of: metadata.applied(), groups, size, may_expire })
 }
 
-/// What another replica of this shard takes at least: two checkpoints, the files of values with their garbage, and the log after them.
+/// Returns the minimum space that a new replica of this shard needs: two checkpoints, the value
+/// files including their garbage, and the log since the last checkpoint.
 pub(crate) fn copy_size(replica: &Replica) -> CopySize {
     let stored = &replica.checkpoints.stored;
     let size = replica.machine().size();
@@ -230,7 +245,8 @@ pub(crate) fn copy_size(replica: &Replica) -> CopySize {
     CopySize { disk: files + stored.since().min(size.small + size.large), memory: size.small }
 }
 
-/// At most the bytes of files that a replica's data will take which only the log has so far.
+/// Returns an upper bound on the checkpoint space needed for a replica's data that is only in the
+/// log so far.
 pub(crate) fn unsaved_file_bytes(replica: &Replica) -> u64 {
     let since = replica.checkpoints.stored.since();
     let size = replica.machine().size();
@@ -238,7 +254,7 @@ pub(crate) fn unsaved_file_bytes(replica: &Replica) -> u64 {
     unsaved.file_bytes(replica.checkpoints.copies.count() as u64)
 }
 
-/// The bytes in a replica's checkpoints that its state is known not to have any more.
+/// Returns the number of bytes in a replica's checkpoints that are known to be obsolete.
 pub(crate) fn garbage_bytes(replica: &Replica) -> u64 {
     if replica.machine().service().is_none() {
         return 0;

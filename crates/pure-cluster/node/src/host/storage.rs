@@ -1,5 +1,5 @@
-//! The disk as all replicas of a lane share it: the log, the readers of chunks and values, and what is known of the
-//! space and the latency of this disk and of those of the peers.
+//! Holds the disk state that all replicas in a lane share: the WAL, the chunk and value readers,
+//! and the free space and latency of the local and remote disks.
 
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
@@ -13,18 +13,19 @@ use core::time::Duration;
 use journal::wal::Wal;
 use placement::sizing::{CopySize, Headroom, LogRoom};
 
-/// The disk of a lane. It knows no replica.
+/// The disk state of a lane. It is independent of any particular replica.
 #[derive(Debug)]
 pub(crate) struct Storage {
     me: NodeId,
-    /// I76: only what the log has confirmed as durable. Every acknowledgement relies on it.
+    /// The LSN up to which the WAL has confirmed durability (I76). Every acknowledgement depends on
+    /// this value.
     durable: Lsn,
     pub(crate) wal: Wal,
-    /// Which disks are full.
+    /// Tracks which disks are full.
     pub(crate) space: DiskSpace,
-    /// Which disks have stalled.
+    /// Tracks which disks have stalled.
     pub(crate) stall: Stall,
-    /// Checkpoint chunks to read for other nodes.
+    /// The checkpoint chunks that peers have requested.
     pub(crate) loads: Loads,
     /// Reads and caches large values.
     pub(crate) values: ValueLoader,
@@ -47,7 +48,7 @@ impl Storage {
         self.durable
     }
 
-    /// Records that the log is durable up to here. Returns whether that is further than before.
+    /// Records that the WAL is durable up to `durable`. Returns true if the durable LSN advanced.
     pub(crate) fn maybe_confirm(&mut self, durable: Lsn) -> bool {
         base::invariant!(I76, durable <= self.wal.last_lsn());
         let has_advanced = durable > self.durable;
@@ -55,37 +56,40 @@ impl Storage {
         has_advanced
     }
 
-    /// Times the operation that the turn leaves running, and reports the end of a stall.
+    /// Starts timing any operation that is still pending at the end of the turn, and reports if a
+    /// stall has ended.
     pub(crate) fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
-        // Records that wait for free space do not show a stalled disk.
+        // Records that are waiting for free space do not indicate a stalled disk.
         let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.space.is_full();
         if let Some(lasted) = self.stall.end_turn(now, waits) {
             out.push(Action::Note(Note::DiskAnswers { lasted }));
         }
     }
 
-    /// What this node tells its peers.
+    /// Returns the disk status to report in heartbeats.
     pub(crate) fn health(&self) -> DiskHealth {
         DiskHealth { full: self.space.is_full(), stalled: self.stall.is_stalled() }
     }
 
-    /// Whether this disk takes the entries of a group now.
+    /// Returns true if the local disk can currently store a group's entries.
     pub(crate) fn stores(&self, group: GroupId) -> bool {
         !self.space.is_full_for(self.me, self.me, group) && !self.stall.is_stalled()
     }
 
-    /// Whether the log will soon have no room even for deletions.
+    /// Returns true if the WAL is about to run out of space, even for deletions.
     pub(crate) fn is_log_exhausted(&self) -> bool {
         self.wal.free_bytes() < self.wal.segment_bytes() / 4 || self.wal.waits_for_segment()
     }
 
-    /// Whether the log is exhausted, and the reserve cannot pay for another segment.
+    /// Returns true if the WAL is exhausted, and another segment does not fit even with the
+    /// reserve.
     pub(crate) fn is_reserve_used_up(&self) -> bool {
         self.is_log_exhausted()
             && !self.space.account.admits_segment(self.wal.segment_bytes(), true)
     }
 
-    /// The room of a member for background work; `None` if it has not reported any, like a node of release 0.1.
+    /// Returns the space that a member has available for background work, or `None` if it has not
+    /// reported any. Nodes running release 0.1 never do.
     pub(crate) fn headroom(&self, node: NodeId) -> Option<Headroom> {
         if node != self.me {
             return self.space.headroom_of(node).cloned();
@@ -100,13 +104,14 @@ impl Storage {
         })
     }
 
-    /// The least headroom of these members, on disk or in memory; `u64::MAX` if none has reported any.
+    /// Returns the smallest disk or memory headroom among these members, or `u64::MAX` if none of
+    /// them has reported any.
     pub(crate) fn least_headroom(&self, members: impl IntoIterator<Item = NodeId>) -> u64 {
         let headrooms = members.into_iter().filter_map(|it| self.headroom(it));
         headrooms.map(|it| it.spare.disk.min(it.spare.memory)).min().unwrap_or(u64::MAX)
     }
 
-    /// Whether a member has found that the copy of a shard does not fit.
+    /// Returns true if a member has rejected a shard for lack of space.
     pub(crate) fn has_refused_copy(&self, node: NodeId, group: GroupId) -> bool {
         if node == self.me {
             return self.space.account.has_refused(group);
@@ -114,7 +119,7 @@ impl Storage {
         self.space.headroom_of(node).is_some_and(|it| it.has_refused(group))
     }
 
-    /// Whether the disk of a member is full, as far as this node knows.
+    /// Returns true if a member's disk is known to be full.
     pub(crate) fn is_full(&self, node: NodeId) -> bool {
         if node == self.me { self.space.is_full() } else { self.space.is_peer_full(node) }
     }

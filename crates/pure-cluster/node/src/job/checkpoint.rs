@@ -1,12 +1,17 @@
-//! The job that writes a snapshot as a checkpoint: it writes the chunks that the slot lacks, commits them with the
-//! manifest, and removes obsolete chunks.
+//! The job that writes a snapshot to disk as a checkpoint.
 //!
-//! A chunk of the slot's previous checkpoint is kept only after it was read and verified. Chunks of the other slot are
-//! never used: a sector that goes bad must not take both checkpoints with it. Large values are not read at all (`values::write`).
+//! The job writes the chunks that are not already in the slot, commits the checkpoint by replacing
+//! the manifest, and then deletes the obsolete chunks. The slot's previous checkpoint remains valid
+//! until the manifest is replaced, so a crash at any point is safe.
+//!
+//! A chunk from the slot's previous checkpoint is only reused after it has been read back and
+//! verified. Chunks in the other slot are never shared, so that one bad sector cannot destroy both
+//! checkpoints. Large values are stored separately and are not verified here (see `values::write`).
 
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
 use super::values::{Thinning, ValueContext, ValueWriter};
 use crate::request::snapshot::Source;
+use crate::state::describe_group;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
@@ -17,7 +22,7 @@ use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use journal::checkpoint::{self, Chunk, Contents, SlotFiles};
 use journal::disk::{DiskError, DiskOp};
 
-/// The most bytes that the place of a large value takes in a checkpoint.
+/// The maximum encoded size of a large value's location in a checkpoint, in bytes.
 const PLACE_BYTES_MAX: u64 = 7;
 
 /// A checkpoint that is being written.
@@ -25,55 +30,57 @@ const PLACE_BYTES_MAX: u64 = 7;
 pub(crate) struct Checkpoint {
     files: SlotFiles,
     contents: Contents,
-    /// The slot's previous checkpoint, if that is usable.
+    /// The slot's previous checkpoint, if it is usable.
     older: Option<StoredCheckpoint>,
-    /// Those of its chunks that can be kept, and have not been read yet.
+    /// The reusable chunks of the previous checkpoint that have not been verified yet.
     unread: BTreeSet<Chunk>,
     values: ValueWriter,
     source: Source,
     stage: CheckpointStage,
-    /// Set when the disk or the manifest is full: the chunks written so far are then removed.
+    /// Set if the disk is full or the manifest is too large. The chunks written so far are then
+    /// deleted.
     full: Option<DiskError>,
-    /// The size of the chunks that it had not come to by then.
+    /// The size of the chunks that had not been processed when the job failed, in bytes.
     remaining_bytes: u64,
     control: Arc<CheckpointControl>,
 }
 
-/// What the job shares with its replica.
+/// The state that a checkpoint job shares with its replica.
 #[derive(Default, Debug)]
 pub(crate) struct CheckpointControl {
-    /// Set when the checkpoint is no longer needed. The written chunks stay, because chunks fetched from another node
-    /// may be among them; the next checkpoint in this slot removes the rest.
+    /// Set when the checkpoint is no longer needed. The chunks written so far are kept, because the
+    /// slot may also contain chunks fetched from a peer. The next checkpoint in this slot deletes
+    /// the unused ones.
     pub(crate) is_cancelled: AtomicBool,
-    /// What the job has read and written so far.
+    /// The number of bytes that the job has read and written so far.
     pub(crate) done_bytes: AtomicU64,
 }
 
 #[derive(Clone, Debug)]
 enum CheckpointStage {
     Chunks,
-    /// The values that are moved are being read.
+    /// Reading the large values that must be moved.
     Moves,
-    /// The new chunks of values are being written.
+    /// Writing the new value chunks.
     Values,
-    /// The slot should have this chunk already, and its file is being read.
+    /// Verifying a chunk that should already be in the slot.
     Verify(Chunk, Bytes),
-    /// The slot lacks this chunk.
+    /// Writing a chunk that is not in the slot.
     Write(Chunk, Bytes),
     List,
     Remove(VecDeque<DiskOp>),
-    /// The disk is full. These removals follow.
+    /// Freeing space because the disk is full. The queued deletions are performed afterwards.
     Thin(Thinning, VecDeque<DiskOp>),
 }
 
-/// The chunks of the previous checkpoint, unless they are under another key.
+/// Returns the chunks of the previous checkpoint, unless they are encrypted with a different key.
 fn reusable<'a>(older: Option<&'a StoredCheckpoint>, files: &SlotFiles) -> &'a [Chunk] {
     older.filter(|it| it.key == files.key).map_or(&[], |it| &it.contents.chunks)
 }
 
 impl Checkpoint {
-    /// Creates a job that writes `source` to `files`. `older` is the checkpoint retained in that slot, if
-    /// any. `contents` gives the new log position and has no chunks yet.
+    /// Creates a job that writes `source` to `files`. `older` is the checkpoint currently stored in
+    /// that slot, if any. `contents` holds the new log position and must not list any chunks yet.
     pub(crate) fn new(
         files: SlotFiles,
         older: Option<StoredCheckpoint>,
@@ -153,7 +160,8 @@ impl Checkpoint {
                         {
                             let count = thinning.spare_files.len();
                             error.why += &format!(
-                                "; {count} files of values that are largely garbage now have one copy"
+                                "; deleted the second copy of {count} mostly obsolete value \
+                                 files to free space"
                             );
                         }
 
@@ -168,9 +176,9 @@ impl Checkpoint {
         if self.values.is_writing() { CheckpointStage::Values } else { CheckpointStage::Chunks }
     }
 
-    /// Lists a chunk, and returns what to do with it.
+    /// Adds a chunk to the table of contents, and returns the stage that verifies or writes it.
     fn add_chunk(&mut self, plain: Bytes) -> CheckpointStage {
-        base::invariant!(I78, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {}", plain.len());
+        base::invariant!(I78, plain.len() <= CHUNK_BYTES_MAX, "chunk of {} bytes", plain.len());
 
         let chunk = Chunk::of(&plain);
         self.contents.chunks.push(chunk);
@@ -185,16 +193,20 @@ impl Checkpoint {
         self.stage = CheckpointStage::List;
         let group = self.contents.group;
         if let Err(why) = self.contents.check() {
-            // The remedy is that for a full disk: the node takes only writes that free space, and tries again later.
-            let what = format!("write a checkpoint of {group}");
-            let why = format!("no start could read it ({why}); delete data");
+            // Handle this like a full disk: the node only accepts writes that free space, and
+            // retries later.
+            let what = format!("write a checkpoint of {}", describe_group(group));
+            let why = format!(
+                "the checkpoint would be unreadable ({why}); delete some data to make it smaller"
+            );
             self.full = Some(DiskError { what, why, full: true });
             return checkpoint::list(group);
         }
         self.files.write_manifest(&self.contents)
     }
 
-    /// Values were read, or a chunk of the previous checkpoint. If that is damaged, its content is written again.
+    /// Handles the result of reading large values or a chunk of the previous checkpoint. A damaged
+    /// chunk is rewritten.
     pub(super) fn on_read(&mut self, file: &Bytes) {
         match &mut self.stage {
             CheckpointStage::Thin(thinning, _) => thinning.on_read(file),
@@ -233,13 +245,15 @@ impl Checkpoint {
         let manifest = checkpoint::manifest_name(self.files.group, self.files.slot);
         let useless = self.full.is_some() && self.older.is_none();
         if useless && files.iter().any(|(name, _)| *name == manifest) {
-            // Remove the manifest first: without its chunks it would look like a corrupt checkpoint.
+            // Delete the manifest first, because a manifest without its chunks would look like a
+            // damaged checkpoint.
             ops.push_front(DiskOp::remove(manifest));
         }
         if self.full.is_none() {
             return self.stage = CheckpointStage::Remove(ops);
         }
-        // Only the whole size shows whether this checkpoint would free space. The size of the state in memory does not.
+        // Compute the full size of the checkpoint, to determine whether it would free space. The
+        // size of the state in memory is not a reliable indicator.
         while let Some(plain) = self.source.next_state_chunk().or_else(|| self.values.next_places())
         {
             self.remaining_bytes += plain.len() as u64;
@@ -249,8 +263,9 @@ impl Checkpoint {
         self.stage = CheckpointStage::Thin(self.values.thin(files, retained, &values), ops);
     }
 
-    /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
-    /// for the log, including a checkpoint that is not retained (manifest first).
+    /// Handles a failed operation, and returns the error if it ends the job. If the disk is full,
+    /// the slot's retained checkpoint is left intact. Everything else in the slot is deleted to
+    /// free space for the log, including any checkpoint that is no longer retained.
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self.stage {
             CheckpointStage::Moves | CheckpointStage::Verify(..) | CheckpointStage::Thin(..) => {
@@ -323,7 +338,7 @@ mod tests {
         }
     }
 
-    /// A checkpoint of an empty keyspace, in the place of one with these chunks.
+    /// Writes a checkpoint of an empty keyspace that replaces `older`.
     fn make(disk: &mut MemoryDisk, older: Option<StoredCheckpoint>) -> Outcome {
         let ballot = Ballot::new(1, NodeId(2));
         let contents = Contents {
@@ -356,19 +371,21 @@ mod tests {
             job.on_done(disk.perform(op));
         }
         let JobDone(outcome) = job.finish();
-        outcome.expect("the disk works")
+        outcome.expect("disk operation failed")
     }
 
     fn files(disk: &mut MemoryDisk) -> Vec<String> {
-        disk.list().expect("a list").into_iter().map(|(name, _)| name).collect()
+        disk.list().expect("failed to list files").into_iter().map(|(name, _)| name).collect()
     }
 
-    /// On a slow disk it may take minutes, in which another node's checkpoint could not be
-    /// taken over.
+    /// A checkpoint can take minutes on a slow disk. It must be cancellable, because a fetched
+    /// checkpoint cannot be installed while it is running.
     #[test]
     fn a_cancelled_checkpoint_stops_and_leaves_the_previous_one_intact() {
         let mut disk = MemoryDisk::new();
-        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else { panic!("there is room") };
+        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else {
+            panic!("checkpoint failed")
+        };
         let before = files(&mut disk);
         let contents = kept.contents.clone();
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
@@ -377,7 +394,7 @@ mod tests {
         let job = Checkpoint::new(kept.files(OWNER), Some(kept), contents, source, no_values())
             .controlled_by(Arc::clone(&control));
         let mut job = Job::new(JobKind::Checkpoint(Box::new(job)));
-        let chunk = job.next_op().expect("a chunk");
+        let chunk = job.next_op().expect("expected a chunk");
         job.on_done(disk.perform(chunk));
         control.is_cancelled.store(true, Ordering::Relaxed);
         assert_eq!(job.next_op(), None);
@@ -385,13 +402,15 @@ mod tests {
         assert_eq!(files(&mut disk), before);
     }
 
-    /// Found by a seed of the simulator: a node took over a checkpoint, had no space for
-    /// the next one of its own, and cleared away the chunks of the one from before, but
-    /// not its manifest. Its next start took that for damage.
+    /// Regression test for a bug found by the simulator. A node installed a checkpoint and then ran
+    /// out of space for its next one. It deleted the chunks of the earlier checkpoint but not the
+    /// manifest, and the next startup reported that as damage.
     #[test]
-    fn a_full_disk_leaves_a_kept_checkpoint_intact_and_removes_an_unkept_one_entirely() {
+    fn a_full_disk_preserves_a_retained_checkpoint_and_fully_deletes_an_obsolete_one() {
         let mut disk = MemoryDisk::new();
-        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else { panic!("there is room") };
+        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else {
+            panic!("checkpoint failed")
+        };
         let before = files(&mut disk);
         assert!(before.len() > 1, "{before:?}");
         disk.limit(Some(disk.used()));
@@ -402,15 +421,18 @@ mod tests {
         assert_eq!(files(&mut disk), Vec::<String>::new());
     }
 
-    /// A checkpoint with too many chunks replaced a good one, and the node never started again.
+    /// Regression test: a checkpoint with too many chunks replaced a valid one, and the node could
+    /// no longer start.
     #[test]
     fn a_checkpoint_that_could_not_be_read_leaves_the_previous_one_intact() {
         let mut disk = MemoryDisk::new();
-        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else { panic!("there is room") };
+        let Outcome::Checkpoint(kept, _) = make(&mut disk, None) else {
+            panic!("checkpoint failed")
+        };
         let manifest = checkpoint::manifest_name(GROUP, kept.slot);
         let before = (files(&mut disk), disk.read(&manifest, 4096));
 
-        // The state adds one more.
+        // The state adds one more chunk, which exceeds the limit.
         let chunks = vec![kept.contents.chunks[0]; base::limits::CHUNKS_MAX];
         let contents = Contents { chunks, ..kept.contents.clone() };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();

@@ -1,6 +1,9 @@
-//! The job that installs a fetched checkpoint: it builds the state and writes the manifest. Each chunk is read back
-//! and verified, so the state matches what is on disk. Chunks of values must only exist: reading all of them for each
-//! attempt would keep a follower from ever catching up. They were verified when they arrived, and the scrub reads them next.
+//! The job that installs a fetched checkpoint by building its state and writing its manifest.
+//!
+//! Each chunk is read back and verified, so the state is guaranteed to match what is on disk. Value
+//! chunks are only checked for existence, because reading all of them on every attempt could keep a
+//! follower from ever catching up. They were verified on arrival, and the scrubber checks them
+//! next.
 
 use super::outcome::{BuiltState, InstallError, Outcome, StoredCheckpoint};
 use super::values::ValueChunks;
@@ -14,14 +17,16 @@ use bytes::Bytes;
 use journal::checkpoint::{self, Chunk, Contents, SlotFiles, ValueFiles};
 use journal::disk::{DiskError, DiskOp};
 
-/// The steps that a job performs. A large state is installed by two jobs, and the old one is freed between them.
+/// The steps that an install job performs. A large state is installed by two jobs, so that the old
+/// state can be freed in between.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum InstallSteps {
     /// Builds the state, then writes the manifest.
     All,
-    /// Verifies the chunks and writes the manifest, so that nothing that is likely to fail remains.
+    /// Verifies the chunks and writes the manifest, after which building the state is unlikely to
+    /// fail.
     Store,
-    /// Builds the state of a stored checkpoint.
+    /// Builds the state from a checkpoint that has already been stored.
     Build,
 }
 
@@ -30,12 +35,13 @@ pub(crate) enum InstallSteps {
 pub(crate) struct Install {
     files: SlotFiles,
     contents: Contents,
-    /// `None` once the chunks of values were looked for.
+    /// The value files to check for. Set to `None` once that check is done.
     value_files: Option<ValueFiles>,
     value_chunks: ValueChunks,
-    /// How many chunks were read.
+    /// The number of chunks read so far.
     read: usize,
-    /// I222: no manifest is written unless this is empty.
+    /// The chunks that are damaged or missing. The manifest is only written if this is empty
+    /// (I222).
     damaged: Vec<Chunk>,
     steps: InstallSteps,
     state: InstallStage,
@@ -45,15 +51,16 @@ pub(crate) struct Install {
 enum InstallStage {
     Building(Box<StateRestore>),
     Unreadable(StateRestoreError),
-    /// Built; the manifest makes it current.
+    /// The state has been built. Writing the manifest commits the checkpoint.
     Built(Box<GroupMachine>),
-    /// The same without a state.
+    /// The chunks have been verified, but no state was built.
     Verified,
     Failed,
 }
 
 impl Install {
-    /// Expects a file for each chunk of `contents` among `files`; their content is not yet verified.
+    /// Creates an install job. Every chunk in `contents` should have a file in `files`, which the
+    /// job verifies.
     pub(crate) fn new(
         files: SlotFiles,
         values: &ValueFiles,
@@ -104,7 +111,7 @@ impl Install {
         let Ok(plain) = files.open_chunk(chunk, file) else {
             return damaged.push(*chunk);
         };
-        // The first chunk shows whether this version knows the format.
+        // Always decode the first chunk, which shows whether this release supports the format.
         if let InstallStage::Building(restoring) = state
             && (*steps != InstallSteps::Store || *read == 1)
             && damaged.is_empty()
@@ -114,8 +121,8 @@ impl Install {
         }
     }
 
-    /// A chunk that cannot be read is fetched again, like a damaged one: it is
-    /// written to another file then.
+    /// Treats an unreadable chunk as damaged, so that it is fetched again and written to a new
+    /// file. Returns the error if it ends the job.
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         if self.value_files.is_some() {
             return Some(error);

@@ -1,10 +1,10 @@
-//! The job that measures the disk, after it has created or removed the reserve.
+//! The job that measures disk usage, after optionally creating or deleting the reserve file.
 
 use super::outcome::Outcome;
 use alloc::collections::VecDeque;
 use journal::disk::{DiskOp, DiskUsage};
 
-/// One measurement.
+/// A disk usage measurement in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Measurement {
     ops: VecDeque<DiskOp>,

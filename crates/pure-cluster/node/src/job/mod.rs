@@ -1,12 +1,23 @@
-//! Background jobs: long-running work outside the lane's event loop. Each job is a state machine that emits one disk
-//! operation at a time and reports its result to the lane.
+//! Background jobs, which perform slow work outside the lane's event loop.
 //!
-//! The lane starts a job with [`crate::event::Action::Job`]. The driver performs the job's operations in order,
-//! concurrently with those of the log, and passes [`Job::finish`] back as [`crate::event::Event::JobDone`]. Expensive
-//! work (encoding, hashing, building a state) happens in the methods of [`Job`], outside the lane's
-//! turns.
+//! Writing a checkpoint can take minutes, and the lane must keep sending heartbeats in the
+//! meantime. Like the lane itself, a [`Job`] performs no I/O. It is a state machine that emits one
+//! disk operation at a time, which allows the simulator to inject a crash or a disk fault between
+//! any two operations.
 //!
-//! Jobs may use `state` and `request`.
+//! The lane starts a job with [`crate::event::Action::Job`]. The driver runs it concurrently with
+//! the WAL and with other jobs:
+//!
+//! ```text
+//! while let Some(op) = job.next_op():
+//!     job.on_done(disk.perform(op))
+//! lane.step(now, Event::JobDone(job.finish()), out)
+//! ```
+//!
+//! CPU-intensive work, such as encoding, hashing and building a state, also happens in these
+//! methods, so it does not delay the lane's turns.
+//!
+//! This module may use `state` and `request`.
 
 mod checkpoint;
 mod install;
@@ -45,29 +56,29 @@ use journal::record::Owner;
 use journal::survey::Survey;
 use journal::{identity, lost};
 
-/// A background job.
+/// A background job. See the [module documentation](crate::job) for how to run one.
 #[derive(Debug)]
 pub struct Job {
     kind: JobKind,
     failed: Option<DiskError>,
 }
 
-/// What a job does, and how far it is.
+/// The type of a job, and its progress.
 #[derive(Debug)]
 pub(crate) enum JobKind {
     /// Performs log file maintenance operations in order.
     Maintenance(VecDeque<DiskOp>),
     /// Writes a group's state as chunks and a manifest.
     Checkpoint(Box<Checkpoint>),
-    /// Writes the first checkpoints of new replicas.
+    /// Writes the initial checkpoints of new replicas.
     Create(Vec<StoredCheckpoint>, Option<DiskOp>),
-    /// Reads the older checkpoints after a start.
+    /// Verifies the fallback checkpoints after startup.
     Verify(Verification),
-    /// Reads large values. It has a number.
+    /// Reads large values. The number identifies the job to the value loader.
     ReadValues(u64, Box<ValueReads>),
-    /// Verifies and completes the copies of a chunk of values.
+    /// Verifies the copies of a value chunk, and rewrites any that are missing or damaged.
     Check(ChunkCheck),
-    /// Reads a chunk for another node.
+    /// Reads a chunk that a peer has requested.
     Load(Load),
     /// Finds the chunks that must be fetched.
     ChunkSearch(ChunkSearch),
@@ -79,7 +90,7 @@ pub(crate) enum JobKind {
     RegainVote(Option<DiskOp>),
     /// Writes a marker file.
     Mark(Option<DiskOp>),
-    /// Removes a quarantined log and its marker file.
+    /// Finishes a repair by deleting the quarantined log and the repair marker.
     Healed(Option<VecDeque<DiskOp>>),
     /// Frees the memory of an obsolete state.
     Drop(Option<Box<GroupMachine>>),
@@ -91,19 +102,19 @@ pub(crate) enum JobKind {
     Erase(GroupId, Option<VecDeque<DiskOp>>),
     /// Writes the key file.
     StoreKeys(Option<DiskOp>),
-    /// Looks for files under former data keys.
+    /// Finds files that are encrypted with an old data key.
     Survey(Survey),
-    /// Measures the disk.
+    /// Measures disk usage.
     Measure(Measurement),
     /// Computes shard placement.
     Plan(Box<Planning>),
-    /// Runs a costly read.
+    /// Runs an expensive read on a snapshot.
     Query(SnapshotQuery),
-    /// Frees the memory of a response that nobody wants.
+    /// Frees the memory of a response that is no longer needed.
     DropResponse(Box<Response>),
 }
 
-/// The result of a job.
+/// The result of a job, which the driver passes back to the lane.
 #[derive(Clone, Debug)]
 pub struct JobDone(pub(crate) Result<Outcome, DiskError>);
 
@@ -112,19 +123,21 @@ impl Job {
         Self { kind, failed: None }
     }
 
-    /// Whether it only reads, and somebody waits for it. It should not queue behind jobs that sync.
+    /// Returns true if this job only reads, and other work is blocked on it. It should not be
+    /// queued behind jobs that sync.
     #[must_use]
     pub const fn is_urgent_read(&self) -> bool {
         matches!(self.kind, JobKind::ReadValues(..))
     }
 
-    /// Whether it belongs to a costly read. It has no disk operation, and [`Job::finish`] should run at low priority.
+    /// Returns true if this job is part of an expensive read. Such a job has no disk operations,
+    /// and [`Job::finish`] should run at low priority.
     #[must_use]
     pub const fn is_query(&self) -> bool {
         matches!(self.kind, JobKind::Query(_) | JobKind::DropResponse(_))
     }
 
-    /// Whether it saves or installs a checkpoint of another node.
+    /// Returns true if this job saves or installs a checkpoint fetched from a peer.
     #[must_use]
     pub const fn is_of_copy(&self) -> bool {
         matches!(self.kind, JobKind::Save(_) | JobKind::Install(_))
@@ -170,7 +183,7 @@ impl Job {
     /// Handles the result of an operation.
     pub fn on_done(&mut self, done: DiskDone) {
         match (done, &mut self.kind) {
-            // A chunk that cannot be read counts as corrupt.
+            // Treat an unreadable chunk as damaged.
             (
                 DiskDone::Failed(_),
                 JobKind::Load(_) | JobKind::ReadValues(..) | JobKind::Verify(_),
@@ -204,7 +217,7 @@ impl Job {
         }
     }
 
-    /// Returns the result for the lane.
+    /// Finishes the job, and returns the result to pass to the lane.
     #[must_use]
     pub fn finish(self) -> JobDone {
         if let Some(why) = self.failed {
@@ -258,8 +271,8 @@ impl JobKind {
         Self::Drop(Some(Box::new(machine)))
     }
 
-    /// Returns the error if it ends the job. An unreadable chunk is treated as corrupt, and a checkpoint that meets a
-    /// full disk goes on to clean up.
+    /// Handles a failed operation, and returns the error if it ends the job. An unreadable chunk is
+    /// treated as damaged, and a checkpoint that runs out of space continues in order to clean up.
     fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self {
             Self::Check(job) if job.is_reading() => {
@@ -270,7 +283,8 @@ impl JobKind {
                 job.on_read(&[]);
                 None
             }
-            // The measurement shows that there is no reserve.
+            // The reserve did not fit. Continue, because the measurement will show that it is
+            // missing.
             Self::Measure(_) if error.full => None,
             Self::Install(job) => job.on_failed(error),
             Self::Checkpoint(job) => job.on_failed(error),
@@ -278,7 +292,8 @@ impl JobKind {
         }
     }
 
-    /// The write that this job performs, if the node can continue without it when the disk is full.
+    /// Returns the kind of write that this job performs, if the node can keep running when that
+    /// write fails on a full disk.
     fn wanted(&self) -> Option<FailedWrite> {
         match self {
             Self::Create(all, _) => all.first().map(|it| FailedWrite::Checkpoint {

@@ -1,7 +1,8 @@
-//! The results that background jobs report to the lane.
+//! Defines the results that background jobs report to the lane.
 
 use super::values::{CheckedChunk, ReadValue, StoredValues, ValueChunks};
 use crate::request::admission::QueuedResponse;
+use crate::state::describe_group;
 use crate::state::machine::GroupMachine;
 use crate::state::restore::StateRestoreError;
 use alloc::boxed::Box;
@@ -24,51 +25,53 @@ use placement::place::Placed;
 pub(crate) enum Outcome {
     /// Log file maintenance is complete.
     Maintenance,
-    /// A checkpoint is on disk and current.
+    /// A local checkpoint was committed to disk.
     Checkpoint(StoredCheckpoint, StoredValues),
-    /// The values of the job with this number were read.
+    /// The read job with this number has finished.
     ValuesRead { job: u64, values: Vec<ReadValue> },
-    /// A costly read has run.
+    /// An expensive read has finished.
     Queried(Box<QueuedResponse>),
-    /// A chunk of values was checked.
+    /// A value chunk was checked.
     Checked(CheckedChunk),
-    /// The first checkpoints of these new replicas are on disk.
+    /// The initial checkpoints of these new replicas are durable.
     Created(Vec<StoredCheckpoint>),
-    /// A checkpoint of this group was not needed any more.
+    /// This group's checkpoint was cancelled.
     Cancelled(GroupId),
-    /// The older checkpoints were read, and these chunks of them are damaged.
+    /// The fallback checkpoints were verified, and these chunks are damaged.
     Verified(Vec<(GroupId, Slot, ChunkId)>),
-    /// A chunk for `to`; nothing if it cannot be read any more. A chunk of values has no slot.
+    /// A chunk was read for the peer `to`. `plain` is `None` if the read failed, and `slot` is
+    /// `None` for a value chunk.
     Loaded { group: GroupId, to: NodeId, id: ChunkId, slot: Option<Slot>, plain: Option<Bytes> },
     /// The chunks that are missing from the local disk.
     MissingChunks { group: GroupId, lacking: Vec<Chunk> },
-    /// A fetched chunk was written, or (unless `good`) did not match its id.
+    /// A fetched chunk was processed. If `good` is false, it did not match its ID and was not
+    /// written.
     Saved { group: GroupId, chunk: Chunk, good: bool },
-    /// A fetched checkpoint is on disk and current; its state is still to be built.
+    /// A fetched checkpoint was committed to disk, but its state has not been built yet.
     Fetched(StoredCheckpoint),
-    /// A fetched checkpoint was installed, or could not be.
+    /// The installation of a fetched checkpoint has succeeded or failed.
     Installed { group: GroupId, result: Result<BuiltState, InstallError> },
     /// The disk is full. No retained data has changed.
     DiskFull { wanted: FailedWrite, why: DiskError },
-    /// The disk was measured.
+    /// Disk usage was measured.
     Measured(Option<DiskUsage>),
-    /// This node may vote again.
+    /// The non-voting marker was deleted, so this node may vote.
     VoteRegained,
-    /// A marker file is on disk.
+    /// A marker file is durable.
     Marked,
-    /// This node's repair is complete.
+    /// The quarantined log and the repair marker were deleted, which completes the repair.
     Healed,
-    /// The checkpoints of these removed groups are deleted.
+    /// The checkpoints of these removed groups were deleted.
     Cleared(BTreeSet<GroupId>),
-    /// The fetched chunks of this group are deleted.
+    /// This group's fetched chunks were deleted.
     Discarded(GroupId),
-    /// The placement of a new keyspace's shards, or why there is none.
+    /// The shards of a new keyspace were placed, or placement failed.
     Planned { id: RequestId, new: Unplanned, placed: Result<Vec<Placed>, KeyspaceError> },
-    /// These shards should move or change their leader.
+    /// These shards should be moved or should change their leader.
     Balanced(Vec<(GroupId, Placed)>),
-    /// The key file is on disk.
+    /// The key file is durable.
     KeysStored,
-    /// These files are not under the current data key.
+    /// These files are not encrypted with the current data key.
     Surveyed(Findings),
     /// There is nothing to report.
     Nothing,
@@ -85,19 +88,20 @@ pub(crate) struct BuiltState {
 /// The write that failed because the disk was full.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FailedWrite {
-    /// A file of the log.
+    /// A WAL file.
     Maintenance,
-    /// A checkpoint of a group, which would have had `bytes` without its large values. What was written of it is removed.
+    /// A group's checkpoint. `bytes` is its full size, excluding large values. The partially
+    /// written files have been deleted.
     Checkpoint { group: GroupId, bytes: u64 },
     /// A marker file.
     Marker,
     /// The key file.
     Keys,
-    /// A copy of a chunk of values.
+    /// A copy of a value chunk.
     ValueCopy,
     /// A chunk fetched from another node.
     Save(GroupId),
-    /// The manifest that makes another node's checkpoint current.
+    /// The manifest that commits a fetched checkpoint.
     Install(GroupId),
 }
 
@@ -109,7 +113,7 @@ pub(crate) struct StoredCheckpoint {
     pub(crate) key: DataKey,
     /// See [`SlotFiles::installed`].
     pub(crate) installed: Option<Index>,
-    /// [`Contents::value_bytes`].
+    /// The cached result of [`Contents::value_bytes`].
     pub(crate) value_bytes: u64,
 }
 
@@ -138,31 +142,34 @@ impl StoredCheckpoint {
     }
 }
 
-/// Why fetched chunks do not form a state.
+/// The reason why a state could not be built from fetched chunks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum InstallError {
-    /// These chunks are corrupt or missing.
+    /// These chunks are damaged or missing.
     Damaged(Vec<Chunk>),
-    /// All chunks are intact, but this version cannot decode them.
+    /// All chunks are intact, but this release cannot decode them.
     Unreadable(StateRestoreError),
 }
 
 impl InstallError {
-    /// The same as a failure of the disk, for a checkpoint that was verified a moment ago.
+    /// Converts this error into a disk error, for a checkpoint that had just been verified.
     pub(crate) fn of_disk(&self, group: GroupId) -> DiskError {
         let why = match self {
-            Self::Damaged(chunks) => format!("{} chunks cannot be read again", chunks.len()),
+            Self::Damaged(chunks) => {
+                format!("{} chunks became unreadable after they were verified", chunks.len())
+            }
             Self::Unreadable(why) => format!("{why}"),
         };
-        DiskError { what: format!("load the fetched checkpoint of {group}"), why, full: false }
+        let what = format!("load the fetched checkpoint of {}", describe_group(group));
+        DiskError { what, why, full: false }
     }
 }
 
-/// A keyspace whose shards are to be placed.
+/// A keyspace whose shards have not been placed yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Unplanned {
     pub(crate) keyspace: NewKeyspace,
-    /// Set if they are the new shards of a rebuild.
+    /// The rebuild plan, if the shards are being created for a rebuild.
     pub(crate) rebuild: Option<Box<RebuildPlan>>,
     pub(crate) check: SpaceCheck,
 }

@@ -13,7 +13,7 @@ use placement::sizing::{CopySize, DataSize, Headroom};
 /// The input of a placement job.
 #[derive(Clone, Debug)]
 pub(crate) struct Planning {
-    /// The members, and whether each may hold shards.
+    /// The members, and whether each one may hold shards.
     pub(crate) nodes: Vec<Node>,
     pub(crate) wanted: PlanScope,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Planning {
 pub(crate) enum PlanScope {
     /// The shards of a new keyspace.
     New {
-        /// The request that waits for the result.
+        /// The request that is waiting for the result.
         id: RequestId,
         new: Unplanned,
         /// The existing shards.
@@ -35,26 +35,28 @@ pub(crate) enum PlanScope {
     Existing(Vec<(usize, Vec<(GroupId, Placed)>)>),
 }
 
-/// What the members can spare for new shards, and what those cost.
+/// The space that members have available for new shards, and the parameters for estimating how much
+/// those shards need.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberRoom {
-    /// A member that reports none is not checked.
+    /// The headroom of each member. Members that do not report their headroom are not checked.
     pub(crate) headrooms: BTreeMap<NodeId, Headroom>,
     pub(crate) cost: FillCost,
 }
 
-/// The settings that decide what it takes to fill new shards.
+/// The settings that determine how much space is needed to fill new shards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FillCost {
-    /// How many copies of each large value a member stores.
+    /// The number of copies that a member stores of each large value.
     pub(crate) copies: u64,
-    /// The bytes of log that make a checkpoint due.
+    /// The log growth that triggers a checkpoint, in bytes.
     pub(crate) checkpoint_bytes: u64,
     pub(crate) segment_bytes: u64,
 }
 
 impl FillCost {
-    /// What a member needs that holds `count` of so many `shards`. They may be the largest ones.
+    /// Returns the space that a member needs to hold `count` out of `shards` shards, assuming that
+    /// it gets the largest ones.
     pub(crate) fn of_member(self, check: SpaceCheck, shards: usize, count: u64) -> CopySize {
         let SpaceCheck { size, largest, .. } = check;
         let mean = size.divided(shards);
@@ -68,9 +70,9 @@ impl FillCost {
         if bytes == 0 {
             return CopySize::default();
         }
-        // The log goes back to the older checkpoint of each shard, and grows by whole segments.
+        // The log reaches back to each shard's older checkpoint, and grows in whole segments.
         let log = bytes.min(self.checkpoint_bytes.saturating_mul(2 * count + 1));
-        // One shard at a time writes a checkpoint beside its two.
+        // One shard at a time writes a third checkpoint while keeping its other two.
         let third = shard.small.saturating_add(shard.large.min(self.checkpoint_bytes));
         let files = data.file_bytes(self.copies);
         let disk =
@@ -80,7 +82,7 @@ impl FillCost {
 }
 
 impl MemberRoom {
-    /// The members on which these shards may not fit.
+    /// Returns the members that may not have enough space for their share of these shards.
     fn shortfalls(&self, placed: &[Placed], check: SpaceCheck) -> Vec<Shortfall> {
         let mut shortfalls = Vec::new();
         for (&node, headroom) in &self.headrooms {
@@ -102,7 +104,7 @@ impl Planning {
             }
             PlanScope::Existing(all) => {
                 let changes = all.into_iter().flat_map(|(replicas, shards)| {
-                    // If no plan exists, no shard moves.
+                    // If there is no valid plan, leave the shards where they are.
                     changes(&nodes, &shards, replicas).unwrap_or_default()
                 });
                 Outcome::Balanced(changes.collect())
@@ -111,7 +113,8 @@ impl Planning {
     }
 }
 
-/// Places the shards, and leaves out members without the room for their part while enough others remain.
+/// Places the new shards. Members without enough space are excluded, as long as enough other
+/// members remain.
 fn place_within(
     mut nodes: Vec<Node>,
     there: &[Placed],
@@ -127,7 +130,8 @@ fn place_within(
         let Some(worst) = shortfalls.into_iter().min_by_key(|it| it.spare) else {
             return Ok(placed);
         };
-        // Later figures are for fewer members than the operator has.
+        // Report the first shortfall, because later ones are computed for only a subset of the
+        // cluster.
         let reported = *first_shortfall.get_or_insert(worst);
         for node in &mut nodes {
             node.stays &= node.id != worst.node;
@@ -152,7 +156,7 @@ fn place(
     Ok(planned.split_off(old.min(planned.len())))
 }
 
-/// The shards that should move or transfer leadership to another of their replicas.
+/// Returns the shards that should be moved, or should transfer leadership to another replica.
 fn changes(
     nodes: &[Node],
     shards: &[(GroupId, Placed)],

@@ -1,4 +1,4 @@
-//! Runs a costly read on its snapshot.
+//! The job that runs an expensive read on a snapshot.
 
 use super::outcome::Outcome;
 use crate::request::admission::QueuedResponse;
@@ -7,16 +7,16 @@ use crate::request::response::Response;
 use crate::state::read::read_again;
 use alloc::boxed::Box;
 
-/// A deferred read that has its snapshot.
+/// A deferred read, together with the snapshot that it runs on.
 #[derive(Debug)]
 pub(crate) struct SnapshotQuery {
     pub(crate) read: Box<QueuedResponse>,
-    /// For the read of another node: the size up to which the response is worth encoding.
+    /// For a read on behalf of a peer, the maximum response size that the job should encode.
     pub(crate) encoded_bytes_max: Option<usize>,
 }
 
 impl SnapshotQuery {
-    /// Also frees the snapshot, unless the read must wait for large values.
+    /// Runs the read. This also frees the snapshot, unless the read has to wait for large values.
     pub(super) fn finish(mut self) -> Outcome {
         base::sometimes!(ReadOnSnapshot);
         let QueuedResponse { served, response, .. } = &mut *self.read;

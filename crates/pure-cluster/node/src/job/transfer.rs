@@ -1,7 +1,9 @@
-//! The jobs of a checkpoint transfer: reading a chunk for a peer, finding missing chunks, and saving a fetched chunk.
+//! The jobs that transfer a checkpoint: reading a chunk for a peer, finding the missing chunks, and
+//! saving a fetched chunk.
 //!
-//! A damaged chunk must not spread from one replica to another. So the sender verifies a chunk when it reads it, and
-//! the receiver writes it only if its length and hash match the checkpoint's list.
+//! Damage must not spread from one replica to another. The sender therefore verifies each chunk
+//! when reading it, and the receiver only writes a chunk if its length and hash match the
+//! checkpoint's table of contents.
 
 use super::outcome::Outcome;
 use alloc::collections::VecDeque;
@@ -15,14 +17,14 @@ use journal::checkpoint::{self, Chunk, ChunkFile, Slot, SlotFiles, ValueFiles};
 use journal::disk::DiskOp;
 use model::chunk::holds_values;
 
-/// Reads a chunk for another node.
+/// Reads a chunk that a peer has requested.
 #[derive(Clone, Debug)]
 pub(crate) struct Load {
     pub(crate) group: GroupId,
     pub(crate) id: ChunkId,
-    /// `None` for a chunk of values, and for a list of chunks.
+    /// The chunk's slot, or `None` for a value chunk or a table of contents.
     pub(crate) slot: Option<Slot>,
-    /// The files that are not tried yet.
+    /// The copies of the chunk that have not been tried yet.
     pub(crate) files: VecDeque<ChunkFile>,
     /// The requesting node.
     pub(crate) to: NodeId,
@@ -44,7 +46,7 @@ impl Load {
     }
 }
 
-/// Finds the chunks of a checkpoint that a node lacks.
+/// Finds the chunks of a checkpoint that are missing from the local disk.
 #[derive(Clone, Debug)]
 pub(crate) struct ChunkSearch {
     pub(crate) files: SlotFiles,
@@ -60,13 +62,15 @@ impl ChunkSearch {
         (!begun).then(|| checkpoint::list(self.files.group))
     }
 
-    /// A file with the right name and size counts as there: it is checked when it is read.
+    /// Treats a chunk as present if a file with the right name and size exists. Its contents are
+    /// verified when it is read.
     pub(super) fn on_listed(&mut self, listing: &[(String, u64)]) {
         self.wanted.retain(|chunk| !self.files.file(*chunk).is_in(listing));
         self.wanted_values.retain(|chunk| !self.value_files.has(listing, self.files.group, *chunk));
     }
 
-    /// Values come first. Most of them are also in the source's later checkpoints, while its keys are soon replaced.
+    /// Returns the missing chunks, with value chunks first. Most value chunks remain part of the
+    /// source's later checkpoints, whereas key chunks are soon replaced.
     pub(super) fn finish(self) -> Outcome {
         Outcome::MissingChunks {
             group: self.files.group,
@@ -81,7 +85,7 @@ pub(crate) struct Save {
     pub(crate) files: SlotFiles,
     pub(crate) value_files: ValueFiles,
     pub(crate) chunk: Chunk,
-    /// The received payload; taken when it is written.
+    /// The received data. Set to `None` once it has been processed.
     pub(crate) plain: Option<Bytes>,
     pub(crate) good: bool,
 }
@@ -91,7 +95,7 @@ impl Save {
         let plain = self.plain.take()?;
         let Self { files, chunk, .. } = self;
         self.good = plain.len() == chunk.bytes as usize && content_id(&plain) == chunk.id;
-        // A chunk of values gets its second copy, if it needs one, after the next checkpoint.
+        // If a value chunk needs a second copy, that copy is written after the next checkpoint.
         let of_values =
             self.value_files.current(files.group, *chunk).next().filter(|_| holds_values(&plain));
         self.good.then(|| of_values.unwrap_or_else(|| files.file(*chunk)).write(&plain))

@@ -1,5 +1,5 @@
-//! The job that verifies the older checkpoints after a start. The node does not need them to serve, but one that is
-//! damaged must not pass for a fallback.
+//! The job that verifies the older checkpoints after startup. The node can serve without them, but
+//! it must not rely on a damaged checkpoint as its fallback.
 
 use super::outcome::{Outcome, StoredCheckpoint};
 use alloc::vec::Vec;
@@ -9,13 +9,13 @@ use journal::checkpoint::Slot;
 use journal::disk::DiskOp;
 use journal::record::Owner;
 
-/// Checkpoints whose chunks are being read.
+/// A verification of checkpoints in progress.
 #[derive(Debug)]
 pub(crate) struct Verification {
     owner: Owner,
-    /// Each lists the chunks that are still to be read.
+    /// The checkpoints to verify. Each one lists only the chunks that have not been read yet.
     unread: Vec<StoredCheckpoint>,
-    /// One chunk for each damaged checkpoint.
+    /// The first damaged chunk found in each damaged checkpoint.
     damaged: Vec<(GroupId, Slot, ChunkId)>,
 }
 
@@ -30,7 +30,7 @@ impl Verification {
         Some(stored.files(self.owner).read_chunk(stored.contents.chunks.last()?))
     }
 
-    /// `file` is empty if the read has failed.
+    /// Verifies a chunk. `file` is empty if the read failed.
     pub(super) fn on_read(&mut self, file: &Bytes) {
         let Some(stored) = self.unread.last_mut() else { return };
         if let Some(chunk) = stored.contents.chunks.pop()

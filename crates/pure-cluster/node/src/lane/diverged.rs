@@ -1,5 +1,8 @@
-//! Stops a node whose committed entries a quorum contradicts ([`crate::state::timeline`]). It may hold the only copy of
-//! acknowledged writes, so it neither takes the others' data nor serves its own. It still reports its status.
+//! Isolates a node whose committed entries conflict with those of a quorum (see
+//! [`crate::state::timeline`]).
+//!
+//! Such a node may have the only copy of some acknowledged writes, so it must not overwrite its
+//! data with that of its peers. It must not serve its data either. It only reports its status.
 
 use super::Lane;
 use crate::control::failure_detector::on_link;
@@ -12,16 +15,18 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use model::Unavailable;
 
-/// The error for clients. It says that nothing was done, and makes them try another member.
+/// The error returned to clients. It indicates that the request had no effect, so clients retry on
+/// another member.
 pub(super) const REFUSAL: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
 
 impl Lane {
-    /// Whether this node has diverged, or is treated alike until it is admitted at a new address.
+    /// Returns true if this node has diverged, or is fenced until the cluster accepts its new
+    /// address.
     pub(super) fn is_isolated(&self) -> bool {
         self.has_diverged() || self.host.start_status.is_fenced
     }
 
-    /// Cuts this node off from its peers, and ends all requests and watches.
+    /// Disconnects this node from its peers, and fails all pending requests and watches.
     pub(super) fn on_diverged(&mut self, now: Time, why: String, out: &mut Vec<Action>) {
         self.control.repair.on_diverged(why, out);
         for peer in self.host.net.peers.ids().collect::<Vec<NodeId>>() {
@@ -36,7 +41,7 @@ impl Lane {
     }
 }
 
-/// Refuses a new watch or connection.
+/// Rejects the event if it opens a watch or a client connection.
 pub(super) fn refuse_opening(event: &Event, why: RequestError, out: &mut Vec<Action>) {
     if let Event::Watch { key, .. } = event {
         out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(why) });
@@ -46,7 +51,8 @@ pub(super) fn refuse_opening(event: &Event, why: RequestError, out: &mut Vec<Act
     }
 }
 
-/// Whether a node that has diverged does not handle this event. Refuses a new watch or connection.
+/// Returns true if an isolated node must ignore this event. New watches and connections are
+/// rejected with an error.
 pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
     refuse_opening(event, REFUSAL, out);
     matches!(
@@ -55,7 +61,8 @@ pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
     )
 }
 
-/// Whether such a node serves this request: it does what an operator needs to log in and see its status.
+/// Returns true if an isolated node serves this request. It serves only the requests that an
+/// operator needs to log in and check its status.
 pub(super) fn serves(request: &Request) -> bool {
     match &request.body {
         Body::Status | Body::Shards { .. } | Body::Load => true,

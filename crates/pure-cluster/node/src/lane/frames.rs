@@ -1,4 +1,4 @@
-//! Decodes frames from other nodes, and passes each message to a component of the lane or to a replica.
+//! Decodes frames from peers, and dispatches each message to a lane component or a replica.
 
 use super::Lane;
 use crate::control::failure_detector::on_liveness_query;
@@ -41,7 +41,8 @@ impl Lane {
             out.push(dropped("not a member"));
         }
         if trust == Trust::Outsider {
-            // Its own timeline may have been dropped. It sends that again if the two contradict each other.
+            // The outsider's timeline may have been dropped earlier. Sending ours makes it resend
+            // its own if the two conflict.
             self.host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
                 replica.send_timeline(turn, from, Class::Urgent);
             });
@@ -56,7 +57,7 @@ impl Lane {
         }
     }
 
-    /// Fails with the reason if the message is dropped.
+    /// Handles one message from a peer. If the message is dropped, returns the reason as an error.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
     fn on_message(
         &mut self,
@@ -79,7 +80,7 @@ impl Lane {
                 let is_new = !host.net.links.hears(now, from);
                 detector.on_heartbeat(host, now, from, node, groups, out);
                 if is_new {
-                    // Calls may have waited for this node.
+                    // Remote requests may have been waiting for this peer to become reachable.
                     router.remote.tick(host, subrequests, now);
                     self.run_subrequests(now, out);
                 }
@@ -173,7 +174,9 @@ impl Lane {
                 if group == GroupId::DEFAULT && matches!(message, PeerMessage::PositionQuery { .. })
                 {
                     control.membership.on_position_query(now, from);
-                    // The group never learns this replica's term, so a repair must not wait for it.
+                    // This replica is no longer in the group, so the group will never reach its
+                    // term. Do not report that term, or the peer's repair would wait for it
+                    // forever.
                     if is_excluded_from_default(host, now) {
                         host.with_replica(now, out, group, Replica::end_campaign);
                         return Ok(());

@@ -1,4 +1,4 @@
-//! Read-only access to a lane for its driver, the simulator's checkers and tests.
+//! Provides read-only access to a lane for the driver, the simulator's checkers and tests.
 
 use super::Lane;
 use crate::event::{EncryptionStatus, LinkStatus};
@@ -14,13 +14,14 @@ use core::time::Duration;
 use model::machine::rebuild::ShardPhase;
 
 impl Lane {
-    /// How far a group's log is applied here.
+    /// Returns the applied index of a group, or `None` if this node has no replica of it.
     #[must_use]
     pub fn applied(&self, group: GroupId) -> Option<Index> {
         Some(self.host.groups.get(group)?.machine().applied())
     }
 
-    /// How many entries this node has of the logs that it copies: those that do not reach the entry which adds it yet.
+    /// Returns the total number of entries in the logs of replicas that are still joining their
+    /// group, meaning that they have not yet received the entry that adds this node.
     #[must_use]
     pub fn copied_entries(&self) -> u64 {
         let mut count = 0;
@@ -33,41 +34,48 @@ impl Lane {
         count
     }
 
-    /// The state of the encryption of its files. [`crate::event::Note::Encryption`] reports each change.
+    /// Returns the encryption status of the data directory. Changes are also reported with
+    /// [`crate::event::Note::Encryption`].
     #[must_use]
     pub fn encryption(&self) -> EncryptionStatus {
         self.scheduler.rotation.status()
     }
 
-    /// How many admitted requests have no response yet.
+    /// Returns the number of admitted requests that are waiting for a response.
     #[must_use]
     pub fn pending_requests(&self) -> usize {
         self.host.requests.pending().0
     }
 
-    /// The local revision of the keyspace `default`.
+    /// Returns the local revision of the keyspace `default`.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.host.groups.get(GroupId::DEFAULT).map_or(Revision::ZERO, |it| it.machine().revision())
     }
 
-    /// The term of the last known leader of `default`.
+    /// Returns the term of the last known leader of `default`.
     #[must_use]
     pub const fn term(&self) -> u64 {
         self.default_term
     }
 
-    /// A group's applied index and state hash. The hash is equal on all nodes at that index.
+    /// Returns a group's applied index and state hash. All replicas have the same hash at the same
+    /// index.
     #[must_use]
     pub fn state_hash(&self, group: GroupId) -> Option<(Index, u64)> {
         let machine = self.host.groups.get(group)?.machine();
         Some((machine.applied(), machine.state_hash()))
     }
 
-    /// Checks the invariants of the metadata, of every replica's data and jobs, of the control plane and of the ordered
-    /// connections, and stops the process on a violation. For tests and the simulator.
+    /// Checks the invariants of the metadata, the replicas, the jobs, the control plane and the
+    /// ordered connections. Intended for tests and the simulator.
+    ///
+    /// # Panics
+    ///
+    /// Panics if an invariant is violated.
     pub fn validate(&self) {
-        // The items of a new shard may refer to later ones.
+        // Skip shards that are still being filled, because their items may refer to items that have
+        // not arrived yet.
         let is_complete = |it: &&any_model::State| it.rebuild_state().phase != ShardPhase::Filling;
         let replicas = self.host.groups.range(GroupId::DEFAULT..);
         replicas
@@ -85,8 +93,8 @@ impl Lane {
         }
     }
 
-    /// The part of [`Self::validate`] that concerns checkpoints, the scrub and the loads of values. It visits no data, so
-    /// it can run often, while jobs are under way.
+    /// Runs the checks of [`Self::validate`] that cover checkpoints, the scrubber and value loads.
+    /// These checks do not scan any data, so they can run frequently while jobs are in progress.
     pub fn validate_jobs(&self) {
         for (group, replica) in self.host.groups.iter() {
             replica.checkpoints.validate(group);
@@ -95,62 +103,65 @@ impl Lane {
         self.scheduler.scrub.validate(&self.host.groups);
     }
 
-    /// The part of [`Self::validate`] that concerns the large values of a group. It costs as much as a checkpoint.
+    /// Runs the checks of [`Self::validate`] that cover a group's large values. This is as
+    /// expensive as writing a checkpoint.
     pub fn validate_values(&self, group: GroupId) {
         if let Some(replica) = self.host.groups.get(group) {
             replica.checkpoints.validate_values(replica.machine());
         }
     }
 
-    /// The part of [`Self::validate`] that checks the control plane. It is cheap enough for every turn.
+    /// Runs the checks of [`Self::validate`] that cover the control plane. This is cheap enough to
+    /// run in every turn.
     pub fn validate_control(&self) {
         self.control.validate(&self.host);
     }
 
-    /// The index of a group's newest local checkpoint and a hash of its chunks' content ids. The hash is equal on all
-    /// nodes with a checkpoint at that index.
+    /// Returns the index of a group's newest local checkpoint, and a hash of its chunk IDs. All
+    /// checkpoints of the group at the same index have the same hash.
     #[must_use]
     pub fn checkpoint_hash(&self, group: GroupId) -> Option<(Index, u64)> {
         let contents = &self.host.groups.get(group)?.checkpoints.stored.newest()?.contents;
         Some((contents.index, hash64(&contents.encode())))
     }
 
-    /// The committed membership of a group, as known to this node.
+    /// Returns the latest membership configuration of a group that is in effect on this node.
     #[must_use]
     pub fn members(&self, group: GroupId) -> Option<&Members> {
         self.host.groups.get(group).map(|it| it.log.members())
     }
 
-    /// The local shards of keyspaces other than `default`.
+    /// Returns the shards that have a replica on this node, excluding `default`.
     pub fn shards_here(&self) -> impl Iterator<Item = GroupId> {
         self.host.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
     }
 
-    /// Whether this node has a replica that the group keeps current. A standby's replica of `default` is not.
+    /// Returns true if this node has a replica that the group keeps up to date. This excludes a
+    /// standby's replica of `default`.
     #[must_use]
     pub fn holds(&self, group: GroupId) -> bool {
         self.host.groups.holds(group)
     }
 
-    /// Whether it has had to read a large value from its disk.
+    /// Returns true if this lane has ever had to load a large value from disk.
     #[must_use]
     pub const fn has_loaded_values(&self) -> bool {
         self.host.disk.values.has_loaded()
     }
 
-    /// The cluster's metadata, as far as this node has applied it.
+    /// Returns this node's applied copy of the cluster metadata.
     #[must_use]
     pub fn metadata(&self) -> Option<&metadata::state::Metadata> {
         self.host.metadata()
     }
 
-    /// The durable position of its log.
+    /// Returns the LSN up to which the WAL is durable.
     #[must_use]
     pub fn durable(&self) -> base::Lsn {
         self.host.disk.durable()
     }
 
-    /// The state of its link to a peer.
+    /// Returns the state of the link to a peer.
     #[must_use]
     pub fn link(&self, now: Time, peer: NodeId) -> LinkStatus {
         let links = &self.host.net.links;
@@ -164,7 +175,8 @@ impl Lane {
         }
     }
 
-    /// Whether the metadata group has a leader that this node reaches, and whose entries it applies.
+    /// Returns true if the metadata group has a reachable leader, and this node has applied an
+    /// entry from that leader.
     #[must_use]
     pub fn is_current(&self, now: Time) -> bool {
         let Some(replica) = self.host.groups.get(GroupId::METADATA) else { return false };
@@ -177,7 +189,8 @@ impl Lane {
             && replica.is_current()
     }
 
-    /// The removed members that no group needs any more, and that this node does not notify over a link.
+    /// Returns the removed members that are no longer part of any group and no longer receive
+    /// removal notices from this node.
     #[must_use]
     pub fn removed_members(&self) -> Vec<NodeId> {
         let Some(metadata) = self.host.metadata() else { return Vec::new() };
@@ -189,98 +202,103 @@ impl Lane {
         metadata.members().all_gone().filter(|node| !is_needed(*node)).collect()
     }
 
-    /// The number of peers that get this node's heartbeats.
+    /// Returns the number of peers to which this node sends heartbeats.
     #[must_use]
     pub fn neighbours(&self) -> usize {
         self.host.net.links.neighbours().count()
     }
 
-    /// How long a peer may be silent before this node gives it up as a leader; at most the election timeout.
+    /// Returns how long a peer may be unresponsive before this node suspects that it has failed.
+    /// The result never exceeds the election timeout.
     #[must_use]
     pub fn failure_timeout(&self, now: Time, peer: NodeId) -> Duration {
         self.detector.suspicions.timeout(now, peer)
     }
 
-    /// Whether watches at this node get the changes of a group from other nodes.
+    /// Returns true if this node serves watches on a group by polling other nodes for changes.
     #[must_use]
     pub fn is_relaying(&self, group: GroupId) -> bool {
         self.watches.is_relaying(group)
     }
 
-    /// Bytes of the log that are not durable yet.
+    /// Returns the number of bytes in the WAL that are not yet durable.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
         self.host.disk.wal.pending_bytes()
     }
 
-    /// The number of quiescent groups.
+    /// Returns the number of quiescent groups, which are idle and have stopped their timers.
     #[must_use]
     pub fn quiescent(&self) -> usize {
         self.host.groups.quiescent()
     }
 
-    /// The consensus protocol of a local group.
+    /// Returns the consensus protocol of a local replica.
     #[must_use]
     pub fn protocol(&self, group: GroupId) -> Option<ProtocolKind> {
         self.host.groups.get(group).map(|it| it.log.protocol().kind())
     }
 
-    /// The protocol status of a local group.
+    /// Returns the protocol status of a local replica.
     #[must_use]
     pub fn protocol_status(&self, group: GroupId) -> Option<Status> {
         self.host.groups.get(group).map(|it| it.log.protocol().status())
     }
 
-    /// Whether this node leads a group, as far as it knows.
+    /// Returns true if this node believes that it is the leader of the group.
     #[must_use]
     pub fn leads(&self, group: GroupId) -> bool {
         self.host.groups.leads(group)
     }
 
-    /// Whether a group has applied everything that this node may have served before its restart.
+    /// Returns true if the local replica has applied everything that this node may have served
+    /// before it restarted.
     #[must_use]
     pub fn remembers(&self, group: GroupId) -> bool {
         self.host.groups.get(group).is_some_and(|it| it.reads.has_recovered())
     }
 
-    /// A node's incarnation, according to the local metadata.
+    /// Returns the incarnation of a node's disk, according to the local metadata.
     #[must_use]
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.host.groups.get(GroupId::METADATA)?.machine().incarnation(node)
     }
 
-    /// The entry at `index`, if it is applied and still in the log.
+    /// Returns the entry at `index`, if it has been applied and is still in the log.
     #[must_use]
     pub fn entry(&self, group: GroupId, index: Index) -> Option<&Entry> {
         let replica = self.host.groups.get(group)?;
         replica.log.protocol().entry(index).filter(|_| index <= replica.machine().applied())
     }
 
-    /// Whether this node is known not to have lost a disk, and with it its votes.
+    /// Returns true once this node has established that it is not a former voter with a wiped disk.
+    /// A node that is under repair does not vote even if this is true.
     #[must_use]
     pub fn may_vote(&self) -> bool {
         self.control.repair.may_vote()
     }
 
-    /// Whether a damaged log is being repaired from peers.
+    /// Returns true if this node is under repair. See [Repairing a damaged
+    /// log](crate#repairing-a-damaged-log).
     #[must_use]
     pub fn is_healing(&self) -> bool {
         self.control.repair.damage().is_some()
     }
 
-    /// Whether this node has stopped serving because a quorum has committed other entries than it has.
+    /// Returns true if this node has stopped serving because a quorum has committed different
+    /// entries.
     #[must_use]
     pub fn has_diverged(&self) -> bool {
         self.control.repair.divergence().is_some()
     }
 
-    /// Whether this node has recently confirmed its copy of the users.
+    /// Returns true if this node has recently confirmed that its copy of the users is up to date.
     #[must_use]
     pub fn users_are_fresh(&self, now: Time) -> bool {
         users_are_fresh(&self.host, now)
     }
 
-    /// Whether this node says that its disk is full.
+    /// Returns true if this node reports its disk as full.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
         self.host.disk.space.is_full()

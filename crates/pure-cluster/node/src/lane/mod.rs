@@ -1,18 +1,34 @@
-//! The event loop of a node. It passes each event to the component that handles it, and orders their work at the
-//! end of a turn.
+//! The event loop of a node.
 //!
-//! A sync and a frame for each request would limit the throughput. So events only queue their records and messages, and
-//! the end of the turn starts at most one write of the log and sends the messages in batches. Watches are served after
-//! that, so that they do not delay replication.
+//! A [`Lane`] dispatches each event to the component that handles it, and combines their output at
+//! the end of the turn. The [`boot`] module builds a lane from a data directory.
 //!
 //! ```text
-//!   request --> authorizer --> router --> execute --+
-//!   watch ----> watch_table ------------------------+--> host: replicas, write-ahead log, outgoing messages
-//!   tick -----> failure_detector, control ----------+
-//!   job done -> scheduler --------------------------+
+//! request ---> authorizer --> router --> execute --+
+//! watch -----> watch table ------------------------+    host:
+//! timeout ---> failure detector, control plane ----+--> replicas, WAL,
+//! job done --> job scheduler ----------------------+    outgoing messages
+//! frame, disk completion --------------------------+
 //! ```
 //!
-//! [`boot`] builds a lane from a data directory. This is the top folder: it may use all others.
+//! # Turns
+//!
+//! A separate sync and a separate frame for every request would limit throughput. Event handlers
+//! therefore only queue their log records and messages. When the turn ends, the lane does the
+//! following, in order:
+//!
+//! 1. Each replica that was used in this turn retries its parked writes, flushes its protocol and
+//!    serves the reads that are ready.
+//! 2. The log repair advances, if there is one, and background jobs are started.
+//! 3. One WAL write is started for the records of all groups, unless a write is already in flight.
+//! 4. The queued messages are sent in batches. Messages that depend on a record that is not yet
+//!    durable stay behind.
+//! 5. Watches are notified. They come last so that they never delay replication.
+//!
+//! There is no batching timer. An idle node handles a single request immediately. Under load, more
+//! events accumulate during each turn and each sync, so the batches grow automatically.
+//!
+//! This is the top layer of the crate, and may use all other modules.
 
 pub mod boot;
 mod diverged;
@@ -54,10 +70,33 @@ use journal::keyring::Keyring;
 use metadata::member::Role;
 use model::UnknownOutcome;
 
-/// The error for all that a lane holds or gets once it has halted.
+/// The error for requests that are pending when the lane halts, or that arrive afterwards.
 const STOPPED: RequestError = RequestError::Unknown(UnknownOutcome::Stopped);
 
-/// Several consensus groups with one write-ahead log and one event loop. The server and the simulator drive it.
+/// A set of replicas that share one write-ahead log and one event loop.
+///
+/// A lane is a state machine with a single entry point, [`Lane::step`]. It never performs I/O or
+/// reads a clock, so the same sequence of events always produces the same actions. A driver runs it
+/// like this:
+///
+/// ```text
+/// lane = boot(disk, options, now).lane
+/// loop:
+///     wait for input, or until lane.deadline()
+///     for each pending event:
+///         lane.step(now, event, out)
+///     lane.step(now, TurnEnd, out)
+///     perform the actions in out
+/// ```
+///
+/// The lane guarantees the following:
+///
+/// - A message is not emitted until the log records that it depends on are durable (I71).
+/// - At most one WAL operation is in flight (I33).
+/// - Every request gets exactly one response, unless the driver cancels it. This holds even after
+///   the lane has halted.
+///
+/// See the [crate documentation](crate) for an overview of the components.
 #[derive(Debug)]
 pub struct Lane {
     host: ReplicaHost,
@@ -76,9 +115,9 @@ pub struct Lane {
     control: ControlPlane,
     lifecycle: Lifecycle,
     readiness: Readiness,
-    /// The leader of `default` that the driver was last told of.
+    /// The leader of `default` that was last reported to the driver.
     default_leader: Option<NodeId>,
-    /// The term of the last such leader.
+    /// The term of the last known leader of `default`.
     default_term: u64,
 }
 
@@ -86,10 +125,11 @@ pub struct Lane {
 enum Lifecycle {
     /// No event has been handled yet.
     New,
-    /// Some group has had no leader yet, or this node lacks a vote that it should have.
+    /// The node is waiting for some group to elect a leader, or to become a voter where it should
+    /// be one.
     Starting,
     Ready,
-    /// The lane has stopped for good, and rejects all requests.
+    /// The lane has stopped permanently and rejects all requests.
     Halted,
 }
 
@@ -122,12 +162,12 @@ impl Lane {
         }
     }
 
-    /// Handles one event, and appends the actions that the driver must perform to `out`.
+    /// Handles one event, and appends the resulting actions to `out` for the driver to perform.
     pub fn step(&mut self, now: Time, event: Event, out: &mut Vec<Action>) {
         match self.lifecycle {
             Lifecycle::Halted => return reject_after_halt(&event, out),
             Lifecycle::New => {
-                // Entries that the log knows to be committed are applied before any request is answered.
+                // Apply the entries that the WAL records as committed before serving any request.
                 self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
                 self.lifecycle = Lifecycle::Starting;
                 self.host.follow_metadata(now);
@@ -140,11 +180,12 @@ impl Lane {
         }
         self.on_event(now, event, out);
         if matches!(self.host.halt, Some(Halt::UnknownCommand { .. })) {
-            // The version is the better explanation, if it has risen since the last turn.
+            // If the cluster version was raised since the last turn, report that instead. It is the
+            // more useful explanation.
             self.host.follow_metadata(now);
         }
         if matches!(self.host.halt, Some(Halt::Removed)) {
-            // The reply to this node's own removal must leave before the driver stops.
+            // Respond to the request that removed this node before the driver shuts down.
             self.control.replies.send_due(&mut self.host, now);
             self.deliver_responses(now, out);
         }
@@ -238,18 +279,20 @@ impl Lane {
         }
     }
 
-    /// The disk operation that the driver performs last when the node stops, after the one in flight. It lets the next
-    /// start notice if the log has lost any record since.
+    /// Returns the final disk operation of a clean shutdown, which the driver performs after any
+    /// operation in flight. It allows the next startup to detect records that went missing in the
+    /// meantime.
     pub fn close(&mut self) -> Option<DiskOp> {
         self.host.disk.wal.close()
     }
 
-    /// The round-trip times to other nodes that were measured since the last call.
+    /// Returns the round-trip times to peers that were measured since the last call.
     pub fn take_round_trips(&mut self) -> BTreeMap<NodeId, Duration> {
         self.host.net.round_trips.take()
     }
 
-    /// When the driver must send [`Event::Timeout`] at the latest; `None` after the lane has halted.
+    /// Returns the time by which the driver must deliver [`Event::Timeout`], or `None` if the lane
+    /// has halted.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         if self.lifecycle == Lifecycle::Halted {
@@ -271,7 +314,7 @@ impl Lane {
         .fold(Some(net.links.deadline()), earliest)
     }
 
-    /// Whether [`Event::Resume`] is due.
+    /// Returns true if the driver should run a turn with [`Event::Resume`].
     #[must_use]
     pub fn has_postponed_work(&self, now: Time) -> bool {
         self.host.budget.deadline().is_some_and(|due| due <= now)
@@ -296,7 +339,8 @@ impl Lane {
         }
         self.control.replies.send_due(&mut self.host, now);
         self.with_clients(now, out, Clients::on_timeout);
-        // At a tick every replica checks its timers: some wait for a peer to fall silent, not for a deadline.
+        // On a tick, visit every awake replica. Some are waiting for a peer to become unresponsive,
+        // which has no deadline.
         let selection = if is_tick { Selection::Awake } else { Selection::Due(now) };
         self.host.for_replicas(selection, now, out, Replica::on_timeout);
         let mut expired: BTreeMap<GroupId, BTreeSet<RequestId>> = BTreeMap::new();
@@ -315,7 +359,7 @@ impl Lane {
         }
     }
 
-    /// Runs `work` on the ordered connections, and then the requests that it has begun.
+    /// Runs `work` on the ordered connections, and then runs any subrequests that it queued.
     fn with_clients(
         &mut self,
         now: Time,
@@ -327,7 +371,7 @@ impl Lane {
         self.run_subrequests(now, out);
     }
 
-    /// Ends requests that still wait.
+    /// Fails the given requests, if they are still pending.
     fn expire(
         &mut self,
         now: Time,
@@ -340,7 +384,7 @@ impl Lane {
         self.host.with_replica(now, out, group, |replica, turn| replica.expire(turn, ids));
     }
 
-    /// Batches the work of the turn's events: one disk operation, and one frame per connection.
+    /// Flushes the output of this turn as one WAL operation and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
         let before = self.host.version;
         self.host.follow_metadata(now);
@@ -361,12 +405,12 @@ impl Lane {
         self.control.repair.advance(&mut self.host, now, out);
         self.scheduler.start_jobs(&mut self.host, now, out);
         self.host.flush_wal(now, out);
-        // Responses are delivered before the flush, so that those to other nodes leave in the same frames.
+        // Deliver responses before flushing, so that responses to peers go out in the same frames.
         self.deliver_responses(now, out);
         self.flush_frames(out);
         let Self { host, watches, authorizer, subrequests, .. } = self;
         watches.end_turn(host, authorizer, subrequests, now, out);
-        // Polls and their responses leave after the messages of the logs.
+        // Watch polls and their responses are sent after the replication messages.
         self.with_clients(now, out, Clients::end_turn);
         self.deliver_responses(now, out);
         self.router.quiescent.end_turn(&mut self.host, now);
@@ -393,7 +437,7 @@ impl Lane {
         }
     }
 
-    /// Whether all groups have a leader, and the node has taken its place in the cluster.
+    /// Returns true if every local group has a leader, and this node votes wherever it should.
     fn is_ready(&self) -> bool {
         let host = &self.host;
         let is_standby =
@@ -412,7 +456,7 @@ impl Lane {
         self.host.net.outgoing.flush(out);
     }
 
-    /// Stops for good. Every waiting request and watch gets an error.
+    /// Stops the lane permanently, and fails all pending requests and watches.
     fn halt(&mut self, why: Halt, out: &mut Vec<Action>) {
         self.lifecycle = Lifecycle::Halted;
         self.host.requests.fail_deferred(STOPPED);

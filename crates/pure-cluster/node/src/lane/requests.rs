@@ -1,9 +1,10 @@
-//! The request pipeline: authorize, route, execute, respond. Every request takes it, whether a client, another
-//! node or the lane itself has made it.
+//! Runs requests through the pipeline: authorize, route, execute and respond.
 //!
-//! With several ways in, each would have to repeat the checks of rights and of the cluster version, and one could miss
-//! them. So a component that needs a request queues a subrequest. Responses come back through one queue, from which
-//! each goes to its client or to the continuation of its subrequest.
+//! Every request takes this path, whether it comes from a client, a peer or the lane itself. If
+//! there were several entry points, each would have to repeat the permission and cluster version
+//! checks, and one might omit them. A component that needs to issue a request therefore queues a
+//! *subrequest*, together with a *continuation* that says how to handle the response. All responses
+//! pass through one queue, and go from there to a client or a continuation.
 
 use super::{Lane, diverged};
 use crate::event::{Action, Load, NO_TERM, Response, Served, WatchEvent, WatchOpen};
@@ -27,8 +28,8 @@ use model::BadRequest;
 use model::contract::{Command as _, Query as _};
 
 impl Lane {
-    /// Runs a request through the stages. A stage that returns `Ok(None)` has taken it over, and its response comes
-    /// later through [`Lane::deliver_responses`].
+    /// Runs a request through the pipeline. A stage that returns `Ok(None)` has taken ownership of
+    /// the request, and the response arrives later through [`Lane::deliver_responses`].
     pub(super) fn on_request(
         &mut self,
         now: Time,
@@ -44,7 +45,8 @@ impl Lane {
             command.upgrade(host.version);
         }
         let routed = match authorizer.authorize(host, subrequests, now, id, request) {
-            // The version is checked before a request is routed: the node that serves it may not be able to decode it.
+            // Check the version before routing, because the node that serves the request may be
+            // unable to decode it.
             Ok(Some(request)) if request.since() > host.version => {
                 Err(BadRequest::NeedsUpgrade.into())
             }
@@ -65,7 +67,7 @@ impl Lane {
         self.host.requests.respond(id, self.host.groups.served_locally(group), response);
     }
 
-    /// Takes the body out of a request that this node is to serve, and starts it.
+    /// Starts executing a request on this node. The body is moved out of `request`.
     fn execute(
         &mut self,
         now: Time,
@@ -75,7 +77,7 @@ impl Lane {
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
         let Self { host, control, router, subrequests, watches, .. } = self;
-        // The rest of the request is still needed, so a body without data takes the place of the real one.
+        // The rest of the request is still needed, so leave a placeholder body behind.
         let body = core::mem::replace(&mut request.body, Body::Status);
         let request = &*request;
         if matches!(body, Body::Read(StateQuery::Service(_))) {
@@ -139,7 +141,7 @@ impl Lane {
         }
     }
 
-    /// The status of this node, with the queues of all its components.
+    /// Returns this node's status, including the queue lengths of all components.
     fn status(&self, now: Time, keyspace: KeyspaceId) -> ExecuteResult {
         let ReplicaHost { groups, disk, .. } = &self.host;
         let group = router::first_local_shard(groups, keyspace)?;
@@ -157,7 +159,8 @@ impl Lane {
         Ok(Some(Response::Status(Box::new(status))))
     }
 
-    /// Has the metadata record a change in a subrequest. The request itself waits for the groups.
+    /// Proposes a membership change to the metadata group as a subrequest. The original request
+    /// stays pending until the affected groups have carried out the change.
     fn change_members(
         &mut self,
         now: Time,
@@ -196,7 +199,7 @@ impl Lane {
         }
     }
 
-    /// Runs the requests that components have queued. Follows every call that gets `subrequests`.
+    /// Runs all queued subrequests. This must follow every call that can add to `subrequests`.
     pub(super) fn run_subrequests(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(QueuedRequest { id, request, shard }) = self.subrequests.pop() {
             let is_local = |shard| {
@@ -214,7 +217,7 @@ impl Lane {
         }
     }
 
-    /// Starts the subrequests that are retried or repeated at a tick.
+    /// Starts the periodic subrequests and retries that are due on this tick.
     pub(super) fn retry_requests(&mut self, now: Time, out: &mut Vec<Action>) {
         let Self { host, router, revocations, subrequests, control, .. } = self;
         self.statuses.tick(host, now, out);
@@ -228,7 +231,7 @@ impl Lane {
         self.run_subrequests(now, out);
     }
 
-    /// Passes each response to its client, or to the continuation of its subrequest.
+    /// Delivers each queued response to its client, or to the continuation of its subrequest.
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
         while let Some(queued) = self.host.requests.next_response() {
             let Some(queued) = values::complete(&mut self.host, now, queued) else { continue };
@@ -247,7 +250,7 @@ impl Lane {
         }
     }
 
-    /// Starts the jobs of costly reads that there is room for.
+    /// Starts jobs for queued expensive reads, as far as capacity allows.
     pub(super) fn start_costly_reads(&mut self, out: &mut Vec<Action>) {
         while let Some(read) = self.costly_reads.start(&mut self.host) {
             let mut job = SnapshotQuery { read: Box::new(read), encoded_bytes_max: None };

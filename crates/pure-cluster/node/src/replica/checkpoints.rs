@@ -1,10 +1,19 @@
-//! Writes the checkpoints of a replica, offers them to followers that are behind, and fetches one when the replica is
-//! behind itself.
+//! Writes a replica's checkpoints, offers them to lagging followers, and fetches one when the
+//! replica itself falls behind.
 //!
-//! A checkpoint is Raft's snapshot on disk: without it the log would grow for ever. It holds exactly the applied state
-//! (I80), and begins only when the local log is durable that far, so that no crash leaves it ahead of that log. A
-//! replica offers only a checkpoint from which its log continues, or the follower would still be behind after the
-//! install. A fetch cancels a running local checkpoint, because both would use the same slot.
+//! A checkpoint is a Raft snapshot stored on disk, and allows the log to be truncated. It consists
+//! of content-addressed *chunks* and a *manifest* that lists them. Checkpoints follow these rules:
+//!
+//! - A checkpoint contains exactly the applied state (I80).
+//! - It starts only when the local log is durable up to the applied index, so a crash cannot leave
+//!   it ahead of the log.
+//! - It is offered only if the log continues from it. Otherwise the follower would still be behind
+//!   after installing it.
+//! - A fetch cancels a local checkpoint in progress, because both would write to the same slot
+//!   (I221).
+//!
+//! Unlike Raft's `InstallSnapshot`, the transfer is driven by the receiver, which requests only the
+//! chunks that it does not have yet. See [`crate::disk::fetch`].
 
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
@@ -33,56 +42,67 @@ use model::Version;
 use model::value::{ValueHandle, ValueNeeds};
 use placement::sizing::CopySize;
 
-/// Large writes wait while the log since the newest checkpoint is so many times what makes the next one due.
+/// Large writes are throttled while the log since the newest checkpoint exceeds the checkpoint
+/// threshold by this factor.
 const BEHIND_FACTOR: u64 = 4;
 
-/// That log may always have so many bytes, and chunks of values so many of garbage.
+/// The amount of log growth, or of garbage in value chunks, that is always tolerated, in bytes.
 const SLACK_BYTES: u64 = 4 << 10;
 
-/// The checkpoints of one group on this node.
+/// Manages the checkpoints of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpointer {
     pub(crate) stored: StoredCheckpoints,
-    /// A follower needs entries that neither the log in memory nor the newest checkpoint holds.
+    /// True if a follower needs entries that are in neither the in-memory log nor the newest
+    /// checkpoint.
     pub(super) needed_by_follower: bool,
-    /// The checkpoint that is being fetched from another node. I221: a local one that still runs is cancelled.
+    /// The fetch in progress, if any. While it is set, any local checkpoint that is still running
+    /// has been cancelled (I221).
     pub(super) fetch: Option<Fetch>,
-    /// The fetch began while an entry waited for a large value. The checkpoint then replaces the state even if the log has its
-    /// entries.
+    /// True if the fetch started while an entry was blocked on a large value. The checkpoint then
+    /// replaces the state, even if the log already has the entries that it covers.
     is_for_stuck_state: bool,
-    /// A checkpoint is due after this many bytes of log.
+    /// The log growth that triggers a checkpoint, in bytes.
     interval_bytes: u64,
-    /// The size of the state when the fetch began.
+    /// The size of the state when the fetch started, in bytes.
     state_bytes: u64,
-    /// The memory that the state took when the last checkpoint began; `u64::MAX` before the first one.
+    /// The memory used by the state when the last checkpoint started, or `u64::MAX` before the
+    /// first checkpoint.
     memory_before: u64,
-    /// `memory_before` without the history. A deletion lowers this one even if its tombstones take more memory than the
-    /// values did.
+    /// Like `memory_before`, but excluding history. Deletions reduce this value even if their
+    /// tombstones use more memory than the deleted values did.
     live_memory_before: u64,
-    /// The large values that the last checkpoint could not move, while they are tried again and peers are asked.
+    /// The large values that the last checkpoint could not read in order to move them. They are
+    /// being retried and requested from peers.
     unreadable: Option<UnreadableValues>,
-    /// The chunks that the last checkpoint could not remove because they were held, if they are many or a defragmentation waits.
+    /// The chunks that the last checkpoint could not remove because readers still held them. Only
+    /// set if they are large, or if a defragmentation is waiting for them.
     held: Option<ValueChunks>,
-    /// The checkpoint that was last being fetched. Its chunks of values stay for the next attempt, until the state is as far.
+    /// The contents of the most recent fetch. Its value chunks are kept for the next attempt until
+    /// the state reaches its index.
     fetched: Option<Contents>,
-    /// How many files each chunk of values should have.
+    /// The number of local copies to keep of each value chunk.
     pub(crate) copies: Copies,
     /// See [`ValueContext::had_one_copy`].
     pub(super) had_one_copy: bool,
     defragmentation: Option<DefragStage>,
-    /// I229: the scrub has a job for one of its chunks. The replica is not removed meanwhile.
+    /// True while a scrub job is checking one of this replica's chunks. The replica must not be
+    /// removed until the job finishes (I229).
     pub(crate) is_being_scrubbed: bool,
-    /// A job is removing the files of an abandoned fetch or a discarded replica. I221: no fetch or checkpoint may start, because it would reuse them.
+    /// True while a job is deleting the files of an abandoned fetch or a discarded replica. No
+    /// fetch or checkpoint may start in the meantime, because it could reuse those files (I221).
     is_discarding: bool,
 }
 
-/// How far a defragmentation is. It moves only what is garbage at its beginning, so it ends although writes go on.
+/// The stage of a defragmentation. Only garbage that exists at the start is removed, so a
+/// defragmentation finishes even under continuous writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum DefragStage {
     Requested,
-    /// A checkpoint chooses the chunks to give up.
+    /// A checkpoint is selecting the chunks to rewrite.
     Choosing,
-    /// Further checkpoints move their values, until no file is left of them or of the older checkpoint.
+    /// Further checkpoints are moving the live values, until the selected chunks and the older
+    /// checkpoint have been deleted.
     Moving,
 }
 
@@ -90,7 +110,7 @@ enum DefragStage {
 struct UnreadableValues {
     load: ValueLoad,
     first_name: Bytes,
-    /// The size of the chunks that they keep on disk.
+    /// The size of the chunks that cannot be deleted because of these values, in bytes.
     chunk_bytes: u64,
 }
 
@@ -106,8 +126,9 @@ impl Checkpointer {
         }
     }
 
-    /// Adapts the copies to the voters. The next checkpoint finds the chunks that have too few or too many, and gives them to the
-    /// scrub. A joint configuration changes nothing, because it also counts voters that are leaving.
+    /// Adjusts the number of value copies to the number of voters. The next checkpoint finds the
+    /// chunks with too few or too many copies, and passes them to the scrubber. Joint
+    /// configurations are ignored, because they include voters that are leaving.
     pub(super) fn follow_voters(&mut self, members: &Members) {
         let copies = Copies::for_voters(members.voters().len());
         if copies != self.copies && !members.is_joint() {
@@ -119,12 +140,13 @@ impl Checkpointer {
         }
     }
 
-    /// Whether its values had one copy, and should now have two.
+    /// Returns true if the value chunks used to have one copy and should now have two.
     pub(crate) fn may_lack_second_copies(&self) -> bool {
         self.had_one_copy && self.copies == Copies::Two && self.stored.value_bytes() > 0
     }
 
-    /// Begins to remove all garbage from the checkpoints of a state that is at `applied`, if they may hold any.
+    /// Starts removing all garbage from the checkpoints, unless there cannot be any. `applied` is
+    /// the current applied index.
     pub(crate) fn defragment(&mut self, applied: Index) {
         let is_stored = applied > Index::ZERO && self.stored.newest().is_some();
         let has_values = self.stored.value_bytes() > 0 || self.held.is_some();
@@ -138,8 +160,9 @@ impl Checkpointer {
         self.defragmentation.is_some()
     }
 
-    /// Whether the fetched checkpoint at `index` takes the place of a stuck state. The log must be durable that far, or a start
-    /// would take the checkpoint for a sign of lost entries.
+    /// Returns true if the fetched checkpoint at `index` should replace a state that is blocked on
+    /// a large value. The log must be durable up to `index`, or the next startup would conclude
+    /// that entries were lost.
     pub(super) fn replaces_stuck_state(
         &self,
         log: &ReplicatedLog,
@@ -149,14 +172,17 @@ impl Checkpointer {
         self.is_for_stuck_state && applied < index && index <= log.protocol().durable()
     }
 
-    /// The bytes of log that are worth a checkpoint: half the size of the newest one without its large values, because the job
-    /// reads all of that. The size of the state counts if it is smaller: a restart needs memory for the log after it.
+    /// Returns the log growth that justifies the cost of a checkpoint, in bytes.
+    ///
+    /// This is half the size of the newest checkpoint without its large values, because the job has
+    /// to read all of that data. If the state is now smaller, its size is used instead, because a
+    /// restart must hold the subsequent log in memory.
     pub(crate) fn cost(&self, machine: &GroupMachine) -> u64 {
         let newest = self.stored.newest().map_or(0, |kept| kept.contents.bytes());
         newest.min(machine.service().map_or(u64::MAX, |state| state.summary().bytes)) / 2
     }
 
-    /// Whether a checkpoint should be written. Entries that are not applied make none due.
+    /// Returns true if a checkpoint should be written. Unapplied entries alone never trigger one.
     pub(crate) fn is_due(&self, machine: &GroupMachine) -> bool {
         let since = self.stored.since();
         self.needed_by_follower
@@ -168,32 +194,35 @@ impl Checkpointer {
                 && !self.stored.is_settled(machine.applied())
     }
 
-    /// Whether most of the large values on disk are compacted. Deleting them takes little log, so that makes nothing due.
+    /// Returns true if most of the large values on disk have been compacted. Deleting values adds
+    /// very little to the log, so log growth would not trigger a checkpoint.
     fn is_wasteful(&self, machine: &GroupMachine) -> bool {
         let immovable = self.unreadable.as_ref().map_or(0, |it| it.chunk_bytes);
         let slack = self.interval_bytes.saturating_add(SLACK_BYTES + immovable);
         self.stored.value_bytes().saturating_sub(slack) > 2 * machine.large_values().bytes
     }
 
-    /// Whether the next checkpoint may be smaller than the last one.
+    /// Returns true if the next checkpoint is likely to be smaller than the last one.
     pub(crate) fn has_shrunk(&self, machine: &GroupMachine) -> bool {
         is_clearly_less(machine.size().small, self.memory_before)
             || is_clearly_less(machine.live_size().small, self.live_memory_before)
     }
 
-    /// Whether the log since the last checkpoint is long, and has changed the size of the state accordingly.
+    /// Returns true if the log has grown substantially since the last checkpoint, and the size of
+    /// the state has changed by a similar amount.
     pub(crate) fn has_changed_size(&self, machine: &GroupMachine) -> bool {
         self.stored.since() > self.interval_bytes
             && machine.size().small.abs_diff(self.memory_before) > self.interval_bytes / 2
     }
 
-    /// Whether the last checkpoint could not move some large values, and they have not come since.
+    /// Returns true if the last checkpoint could not read some large values, and they are still
+    /// unavailable.
     pub(crate) const fn has_unreadable_values(&self) -> bool {
         self.unreadable.is_some()
     }
 
-    /// Whether a checkpoint would remove the chunks that the last one had to leave: because they were held, or for an
-    /// unreadable value that is compacted now.
+    /// Returns true if a checkpoint could now remove chunks that the last one had to keep. Either
+    /// their readers have released them, or the unreadable value in them has been compacted.
     pub(crate) fn can_remove_values(&self, machine: &GroupMachine) -> bool {
         let is_compacted = |it: &UnreadableValues| {
             machine.service().is_some_and(|state| state.value_named(&it.first_name).is_none())
@@ -204,8 +233,9 @@ impl Checkpointer {
             && self.is_idle()
     }
 
-    /// Whether large values come faster than checkpoints store them. A running checkpoint lets writes in as it proceeds, so
-    /// that they slow down evenly, and do not stop until its end.
+    /// Returns true if large values are arriving faster than checkpoints can store them. A running
+    /// checkpoint admits writes in proportion to its progress, so that writes slow down smoothly
+    /// instead of stalling until it finishes.
     pub(super) fn is_far_behind(&self, machine: &GroupMachine) -> bool {
         let share = (self.stored.since() / BEHIND_FACTOR).max(2 * self.stored.unpaced_bytes());
         let share = share.min(machine.large_values().bytes / BEHIND_FACTOR);
@@ -214,14 +244,15 @@ impl Checkpointer {
             && self.is_due(machine)
     }
 
-    /// Whether another checkpoint would change anything.
+    /// Returns true if a new checkpoint would differ from the stored ones, or is needed by a
+    /// follower.
     pub(crate) fn is_outdated(&self, machine: &GroupMachine) -> bool {
         self.needed_by_follower
             || !self.stored.is_settled(machine.applied())
             || self.is_wasteful(machine)
     }
 
-    /// Whether no checkpoint is being written, fetched or discarded.
+    /// Returns true if no checkpoint is being written, fetched or discarded.
     pub(crate) const fn is_idle(&self) -> bool {
         !self.stored.is_writing() && self.fetch.is_none() && !self.is_discarding
     }
@@ -230,7 +261,7 @@ impl Checkpointer {
         self.fetch.as_ref()?.deadline(election_timeout)
     }
 
-    /// The files of the next checkpoint.
+    /// Returns the file set for the next checkpoint.
     fn next_files(&self, turn: &TurnContext<'_>, log: &ReplicatedLog) -> SlotFiles {
         SlotFiles {
             owner: turn.own.owner,
@@ -241,8 +272,8 @@ impl Checkpointer {
         }
     }
 
-    /// Starts a checkpoint of the current state, unless nothing is new or the local log is not durable that far.
-    /// Returns whether it did.
+    /// Starts a checkpoint of the current state, unless nothing has changed or the local log is not
+    /// yet durable up to the applied index. Returns true if a checkpoint was started.
     pub(crate) fn maybe_begin(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -255,7 +286,8 @@ impl Checkpointer {
             base::sometimes!(CheckpointWaited);
             return false;
         }
-        // While entries wait for their turn, a fetched checkpoint or the start of the log may be ahead of the state.
+        // While committed entries are waiting to be applied, a fetched checkpoint or the start of
+        // the log can be ahead of the state.
         let is_overtaken = || {
             index.next() < protocol.status().first
                 || self.stored.newest().is_some_and(|it| it.contents.index > index)
@@ -265,7 +297,8 @@ impl Checkpointer {
         }
         let members = protocol.roster().at(index);
         if members.voters().is_empty() {
-            // This replica joined later, and does not know the members at this index.
+            // This replica joined after this index, so it does not know the membership at that
+            // point.
             return false;
         }
         self.needed_by_follower = false;
@@ -314,8 +347,9 @@ impl Checkpointer {
         true
     }
 
-    /// Returns the job that removes the chunks of an abandoned fetch, if the replica has neither a state nor a checkpoint.
-    /// Other replicas remove such chunks with their next checkpoint; that of a new shard must receive its state first.
+    /// Returns a job that deletes the chunks of an abandoned fetch, if the replica has neither a
+    /// state nor a checkpoint. Other replicas delete such chunks with their next checkpoint, but a
+    /// new replica cannot write one until it has received its state.
     pub(crate) fn maybe_discard(&mut self, group: GroupId, applied: Index) -> Option<JobKind> {
         if applied > Index::ZERO || self.stored.newest().is_some() || !self.is_idle() {
             return None;
@@ -325,7 +359,8 @@ impl Checkpointer {
         Some(JobKind::Discard(group, None))
     }
 
-    /// Keeps fetches and checkpoints from starting until [`Self::on_discarded`], because a job will delete all files of the group.
+    /// Blocks fetches and checkpoints until [`Self::on_discarded`] is called, because a job is
+    /// about to delete all of the group's files.
     pub(crate) const fn await_discard(&mut self) {
         self.is_discarding = true;
     }
@@ -334,7 +369,7 @@ impl Checkpointer {
         self.is_discarding = false;
     }
 
-    /// A checkpoint is on disk, so the log up to the older one can be released.
+    /// Records a durable checkpoint, and releases the log up to the older checkpoint.
     pub(super) fn on_written(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -345,14 +380,15 @@ impl Checkpointer {
         release_log(turn, log, self.stored.released());
     }
 
-    /// Frees the space that only the fallback needs: the older checkpoint, and the log up to the newest one.
+    /// Frees the space that is only needed as a fallback: the older checkpoint, and the log up to
+    /// the newest checkpoint.
     pub(crate) fn give_up_fallback(&mut self, turn: &mut TurnContext<'_>, log: &ReplicatedLog) {
         if let Some(newest) = self.stored.give_up_fallback() {
             release_log(turn, log, newest);
         }
     }
 
-    /// Takes what that checkpoint has done with large values.
+    /// Records the large values that a completed checkpoint stored, moved or failed to read.
     pub(super) fn on_values_stored(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -392,14 +428,16 @@ impl Checkpointer {
         });
     }
 
-    /// Has the values moved that could not be read before, once all have come.
+    /// Requests a checkpoint to move the previously unreadable values, once all of them have been
+    /// loaded.
     pub(super) fn on_values_loaded(&mut self, turn: &TurnContext<'_>) {
         if self.unreadable.take_if(|it| turn.values.has_ended(&it.load)).is_some() {
             self.stored.request();
         }
     }
 
-    /// Offers the newest checkpoint to followers that need trimmed entries, if the log continues from it.
+    /// Offers the newest checkpoint to followers that need truncated entries. If the log does not
+    /// continue from that checkpoint, requests a new one instead.
     pub(super) fn offer(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -428,7 +466,7 @@ impl Checkpointer {
         }
     }
 
-    /// Another node requests a chunk, or the list of a checkpoint's chunks.
+    /// Handles a peer's request for a chunk, or for a checkpoint's table of contents.
     pub(super) fn on_want(
         &self,
         turn: &mut TurnContext<'_>,
@@ -445,18 +483,19 @@ impl Checkpointer {
         } else if let Some(chunk) = self.stored.find_values(id) {
             load.files.extend(turn.values.files.all(group, chunk));
         } else {
-            // The list is in memory, but it queues behind the chunks that were requested earlier. If it overtook
-            // them, the other node would take them for lost.
+            // The table of contents is in memory, but must queue behind the chunks that were
+            // requested earlier. If it overtook them, the peer would assume that they were lost.
             load.plain = self.stored.contents(id).map(Contents::encode);
         }
         let is_found = load.plain.is_some() || !load.files.is_empty();
         if !(is_found && turn.loads.add(load)) {
-            // The other node resumes with the next offer, and keeps the chunks that it has.
+            // The peer keeps the chunks that it already has, and resumes after the next offer.
             log.send(turn, from, PeerMessage::Gone { id });
         }
     }
 
-    /// A chunk could not be read. If a checkpoint still needs it, that one is replaced.
+    /// Handles a chunk that could not be read. If a stored checkpoint depends on the chunk, that
+    /// checkpoint is replaced.
     pub(crate) fn on_unreadable(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -475,7 +514,8 @@ impl Checkpointer {
         }
     }
 
-    /// Another node offers its checkpoint. Its contents are committed, so the sender need not be the leader.
+    /// Handles a checkpoint offer from a peer. A checkpoint contains only committed data, so the
+    /// sender does not have to be the leader.
     pub(super) fn on_offer(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -491,25 +531,28 @@ impl Checkpointer {
         let useful = offer.index > applied
             && log.lead.ballot.round > 0
             && turn.space.may_fetch(turn.now, log.sender.group);
-        // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
+        // Finish a running fetch even if a newer checkpoint is offered, because the log continues
+        // from both.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
             let source = fetch.from();
             let heard = turn.connectivity.hears(turn.now, source);
-            // A source sends nothing while its disk hangs, or while it does not hear this node.
+            // The source cannot send anything while its disk is stalled or it receives no messages
+            // from this node.
             let sends =
                 !turn.stall.has(log.me, source) && coordinator.is_there(turn.group_time, source);
-            // The offer shows that its sender is alive, even if its heartbeat is late.
+            // The offer proves that its sender is alive, even if the sender's heartbeat is late.
             let stays = source == from || heard && sends;
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
-        // This copy will probably be refused again, and the running checkpoint may be what makes room for it.
+        // The copy will probably be rejected again, and the running checkpoint may free the space
+        // that it needs.
         let makes_room =
             self.stored.is_writing() && turn.space.account.has_refused_copy(log.sender.group);
         if !useful || !free || self.is_discarding || makes_room {
             return;
         }
         base::sometimes!(CheckpointOffered);
-        // A local checkpoint would be older, and both would be written to the same slot.
+        // A local checkpoint would be older than the fetched one, and would use the same slot.
         self.stored.cancel();
         let group = log.sender.group;
         let Offer { index, bytes, .. } = offer;
@@ -521,7 +564,7 @@ impl Checkpointer {
         self.continue_fetch(turn, log, applied);
     }
 
-    /// What the running fetch has yet to take.
+    /// Returns the disk space and memory that the running fetch still needs.
     pub(crate) fn reserved(&self, machine: &GroupMachine) -> CopySize {
         let Some(fetch) = &self.fetch else {
             return CopySize::default();
@@ -530,8 +573,8 @@ impl Checkpointer {
         CopySize { memory: need.memory.saturating_sub(machine.size().small), ..need }
     }
 
-    /// Reserves the space for a fetch that lacks these chunks, or ends it. The state stays until the copy is complete.
-    /// For `is_needed`, see [`WantedCopy`].
+    /// Reserves space for the missing chunks of a fetch, or aborts the fetch if they do not fit.
+    /// The current state is kept until the copy is complete. See [`WantedCopy`] for `is_needed`.
     pub(crate) fn reserve_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -543,7 +586,8 @@ impl Checkpointer {
         let Some(fetch) = &mut self.fetch else { return };
         fetch.on_lacking(lacking);
         let group = log.sender.group;
-        // A replica with data may have missed its own promotion.
+        // A replica that already has data may be a voter without knowing it, if it missed its own
+        // promotion.
         let precedes_rebuild = group == GroupId::METADATA
             || machine.applied() > Index::ZERO && machine.summary().keys > 0
             || log.members().votes(log.me)
@@ -567,7 +611,8 @@ impl Checkpointer {
             let is_reserved = !precedes_rebuild && account.rebuild().size.disk > 0;
             turn.out.push(Action::Note(Note::CopyRefused { group, shortfall, is_reserved }));
             let applied = machine.applied();
-            // The chunks of earlier attempts may be what is in the way. A checkpoint removes them.
+            // Chunks from earlier attempts may be using the space that is needed. A checkpoint
+            // deletes them.
             self.fetched = None;
             match self.maybe_discard(group, applied) {
                 Some(job) => turn.out.push(Action::job(job)),
@@ -577,12 +622,12 @@ impl Checkpointer {
         }
     }
 
-    /// The running fetch, if `source` serves it.
+    /// Returns the running fetch if it is from `source`.
     pub(super) fn fetch_from(&mut self, source: NodeId) -> Option<&mut Fetch> {
         self.fetch.as_mut().filter(|fetch| fetch.from() == source)
     }
 
-    /// A chunk, or the list of chunks, has arrived.
+    /// Handles a received chunk or table of contents.
     pub(super) fn on_part(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -619,7 +664,8 @@ impl Checkpointer {
         turn.out.push(Action::job(job));
     }
 
-    /// The source no longer has the chunk `id`, or is unreachable if `id` is `None`. Another offer will come.
+    /// Aborts the fetch because the source no longer has chunk `id`, or is unreachable if `id` is
+    /// `None`. A later offer restarts it.
     pub(super) fn on_gone(&mut self, applied: Index, source: NodeId, id: Option<ChunkId>) {
         match (self.fetch_from(source), id) {
             (Some(fetch), Some(id)) => fetch.on_gone(id),
@@ -629,7 +675,7 @@ impl Checkpointer {
         self.fetch.take_if(|fetch| fetch.is_over(applied));
     }
 
-    /// The disk has no space for the fetched checkpoint. A later offer resumes the fetch.
+    /// Aborts the fetch because the disk is full. A later offer resumes it.
     pub(crate) fn on_disk_full(&mut self, applied: Index, installing: bool) {
         self.fetch.take_if(|fetch| {
             installing || {
@@ -639,7 +685,7 @@ impl Checkpointer {
         });
     }
 
-    /// No state could be built from the fetched chunks.
+    /// Handles a failure to build a state from the fetched chunks.
     pub(super) fn on_install_failed(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -664,7 +710,7 @@ impl Checkpointer {
         }
     }
 
-    /// Requests the missing chunks, or starts the job that builds the state once none is missing.
+    /// Requests the missing chunks. Once all have arrived, starts the job that builds the state.
     pub(super) fn continue_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -684,7 +730,7 @@ impl Checkpointer {
                 if log.protocol().takes(place)
                     || self.replaces_stuck_state(log, applied, place.index)
                 {
-                    // A small state goes on serving reads while the new one is built beside it.
+                    // A small state can keep serving reads while its replacement is built.
                     let is_small =
                         self.state_bytes <= self.interval_bytes / 4 && !self.is_for_stuck_state;
                     let steps = if is_small { InstallSteps::All } else { InstallSteps::Store };
@@ -693,7 +739,7 @@ impl Checkpointer {
                     let job = job::Install::new(files, &turn.values.files, contents, steps);
                     turn.out.push(Action::job(JobKind::Install(Box::new(job))));
                 } else {
-                    // The chunks stay on disk for the next offer.
+                    // Keep the chunks on disk for the next offer.
                     self.fetch = None;
                 }
             }
@@ -701,16 +747,17 @@ impl Checkpointer {
         }
     }
 
-    /// Stops the process on a violation. For tests and the simulator.
+    /// Panics if an invariant is violated. Used by tests and the simulator.
     pub(crate) fn validate(&self, group: GroupId) {
         self.stored.validate(group, self.fetch.is_some());
         let fills_slot = self.fetch.is_some() || self.stored.is_writing();
         base::invariant!(I221, !(self.is_discarding && fills_slot));
     }
 
-    /// Checks that the chunk of each large value is safe from the next checkpoint. It visits the whole state.
+    /// Checks that the next checkpoint cannot delete the chunk of any live large value. This scans
+    /// the entire state.
     pub(crate) fn validate_values(&self, machine: &GroupMachine) {
-        // A running job moves values to chunks that it reports only at its end.
+        // A running job moves values to new chunks, but only reports those chunks when it finishes.
         if !self.is_idle() || !machine.is_loaded() || machine.large_values().bytes == 0 {
             return;
         }
@@ -723,9 +770,10 @@ impl Checkpointer {
     }
 }
 
-/// Lets the log discard a group's entries up to the checkpoint at `index`.
+/// Allows the WAL to discard a group's entries up to the checkpoint at `index`.
 fn release_log(turn: &mut TurnContext<'_>, log: &ReplicatedLog, index: Index) {
-    // I150: the log may have overtaken a fetched checkpoint only in memory, and still contradict it on disk.
+    // I150: the log may have caught up with a fetched checkpoint in memory, while its entries on
+    // disk still conflict with it.
     let released = if log.protocol().durable() < index { index.prev() } else { index };
     turn.wal.release(log.sender.group, released);
 }

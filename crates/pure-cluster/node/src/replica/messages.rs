@@ -1,4 +1,4 @@
-//! Passes messages and connection events to the parts of a replica.
+//! Dispatches peer messages and connection events to the components of a replica.
 
 use super::Replica;
 use super::rollback::Rollback;
@@ -33,7 +33,7 @@ impl Replica {
         None
     }
 
-    #[expect(clippy::too_many_lines, reason = "it names every kind of message")]
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
     fn dispatch(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -43,12 +43,14 @@ impl Replica {
     ) {
         let Self { log, state, writes, reads, checkpoints, .. } = self;
         let applied = state.machine.applied();
-        // The configuration may name another replica of the same node. This one then has no vote.
+        // If the configuration refers to a different incarnation of the sender's replica, the
+        // sender has no vote.
         let named = log.members().incarnation(from);
         let another =
             base::mutant!(NewReplicaVotesAsOld, named != 0 && incarnation.0 != named, false);
         match message {
-            // Entries cannot be applied without their values, so the follower takes no more, as if its link had lost them.
+            // The queue of unapplied entries is full because some are waiting for large values.
+            // Drop new entries, as if the network had lost them.
             PeerMessage::ProtocolMessage(message)
                 if message.is_bulk() && log.unapplied.is_full() && !log.leads() =>
             {
@@ -110,7 +112,7 @@ impl Replica {
                     poll.on_report(from, progress);
                 }
             }
-            // The caller or the lane handles these.
+            // These are handled by the caller or by the lane.
             PeerMessage::Acknowledged(_)
             | PeerMessage::RolledBack { .. }
             | PeerMessage::Timeline(_)
@@ -143,7 +145,8 @@ impl Replica {
         self.advance(turn);
     }
 
-    /// The link to a peer went up or down. A peer that is down will answer nothing.
+    /// Handles a change in the link to a peer. If the link is down, stops waiting for responses
+    /// from that peer.
     pub(crate) fn on_link(&mut self, turn: &mut TurnContext<'_>, peer: NodeId, up: bool) {
         self.step(turn, Input::Link { peer, up });
         if !up {
@@ -153,7 +156,7 @@ impl Replica {
         }
     }
 
-    /// Messages to a peer on the connection `class` may be lost.
+    /// Resends requests after messages to `peer` on the `class` connection may have been lost.
     pub(crate) fn on_requests_lost(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -173,13 +176,14 @@ impl Replica {
                 self.step(turn, Input::Lost { peer, bulk: true });
                 self.writes.resend(turn, &self.log, peer);
             }
-            // The peer is notified, and requests its chunks again.
+            // The peer is notified of the loss, and requests its chunks again.
             Class::Checkpoints => {}
         }
     }
 
-    /// Messages from a peer on the connection `class` may be lost. The urgent one also carries the notices
-    /// about the others.
+    /// Resends requests after messages from `peer` on the `class` connection may have been lost.
+    /// The urgent connection also carries the loss notices for the other connections, so a loss
+    /// there affects all of them.
     pub(crate) fn on_responses_lost(
         &mut self,
         turn: &mut TurnContext<'_>,

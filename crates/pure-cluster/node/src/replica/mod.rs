@@ -1,12 +1,33 @@
-//! One group's copy on this node. It passes events to its parts, and the output of the protocol back to them.
+//! A replica: this node's copy of one consensus group.
+//!
+//! [`Replica`] connects a consensus protocol to a state machine. It passes events to its
+//! components, and passes the protocol's output back to them.
 //!
 //! ```text
-//!   write ------proposals---> log --committed entries--> state --changes--> watch
-//!   read -------read index--> log                        state <--> checkpoints
-//!   leadership -campaigns---> log
+//! writes ------proposals--+
+//! reads ------read index--+--> log --commits--> state --changes--> watches
+//! leadership --campaigns--+                       ^
+//!                                                 +--> checkpoints
 //! ```
 //!
-//! A replica knows no other replica. It may use `peer`, `disk` and the folders below them.
+//! | Component | Responsibility |
+//! |---|---|
+//! | [`ReplicatedLog`] | Runs the protocol, and connects it to the WAL and the network. |
+//! | [`AppliedState`] | Holds the state machine and its applied position. |
+//! | [`WritePath`] | Proposes or forwards commands, and determines their outcomes. |
+//! | [`ReadPath`] | Holds each read until its consistency level is met. |
+//! | [`Watches`] | Delivers changes to watchers. |
+//! | [`Checkpointer`] | Writes, offers and fetches checkpoints. |
+//! | [`LeadershipPolicy`] | Decides when to campaign and when to transfer leadership. |
+//!
+//! Each step of the protocol is followed by `Replica::advance`, which appends the new records to
+//! the WAL, queues the messages, applies the committed entries and completes the pending writes.
+//! Applying can lag behind committing if the turn's work budget is used up, or if an entry needs a
+//! large value from disk.
+//!
+//! A replica does not own the WAL or the network. It borrows them through a [`TurnContext`], and
+//! has no access to the other replicas on the node. This module may use `peer`, `disk` and the
+//! modules below them.
 
 mod checkpoints;
 pub(crate) mod log;
@@ -65,29 +86,29 @@ use write::WritePath;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Limits {
     pub(crate) service: model::Limits,
-    /// A checkpoint is due after this many bytes of log.
+    /// The log growth that triggers a checkpoint, in bytes.
     pub(crate) checkpoint_bytes: u64,
-    /// How many discarded changes one turn frees.
+    /// The number of compacted changes to free in each turn.
     pub(crate) sweep_per_turn: usize,
     /// See [`base::limits::WORK_PER_TURN`].
     pub(crate) work_per_turn: u64,
     /// See [`base::limits::READ_WORK_INLINE`].
     pub(crate) read_work_inline: u64,
-    /// Proposals are rejected while more bytes than this wait for the disk.
+    /// Proposals are rejected while more than this many bytes are queued for the WAL.
     pub(crate) pending_bytes: usize,
 }
 
-/// What the next step of a shard's move waits for.
+/// The reason why a shard move cannot take its next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MoveWait {
     /// The time of the last step.
     pub(crate) since: Time,
     pub(crate) obstacle: MoveObstacle,
-    /// Whether it has waited so long that operators are told.
+    /// True if the wait has lasted long enough to be reported to operators.
     pub(crate) is_stalled: bool,
 }
 
-/// One group's copy on this node.
+/// This node's copy of one consensus group.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) log: ReplicatedLog,
@@ -99,33 +120,39 @@ pub(crate) struct Replica {
     pub(crate) leadership: LeadershipPolicy,
     failover: FailoverTimer,
     pub(crate) quiescence: Quiescence,
-    /// The members until the log or a checkpoint names others.
+    /// The membership to use until the log or a checkpoint provides one.
     pub(crate) initial_members: Members,
-    /// The applied index of the metadata at which the members last matched it.
+    /// The metadata index at which the group's membership was last found to match the metadata.
     pub(crate) reconciled: Index,
-    /// Set while the shard's move cannot go on.
+    /// Set while the shard's move is blocked.
     pub(crate) move_wait: Option<MoveWait>,
-    /// Since when this leader's next step has been to remove a voter.
+    /// The time since which this leader has been due to remove a voter.
     pub(crate) removal_due_since: Option<Time>,
-    /// It is the replica of `default` on a node that the group does not keep current. It serves no client.
+    /// True for a replica of `default` that the group no longer keeps up to date, such as a
+    /// standby's. A dormant replica serves no clients.
     pub(crate) is_dormant: bool,
-    /// Nodes that send heartbeats of this group although the local members do not include them, and when they last
-    /// did, by the node's clock. The local members may be out of date.
+    /// Peers that send heartbeats for this group but are not in the local configuration, which may
+    /// be out of date. Each is stored with the node time of its last heartbeat.
     unlisted_peers: Vec<(NodeId, Time)>,
-    /// The node may have lost its votes. It proposes no housekeeping commands.
+    /// True if the node may have forgotten votes or acknowledgements. A non-voting replica does not
+    /// propose housekeeping commands.
     pub(crate) non_voting: bool,
-    /// Set while a lost part of the log is being repaired from peers.
+    /// The progress of the log repair, or `None` if this replica is not under repair. A replica
+    /// under repair is always `non_voting` (I244).
     pub(crate) healing: Option<LogRepair>,
-    /// Set while the node asks whether it may discard this replica.
+    /// Set while the node is polling the other voters to check that it can safely discard this
+    /// replica.
     pub(crate) voter_poll: Option<rollback::VoterPoll>,
-    /// The peers that have committed other entries, and from which index on. Their messages are dropped.
+    /// The peers that have committed conflicting entries, each with the first index known to
+    /// conflict. Their messages are dropped.
     contradicted: BTreeMap<NodeId, Index>,
-    /// Set while the log is applied at the start of the process.
+    /// True while the log is being replayed at startup.
     replaying: bool,
 }
 
 impl Replica {
-    /// What the ACLs of its data model protect. After a restart that is unknown until the log is applied again.
+    /// Returns the ACL coverage of the replica's data model. After a restart, returns `None` until
+    /// the replica has caught up.
     pub(crate) fn protection(&self) -> Option<model::AclCoverage> {
         self.machine()
             .service()
@@ -133,7 +160,8 @@ impl Replica {
             .map(any_model::State::protection)
     }
 
-    /// `process` is a random number that keeps responses to an earlier process from matching requests of this one.
+    /// Creates a replica. `process` is a random number that prevents responses meant for an earlier
+    /// process from matching the requests of this one.
     pub(crate) fn new(
         log: ReplicatedLog,
         state: Restored,
@@ -168,12 +196,13 @@ impl Replica {
         }
     }
 
-    /// Writes a command to the group's log, through the leader. `owner` gets the outcome. A large value waits while too many are
-    /// in memory for want of a checkpoint.
+    /// Submits a command to the group's leader, and later reports the outcome to `owner`. A large
+    /// write is parked while too many large values are in memory waiting for a checkpoint.
     pub(crate) fn write(&mut self, turn: &mut TurnContext<'_>, owner: WriteOrigin, body: Bytes) {
         if let WriteOrigin::Client(id) = owner
             && self.checkpoints.is_far_behind(&self.state.machine)
-            // A put that keeps its value has a small body, and copies the value.
+            // Use the growth rather than the body size: a put that keeps the existing value has a
+            // small body, but copies the value.
             && turn.requests.growth_of(id) >= self.state.limits.large_value_bytes as u64
         {
             return self.writes.pending.park(owner, body);
@@ -188,15 +217,16 @@ impl Replica {
         self.advance(turn);
     }
 
-    /// Applies the entries that the log on disk knows to be committed. Nobody waits or watches yet, so discarded history
-    /// is freed as it arises: otherwise everything that was written since the checkpoint would be in memory at once.
+    /// Applies the entries that the WAL records as committed. There are no clients or watches yet,
+    /// so compacted history is freed immediately. Otherwise everything written since the checkpoint
+    /// would be in memory at once.
     pub(crate) fn replay(&mut self, turn: &mut TurnContext<'_>) {
         self.replaying = true;
         self.step(turn, Input::Flush);
         self.replaying = false;
     }
 
-    /// Handles the output of the protocol, if it was stepped, and the writes that have an outcome.
+    /// Processes any pending protocol output, and completes the writes whose outcome is now known.
     fn advance(&mut self, turn: &mut TurnContext<'_>) {
         if self.log.has_output() {
             self.log.drain_outbox(turn, |bytes| self.checkpoints.stored.on_entry(bytes));
@@ -244,7 +274,7 @@ impl Replica {
         }
     }
 
-    /// Goes on with work that has waited for its turn.
+    /// Resumes work that was postponed to a later turn.
     pub(crate) fn resume(&mut self, turn: &mut TurnContext<'_>, kind: WorkKind) {
         match kind {
             WorkKind::Entries => {
@@ -258,7 +288,8 @@ impl Replica {
         }
     }
 
-    /// Large values that this replica has waited for are in memory. Its watches look at the end of the turn.
+    /// Resumes work that was waiting for large values. Watches check for their values at the end of
+    /// the turn.
     pub(crate) fn on_values_loaded(&mut self, turn: &mut TurnContext<'_>) {
         self.checkpoints.on_values_loaded(turn);
         if self.state.awaited.is_some() {
@@ -266,7 +297,8 @@ impl Replica {
         }
     }
 
-    /// Applies the waiting entry if only its response needs the missing values, and its client has left.
+    /// Applies the blocked entry if the missing values were only needed for its response, and the
+    /// client has since disconnected.
     fn reconsider_wait(&mut self, turn: &mut TurnContext<'_>) {
         let Self { log, state, writes, .. } = self;
         let needs = log
@@ -279,7 +311,8 @@ impl Replica {
         }
     }
 
-    /// Applies entries up to `commit`, as far as the budget of this turn allows and their large values are in memory.
+    /// Applies entries up to `commit`. Stops early if the turn's budget runs out or an entry needs
+    /// a large value that is not in memory.
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
         if let GroupMachine::Unloaded(unloaded) = &mut self.state.machine {
             let indexes = (unloaded.next_index().0..=commit.0).map(Index);
@@ -321,7 +354,8 @@ impl Replica {
                 })
             };
             let needs = needs_if(true);
-            // The outcome of a write is unknown if its response does not fit in memory.
+            // If the response would not fit in memory, apply the entry without building it. The
+            // client then gets an unknown outcome.
             let may_respond = turn.values.has_room_for_response(&needs);
             let needs = if may_respond { needs } else { needs_if(false) };
             if !needs.is_met() {
@@ -332,10 +366,15 @@ impl Replica {
             state.awaited = None;
             let deferred = log.unapplied.pop();
             let Some(entry) = deferred.as_ref().or_else(|| log.protocol().entry(index)) else {
-                base::invariant!(I75, false, "{index} is committed and not in the log");
+                base::invariant!(I75, false, "committed entry {index} is not in the log");
                 return;
             };
-            base::invariant!(I75, entry.index == index, "{} is applied as {index}", entry.index);
+            base::invariant!(
+                I75,
+                entry.index == index,
+                "found entry {} at index {index}",
+                entry.index
+            );
             let large_before = (needs.bytes() > 0).then(|| state.machine.large_values().bytes);
             let Ok(response) = state
                 .apply(entry, turn.group_time, &|| may_respond && writes.pending.awaits(entry))
@@ -344,14 +383,15 @@ impl Replica {
                 return;
             };
             if let Some(before) = large_before {
-                // A put that keeps its value copies it, and the copy needs a checkpoint as if it were in the log.
+                // A put that keeps the existing value copies it. Count the copy as log growth,
+                // because it also needs a checkpoint.
                 let added = state.machine.large_values().bytes.saturating_sub(before);
                 checkpoints.stored.on_bytes(added.saturating_sub(entry.body.len() as u64));
             }
             let work = state.service().map_or(0, any_model::State::last_work);
             turn.budget.charge(group, WorkKind::Entries, work);
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
-            // Before the next entry, which may discard these changes.
+            // Notify the watches now, because the next entry may compact these changes.
             state.service().into_iter().for_each(|service| watches.on_changed(service));
             if self.replaying
                 && let Some(service) = state.machine.service_mut().filter(|it| !it.is_swept())
@@ -382,17 +422,19 @@ impl Replica {
         }
     }
 
-    /// Writes up to `turn.durable` are on disk.
+    /// Notifies the protocol that the WAL is durable up to `turn.durable`.
     pub(crate) fn on_durable(&mut self, turn: &mut TurnContext<'_>) {
         self.log.on_durable(turn);
         self.advance(turn);
     }
 
-    /// Ends a turn: retries what waited for a leader, sends the batched messages and serves the reads that are ready.
+    /// Ends a turn: retries parked requests, flushes the batched messages, and serves the reads
+    /// that are ready.
     pub(crate) fn end_turn(&mut self, turn: &mut TurnContext<'_>) {
         if !self.log.dirty {
             return;
         }
+        base::invariant!(I244, self.healing.is_none() || self.non_voting);
         self.propose_first_entry(turn);
         if !self.non_voting {
             self.writes.housekeeping(turn, &mut self.log, &mut self.state);
@@ -401,7 +443,8 @@ impl Replica {
         self.propose_for_sessions(turn);
         if self.log.leader().is_some() {
             for (owner, body) in self.writes.pending.unpark() {
-                // A client that has left may have sent another copy of its write.
+                // Drop the writes of disconnected clients, which may already have retried them
+                // elsewhere.
                 if !matches!(owner, WriteOrigin::Client(id) if !turn.requests.has(id)) {
                     self.write(turn, owner, body);
                 }
@@ -416,8 +459,9 @@ impl Replica {
         self.log.dirty = false;
     }
 
-    /// Begins a leadership with an entry that has no command, if the protocol does not. Once it is applied, every
-    /// node knows the outcome of the writes that it sent to former leaders.
+    /// Proposes a no-op entry at the start of a leadership, unless the protocol has already done
+    /// so. Once that entry is applied, every node can determine the outcome of the writes that it
+    /// forwarded to earlier leaders.
     fn propose_first_entry(&mut self, turn: &mut TurnContext<'_>) {
         let protocol = self.log.protocol();
         let ballot = self.log.lead.ballot;
@@ -425,13 +469,14 @@ impl Replica {
             && self.state.place.ballot < ballot
             && protocol.entry(protocol.status().last).is_none_or(|entry| entry.ballot < ballot)
         {
-            // If the log is busy, a later turn tries again.
+            // If the log is busy, the proposal is retried in a later turn.
             let _ = self.log.propose(turn, EntryKind::Open, self.log.opening_body.clone());
             self.advance(turn);
         }
     }
 
-    /// Proposes the next command that the session timers of a leader ask for, such as an expiry.
+    /// Proposes the next command that is due according to the leader's session timers, such as a
+    /// session expiry.
     fn propose_for_sessions(&mut self, turn: &mut TurnContext<'_>) {
         let lag = self.log_time_lag();
         let backlog = self.log.unapplied.take_delay_of_turn(turn.now);
@@ -445,12 +490,13 @@ impl Replica {
             }
             return;
         }
-        // The timers must start from a state that has all entries of former leaders.
+        // The timers must not start until all entries from earlier leaders have been applied.
         if !sessions.is_timing() && log.unapplied.has_older(log.lead.ballot) {
             return;
         }
-        // A renewal waits for the entries before it, so the timers lag as much as those do. When the wait is over,
-        // it may need a second step, or have to be repeated.
+        // A renewal waits for the preceding entries to be applied, so delay the timers by the same
+        // amount. When the backlog clears, pause them briefly, because a renewal may need a second
+        // step or a retry.
         let backlog = if sessions.is_timing() { backlog } else { Duration::ZERO };
         if backlog > log.election_timeout / 4 && log.unapplied.last_index().is_none() {
             sessions.pause(turn.group_time, log.election_timeout / 2);
@@ -476,12 +522,13 @@ impl Replica {
         self.advance(turn);
     }
 
-    /// How much of the time that a service counts may be lost when the leader dies.
+    /// Returns the maximum amount of elapsed session time that may go unrecorded if the leader
+    /// fails.
     fn log_time_lag(&self) -> Duration {
         self.log.election_timeout / 8
     }
 
-    /// Proposes a membership change. Returns whether the protocol accepted it.
+    /// Proposes a membership change. Returns true if the protocol accepted it.
     pub(crate) fn change_members(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -492,26 +539,30 @@ impl Replica {
         accepted
     }
 
-    /// If this replica leads, begins a transfer to `to`, or to the most up-to-date follower.
+    /// Starts a leadership transfer to `to`, or to the most up-to-date follower if `to` is `None`.
+    /// Does nothing unless this replica is the leader.
     pub(crate) fn transfer_leadership(&mut self, turn: &mut TurnContext<'_>, to: Option<NodeId>) {
         if self.log.leads() {
             self.step(turn, Input::Transfer { to });
         }
     }
 
-    /// Proposes the incarnation of this node's disk to the metadata. That is its first housekeeping command.
+    /// Registers the incarnation of this node's disk in the metadata, which is the node's first
+    /// housekeeping command.
     pub(crate) fn register_disk(&mut self, turn: &mut TurnContext<'_>) {
         self.writes.housekeeping(turn, &mut self.log, &mut self.state);
     }
 
-    /// Makes this replica an ordinary voter: the node has established that it has lost no vote.
+    /// Makes this replica an ordinary voter, after the node has established that it cannot
+    /// contradict an earlier vote or acknowledgement.
     pub(crate) fn regain_vote(&mut self, turn: &mut TurnContext<'_>) {
         self.non_voting = false;
         self.healing = None;
         self.step(turn, Input::RegainVote);
     }
 
-    /// Answers requests whose deadline has passed. Only a write that was never proposed is known to have failed.
+    /// Fails requests whose deadline has passed. Only a write that was never proposed is known to
+    /// have had no effect. All other requests get an unknown outcome.
     pub(crate) fn expire(&mut self, turn: &mut TurnContext<'_>, expired: &BTreeSet<RequestId>) {
         self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.lacks_state());
         self.reads.forget(expired);
@@ -534,7 +585,7 @@ impl Replica {
         }
     }
 
-    /// A checkpoint of this replica is on disk.
+    /// Handles the completion of a local checkpoint.
     pub(crate) fn on_checkpoint(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -551,7 +602,7 @@ impl Replica {
         self.step(turn, Input::Trim { upto: index });
     }
 
-    /// Passes news to the running checkpoint fetch, if there is one, and continues it.
+    /// Applies `update` to the running checkpoint fetch, if any, and then continues the fetch.
     pub(crate) fn update_fetch(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -563,7 +614,8 @@ impl Replica {
         }
     }
 
-    /// The fetch knows which chunks it lacks. It goes on if they fit: see [`Checkpointer::reserve_fetch`].
+    /// Continues the fetch once its missing chunks are known, provided that they fit. See
+    /// [`Checkpointer::reserve_fetch`].
     pub(crate) fn on_missing_chunks(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -575,18 +627,19 @@ impl Replica {
         self.checkpoints.continue_fetch(turn, &self.log, machine.applied());
     }
 
-    /// A fetched checkpoint is verified and current on disk, and its state is not built yet. Frees the old state
-    /// first, so that the two are never in memory together. Reads and watches wait until [`Replica::install`].
+    /// Handles a fetched checkpoint that is verified and durable, but whose state has not been
+    /// built yet. The old state is freed first, so that both are never in memory together. Reads
+    /// and watches wait until [`Replica::install`].
     pub(crate) fn on_fetched(&mut self, turn: &mut TurnContext<'_>, kept: StoredCheckpoint) {
         let Contents { group, index, ballot, .. } = kept.contents;
         let skips_entry =
             self.checkpoints.replaces_stuck_state(&self.log, self.machine().applied(), index);
         if !skips_entry && !self.log.protocol().takes(Place { ballot, index }) {
-            // The log has caught up meanwhile. The checkpoint is as good as a local one.
+            // The log caught up during the fetch, so treat the checkpoint like a local one.
             self.checkpoints.fetch = None;
             return self.checkpoints.on_written(turn, &self.log, kept);
         }
-        // A leader's timers would miss the sessions that the skipped entries have begun.
+        // Stop the session timers, which would miss any sessions created by the skipped entries.
         for ((origin, query), _) in self.state.sessions.stop() {
             self.reads.postpone(turn, &self.log, origin, &query);
         }
@@ -601,8 +654,8 @@ impl Replica {
         turn.out.push(Action::job(JobKind::Install(Box::new(job))));
     }
 
-    /// Installs a fetched checkpoint, whose manifest is on disk. The state, the checkpoints and the start of the
-    /// log change together.
+    /// Installs a fetched checkpoint whose manifest is durable. This updates the state, the stored
+    /// checkpoints and the start of the log in one step.
     pub(crate) fn install(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -617,7 +670,8 @@ impl Replica {
             Err(why) if state.machine.is_loaded() => {
                 return checkpoints.on_install_failed(turn, log, state.machine.applied(), why);
             }
-            // Only a restart can rebuild the old state, from the other checkpoint and the log.
+            // The old state has been freed. Only a restart can rebuild it, from the other
+            // checkpoint and the log.
             Err(why) => return *turn.halt = Some(Halt::Disk(why.of_disk(log.sender.group))),
         };
         checkpoints.fetch = None;
@@ -625,7 +679,8 @@ impl Replica {
         let Contents { group, index, ballot, log_time, .. } = kept.contents;
         let place = Place { ballot, index };
         let bytes = kept.contents.bytes() + kept.value_bytes;
-        // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
+        // If this is false, the log caught up during the fetch, and the checkpoint is treated like
+        // a local one.
         let restores_log = log.protocol().takes(place);
         if !restores_log && state.machine.is_loaded() {
             checkpoints.on_written(turn, log, kept);
@@ -637,7 +692,7 @@ impl Replica {
         state.service().into_iter().for_each(|service| self.watches.on_installed(service));
         writes.pending.on_skipped(index, &mut writes.outcomes);
         if let GroupMachine::Unloaded(unloaded) = old {
-            // These entries were committed meanwhile.
+            // These entries were committed while the checkpoint was loading.
             for entry in unloaded.committed {
                 self.log.unapplied.push(entry, turn.now);
             }
@@ -663,7 +718,8 @@ impl Replica {
         &self.state.machine
     }
 
-    /// Whether this replica learns of commits as soon as others do: it votes and needs no checkpoint.
+    /// Returns true if this replica learns of commits promptly: it is the leader, or a voter that
+    /// is neither blocked nor fetching a checkpoint.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.log.leads()
             || !self.is_dormant
@@ -672,7 +728,8 @@ impl Replica {
                 && self.log.members().votes(self.log.me)
     }
 
-    /// Whether it has long waited for the large values of an entry, and not just for a slow disk.
+    /// Returns true if this replica is blocked on a large value that is unreadable, as opposed to
+    /// merely slow to load.
     pub(crate) fn lacks_value(&self, values: &ValueLoader) -> bool {
         self.state.is_stuck
             && self
@@ -682,12 +739,13 @@ impl Replica {
                 .is_some_and(|(load, _)| values.outcome(load) == Some(Err(LoadFailure::Lost)))
     }
 
-    /// The entry that has long waited for its large values, if any.
+    /// Returns the index of the entry that is blocked on an unreadable large value, if any.
     pub(crate) fn stuck_at(&self, values: &ValueLoader) -> Option<Index> {
         self.lacks_value(values).then(|| self.machine().applied().next())
     }
 
-    /// Helps a peer that cannot apply the entry at `index`, because the value that it needs is compacted here.
+    /// Offers a checkpoint to a peer that cannot apply the entry at `index`, because the value that
+    /// it needs has been compacted on this node.
     pub(crate) fn offer_state_after(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -702,8 +760,9 @@ impl Replica {
         }
     }
 
-    /// Offers a checkpoint to a follower that has no space for the entries that it is missing. If the state has shrunk, a new
-    /// checkpoint is written first: the deletions take little log, so nothing else would make one due.
+    /// Offers a checkpoint to a follower that has no space for the entries that it is missing. If
+    /// the state has shrunk, a new checkpoint is written first. Deletions add very little to the
+    /// log, so nothing else would trigger one.
     pub(crate) fn offer_state_to_full(&mut self, turn: &mut TurnContext<'_>, peer: NodeId) {
         let Self { log, state: AppliedState { machine, .. }, checkpoints, .. } = self;
         let Some(end) = log.peer_end(peer).filter(|it| *it < machine.applied()) else { return };
@@ -714,39 +773,43 @@ impl Replica {
         }
     }
 
-    /// Whether this follower has long waited for the large values of an entry, so that the others are ahead.
+    /// Returns true if this follower has been blocked on a large value for so long that it has
+    /// fallen behind the group.
     pub(crate) fn is_left_behind(&self) -> bool {
         self.state.is_stuck && self.log.leader().is_some() && !self.log.leads()
     }
 
-    /// The position of the last entry that it has applied.
+    /// Returns the position of the last applied entry.
     pub(crate) const fn applied_place(&self) -> Place {
         self.state.place
     }
 
-    /// Whether it still needs a quorum of other voters to repair it. Without one, it can never vote again.
+    /// Returns true if this replica's repair is incomplete. It cannot vote again until a quorum of
+    /// the other voters has repaired it.
     pub(crate) fn awaits_repair(&self) -> bool {
         let status = self.log.protocol().status();
         self.healing.clone().is_some_and(|mut repair| !repair.is_complete(&status))
     }
 
-    /// The entries that follow its state without a gap. In Multi-Paxos they include those of earlier ballots, which the
-    /// protocol's last index leaves out.
+    /// Returns the consecutive entries after the applied index. In Multi-Paxos, these include
+    /// entries from earlier ballots, which the protocol's last index does not cover.
     pub(crate) fn unapplied_entries(&self) -> impl Iterator<Item = &Entry> {
         let indexes = self.state.place.index.next().0..;
         indexes.map_while(|index| self.log.unapplied_entry(Index(index)))
     }
 
-    /// The voters that lack entries which this leader wrote a while ago.
+    /// Returns the voters that are still missing entries that this leader appended some time ago.
     pub(crate) fn lagging_voters(&self, now: Time) -> Vec<NodeId> {
         let mut lagging = self.log.protocol().behind(self.quiescence.group_time(now));
         lagging.retain(|node| self.log.members().votes(*node));
         lagging
     }
 
-    /// Whether the local state is no fallback without a leader: it is unloaded, it may still be replaying its log,
-    /// its log is being repaired, or it is
-    /// empty and on a new disk. Only the peers of such a node know whether the cluster is new too.
+    /// Returns true if the local state must not be served as a fallback when there is no leader.
+    ///
+    /// This is the case if the state is unloaded, is being filled by a rebuild, may still be
+    /// replaying its log, is under repair, or is empty on a new disk. In the last case, only the
+    /// node's peers know whether the cluster is really empty.
     fn lacks_state(&self) -> bool {
         let machine = &self.state.machine;
         !machine.is_loaded()
@@ -756,19 +819,20 @@ impl Replica {
             || (self.non_voting && machine.applied() == Index::ZERO)
     }
 
-    /// A partial snapshot of the local state, if there has been no leader for `timeout`.
+    /// Returns a snapshot of the local state, marked as partial, if the group has had no leader for
+    /// `timeout`.
     pub(crate) fn snapshot_without_leader(&self, now: Time, timeout: Duration) -> Option<Snapshot> {
         (self.log.is_leaderless_for(now, timeout) && !self.lacks_state())
             .then(|| self.state.snapshot(self.log.protocol().kind(), true))
     }
 
-    /// The lengths of this replica's queues.
+    /// Returns the lengths of this replica's queues.
     pub(crate) fn queues(&self) -> Queues {
         let (writes_parked, writes_forwarded, writes_placed) = self.writes.pending.waiting();
         Queues { writes_parked, writes_forwarded, writes_placed, ..self.watches.queues() }
     }
 
-    /// Retires the replica. Returns its vote, which must outlive it, and its state.
+    /// Consumes the replica and returns its vote and its state. The vote must outlive the replica.
     pub(crate) fn into_parts(self) -> (RetainedVote, GroupMachine) {
         (self.log.retained, self.state.machine)
     }

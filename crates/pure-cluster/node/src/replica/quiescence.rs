@@ -1,21 +1,26 @@
-//! Quiesces idle groups: they have no ticks and no timers, and so cost nothing.
+//! Quiesces idle groups. A quiescent group has no ticks or timers, so a node can host many of them
+//! cheaply.
 //!
 //! ```text
-//!   leader    ..tick..tick..idle..idle--quiesces                   wakes: a write
-//!                            \  /  \  /    \                         \
-//!   follower  ...............idle..idle.....quiesces                  wakes
-//!             |---------------------|
-//!              an election timeout without activity
+//! leader    ..tick..tick..idle..idle--quiesces          wakes on a write
+//!                          \  /  \  /    \                \
+//! follower  ...............idle..idle.....quiesces         wakes
+//!           |---------------------|
+//!            one election timeout without activity
 //! ```
 //!
-//! A replica is *idle* when its whole log is committed and applied and no request is pending. It reports that in its
-//! heartbeats. When all members are idle at the same ballot and log position, the leader announces quiescence and
-//! stops ticking, and idle followers do the same. A write wakes a replica, and so does a heartbeat from an awake
-//! one, so the group wakes together.
+//! A replica is *idle* when its entire log is committed and applied, and it has no pending
+//! requests. It reports this in its heartbeats. When all members are idle at the same ballot and
+//! log position, the leader announces quiescence and stops ticking, and the idle followers do the
+//! same. A replica wakes up on a write or on a heartbeat from an awake replica, so the whole group
+//! wakes together.
 //!
-//! Failure detection is not delayed. Node heartbeats continue, and when a node falls silent, all groups with that
-//! member wake. A quiescent group's clock is paused. On waking it advances only by the leader's silence, so the
-//! protocol does not notice the pause.
+//! Quiescence does not delay failure detection. Nodes keep exchanging heartbeats, and when a node
+//! becomes unresponsive, all groups that include it wake up.
+//!
+//! Each replica has its own clock, called *group time*, which is paused while the replica is
+//! quiescent. On waking, it advances only by the time for which the leader has been unresponsive,
+//! so the protocol does not notice the pause. *Node time* is never paused.
 
 use crate::peer::heartbeat::Activity;
 use alloc::vec::Vec;
@@ -23,7 +28,8 @@ use base::{Ballot, NodeId, Time};
 use consensus::entry::Place;
 use core::time::Duration;
 
-/// A replica wakes after this long for time-based work, mainly to discard old history.
+/// The maximum time for which a replica stays quiescent. It then wakes up for periodic work, mainly
+/// history compaction.
 pub(crate) const QUIESCENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The current ballot and the position of the last log entry.
@@ -32,15 +38,15 @@ pub(crate) type IdlePosition = (Ballot, Place);
 /// The quiescence state and clock of one replica.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quiescence {
-    /// The total time for which the group's clock was paused.
+    /// The total time for which the group's clock has been paused.
     paused: Duration,
-    /// When it quiesced, on the node's clock.
+    /// The node time at which the replica quiesced, or `None` if it is awake.
     since: Option<Time>,
-    /// The position at which it became idle, and the time on the group's clock.
+    /// The position at which the replica became idle, and the group time at which it did so.
     idle_at: Option<(IdlePosition, Time)>,
-    /// The idle peers, their positions, and the times of their reports on the group's clock.
+    /// The idle peers, each with its position and the group time of its last report.
     others: Vec<(NodeId, IdlePosition, Time)>,
-    /// It will quiesce at the end of the turn.
+    /// True if the replica is scheduled to quiesce at the end of the turn.
     idle: bool,
 }
 
@@ -56,7 +62,8 @@ impl Quiescence {
         group_time + self.paused
     }
 
-    /// Records the idle position, or `None` if busy. Returns whether the replica has been idle there for `patience`.
+    /// Records the idle position, or `None` if the replica is busy. Returns true if it has been
+    /// idle at that position for at least `patience`.
     pub(crate) fn note(
         &mut self,
         group_time: Time,
@@ -70,7 +77,7 @@ impl Quiescence {
         self.idle_at.is_some_and(|(_, since)| since + patience <= group_time)
     }
 
-    /// Records the activity that a peer reports.
+    /// Records the activity that a peer reported in its heartbeat.
     pub(crate) fn on_activity(
         &mut self,
         group_time: Time,
@@ -84,7 +91,7 @@ impl Quiescence {
         }
     }
 
-    /// Whether a peer recently reported being idle at this position.
+    /// Returns true if a peer recently reported being idle at this position.
     pub(crate) fn has_heard(
         &self,
         group_time: Time,
@@ -97,22 +104,23 @@ impl Quiescence {
         })
     }
 
-    /// Quiesces at the end of the turn, unless work arrives first.
+    /// Schedules the replica to quiesce at the end of the turn, unless work arrives first.
     pub(crate) const fn schedule(&mut self) {
         self.idle = true;
     }
 
-    /// Whether the replica is quiescent.
+    /// Returns true if the replica is quiescent.
     pub(crate) const fn has_begun(&self) -> bool {
         self.since.is_some()
     }
 
-    /// Whether quiescence is scheduled.
+    /// Returns true if the replica is scheduled to quiesce.
     pub(crate) const fn is_idle(&self) -> bool {
         self.idle
     }
 
-    /// Quiesces at the end of a turn if scheduled and still idle, and returns whether it did. `now` is node time.
+    /// Quiesces the replica if it is scheduled to do so and is still idle. Returns true if it
+    /// quiesced. `now` is in node time.
     pub(crate) fn maybe_begin(&mut self, now: Time, position: Option<IdlePosition>) -> bool {
         let still_idle = position.is_some() && self.idle_at.map(|(at, _)| at) == position;
         let is_quiescent = core::mem::take(&mut self.idle) && still_idle;
@@ -122,13 +130,13 @@ impl Quiescence {
         is_quiescent
     }
 
-    /// Pauses the group's clock, unless it is paused.
+    /// Pauses the group's clock. Does nothing if it is already paused.
     pub(crate) fn begin(&mut self, now: Time) {
         self.since.get_or_insert(now);
     }
 
-    /// Wakes the replica. The group's clock advances only by the silence of the leader, which was last `heard` at the
-    /// given time.
+    /// Wakes the replica. `heard` is the time of the leader's last heartbeat, and the group's clock
+    /// advances only by the time since then.
     pub(crate) fn wake(&mut self, now: Time, heard: Option<Time>) {
         let Some(since) = self.since.take() else { return };
         let silent = heard.map_or(Duration::ZERO, |heard| now.since(heard.max(since)));
@@ -155,7 +163,7 @@ mod tests {
         (ballot, Place { ballot, index: Index(index) })
     }
 
-    /// A replica that quiesced at time 5.
+    /// Returns a replica that quiesced at time 5.
     fn quiescent() -> Quiescence {
         let mut rest = Quiescence::default();
         assert!(!rest.note(at(3), Some(position(7)), SECOND));
@@ -170,10 +178,10 @@ mod tests {
         let mut rest = quiescent();
         assert_eq!(rest.group_time(at(60)), at(5));
         rest.wake(at(60), Some(at(58)));
-        assert_eq!(rest.group_time(at(60)), at(7), "two seconds of silence");
+        assert_eq!(rest.group_time(at(60)), at(7), "the leader was unresponsive for 2s");
         assert_eq!(rest.node_time(at(7)), at(60));
         rest.wake(at(61), None);
-        assert_eq!(rest.group_time(at(61)), at(8), "it was awake");
+        assert_eq!(rest.group_time(at(61)), at(8), "waking twice has no effect");
         let mut leads = quiescent();
         leads.wake(at(60), None);
         assert_eq!(leads.group_time(at(61)), at(6));
@@ -183,13 +191,16 @@ mod tests {
     fn any_activity_restarts_the_idle_period_before_quiescence() {
         let mut rest = Quiescence::default();
         assert!(!rest.note(at(1), Some(position(7)), SECOND));
-        assert!(!rest.note(at(2), Some(position(8)), SECOND), "one entry more");
-        assert!(!rest.note(at(3), None, SECOND), "somebody waits");
+        assert!(!rest.note(at(2), Some(position(8)), SECOND), "a new entry was appended");
+        assert!(!rest.note(at(3), None, SECOND), "a request is pending");
         assert!(!rest.note(at(4), Some(position(8)), SECOND));
         assert!(rest.note(at(5), Some(position(8)), SECOND));
         rest.schedule();
-        assert!(!rest.maybe_begin(at(5), Some(position(9))), "a write came in the same turn");
-        assert!(!rest.maybe_begin(at(5), Some(position(8))), "that was to be then, not now");
+        assert!(!rest.maybe_begin(at(5), Some(position(9))), "a write arrived in the same turn");
+        assert!(
+            !rest.maybe_begin(at(5), Some(position(8))),
+            "the schedule only lasts for one turn"
+        );
     }
 
     #[test]

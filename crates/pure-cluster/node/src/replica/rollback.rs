@@ -1,14 +1,23 @@
-//! Detects a data directory that went back in time, which looks intact to its own node. A leader knows what a
-//! follower has acknowledged, and every replica knows what it has committed. See docs/decisions/0015-healing.md.
+//! Detects a data directory that was rolled back to an older copy, for example by restoring a VM
+//! snapshot.
 //!
-//! A node that starts from an old copy of its disk has forgotten votes and entries on which quorums relied. If a leader
-//! shows it that, it stops voting until it is repaired, provided that the group can do without it. If replicas have
-//! already committed different entries, they ignore each other, and one that a quorum contradicts stops serving.
+//! Such a directory looks intact to its own node, but the node has forgotten votes and entries that
+//! quorums relied on. Only its peers can notice, in one of two ways:
+//!
+//! - The leader tracks what each follower has acknowledged. If a heartbeat shows a shorter log, the
+//!   leader notifies the follower. The follower then stops voting until it is repaired, provided
+//!   that the group has a quorum without it.
+//! - Replicas exchange [timelines](crate::state::timeline). If two replicas have already committed
+//!   different entries, they ignore each other. A replica that conflicts with a quorum has
+//!   diverged, and its node stops serving.
+//!
+//! See docs/decisions/0015-healing.md.
 
 use super::Replica;
 use crate::event::{Action, Class, Note};
 use crate::peer::wire::{Acknowledged, PeerMessage};
 use crate::replica::turn::TurnContext;
+use crate::state::describe_group;
 use crate::state::timeline::Timeline;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -19,22 +28,23 @@ use consensus::contract::Input;
 use consensus::entry::Place;
 use consensus::repair::{LogRepair, LogReport};
 
-/// What a replica has learned that concerns its whole node, with a description for operators.
+/// A problem that one replica detected but that affects the whole node. Each variant holds a
+/// description for operators.
 #[derive(Debug)]
 pub(crate) enum Rollback {
-    /// This node lacks entries that it has acknowledged.
+    /// This node is missing entries that it acknowledged.
     Own(String),
-    /// Other replicas have committed other entries, and this one must stop.
+    /// Other replicas have committed conflicting entries, so this node must stop serving.
     Diverged(String),
 }
 
-/// The answers of the other voters to a replica that is about to give up its vote.
+/// A poll of the other voters, taken by a replica before it gives up its vote.
 ///
-/// While a replica polls, it tells others that it is non-voting. Of two replicas that poll at the same time, at least one therefore
-/// sees the other.
+/// A replica reports itself as non-voting while it is polling. If two replicas poll at the same
+/// time, at least one of them therefore notices the other.
 #[derive(Debug)]
 pub(crate) struct VoterPoll {
-    /// Identifies the queries, so that an answer from before the poll does not count.
+    /// The ID of this poll's queries. Responses to earlier queries are ignored.
     ctx: u64,
     pub(crate) reports: BTreeMap<NodeId, LogReport>,
 }
@@ -52,13 +62,14 @@ impl VoterPoll {
 }
 
 impl Replica {
-    /// Whether the other voters could repair this replica.
+    /// Returns true if the other voters form a quorum, and so could repair this replica.
     pub(crate) fn can_be_repaired(&self) -> bool {
         self.can_repair(self.log.me)
     }
 
-    /// Reminds a follower of its acknowledgements if its heartbeat shows a shorter log. The heartbeat may merely be
-    /// older than they are, so only the follower can judge.
+    /// Reminds a follower of what it has acknowledged, if its heartbeat shows a shorter log. The
+    /// heartbeat may simply predate the acknowledgement, so only the follower can tell whether
+    /// entries are missing.
     pub(super) fn remind_follower(&self, turn: &mut TurnContext<'_>, peer: NodeId, last: Place) {
         let log = &self.log;
         if let Some(place) = log.protocol().acknowledged(peer).filter(|it| lacks(last, *it)) {
@@ -70,7 +81,9 @@ impl Replica {
         }
     }
 
-    /// Judges such a reminder. Only a later leadership can take acknowledged entries out of a log.
+    /// Checks the local log against a leader's reminder. Only a later leader can legitimately
+    /// remove acknowledged entries. If they are missing and the ballot has not advanced, the log
+    /// was rolled back.
     pub(super) fn on_acknowledged(
         &self,
         turn: &mut TurnContext<'_>,
@@ -89,15 +102,19 @@ impl Replica {
         }
         (is_news && is_repairable).then(|| {
             Rollback::Own(format!(
-                "the data directory is older than what this node has acknowledged: node {from} has \
-                 its acknowledgement of {} up to {}, and its log ends at {}",
-                log.sender.group, place.index, last.index
+                "the data directory was rolled back and is missing acknowledged writes: member \
+                 {from} has an acknowledgement for {} up to index {}, but the local log ends at \
+                 index {}",
+                describe_group(log.sender.group),
+                place.index.0,
+                last.index.0
             ))
         })
     }
 
-    /// A follower that cannot be repaired has confirmed its loss. The leader steps down, because the next leadership
-    /// assumes nothing about that log. It does so only if no leader can be elected without its own vote.
+    /// Handles a rollback report from a follower that cannot be repaired. The leader steps down,
+    /// because a new leadership makes no assumptions about that follower's log. It only does so if
+    /// no leader can be elected without its own vote.
     pub(super) fn on_rolled_back(&mut self, turn: &mut TurnContext<'_>, ballot: Ballot) {
         let log = &self.log;
         let leads = log.leader() == Some(log.me) && log.lead.ballot == ballot;
@@ -106,7 +123,7 @@ impl Replica {
         }
     }
 
-    /// Ends this replica's campaign or leadership, and so forgets the votes that it has collected.
+    /// Ends this replica's campaign or leadership, discarding the votes that it has collected.
     pub(crate) fn end_campaign(&mut self, turn: &mut TurnContext<'_>) {
         if !self.non_voting {
             self.step(turn, Input::LoseVote);
@@ -114,14 +131,18 @@ impl Replica {
         }
     }
 
-    /// Whether the group can elect and commit without this node, which a repair of it needs.
+    /// Returns true if the group can elect a leader and commit without `node`, which is required to
+    /// repair that node.
     fn can_repair(&self, node: NodeId) -> bool {
         let members = self.log.members();
         members.voters().is_empty() || members.are_enough(|id| id != node)
     }
 
-    /// Begins a repair from peers. The log is kept: it is a state that this replica was once in. In the group
-    /// `reminded` the leader or the metadata shows that a repair is possible; this replica's own membership may be outdated.
+    /// Stops voting and starts a repair from peers. The log is kept, because it is a valid earlier
+    /// state of this replica.
+    ///
+    /// `reminded` is a group for which the leader or the metadata has already established that a
+    /// repair is possible. That overrides the local configuration, which may be out of date.
     pub(crate) fn lose_vote(&mut self, turn: &mut TurnContext<'_>, ctx: u64, reminded: GroupId) {
         let is_repairable = self.log.sender.group == reminded || self.can_repair(self.log.me);
         if self.healing.is_none() && is_repairable {
@@ -131,7 +152,8 @@ impl Replica {
         }
     }
 
-    /// Sends the timeline to all other replicas, after a leadership has committed its first entry.
+    /// Sends the timeline to all other replicas. Called after applying the first entry of a new
+    /// leader.
     pub(super) fn broadcast_timeline(&self, turn: &mut TurnContext<'_>) {
         for peer in self.log.participants().into_iter().filter(|peer| *peer != self.log.me) {
             self.send_timeline(turn, peer, Class::Urgent);
@@ -139,18 +161,21 @@ impl Replica {
         }
     }
 
-    /// A connection delivers in order, so the peer compares timelines before it handles what follows on this one.
+    /// Sends the timeline to a peer. Connections deliver messages in order, so the peer compares
+    /// timelines before it handles any later message on the same connection.
     pub(crate) fn send_timeline(&self, turn: &mut TurnContext<'_>, peer: NodeId, class: Class) {
         let message = PeerMessage::Timeline(self.timeline());
         turn.outgoing.send_over(class, self.log.sender, peer, message);
     }
 
-    /// A replica under repair knows that its configuration may be an old one.
+    /// Returns true if this replica is the only voter. Always returns false during a repair, when
+    /// the configuration may be out of date.
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.healing.is_none() && self.log.members().voters() == [self.log.me]
     }
 
-    /// Whether it has applied an entry of its present leader, and so all that earlier ones have committed.
+    /// Returns true if this replica has applied an entry from the current leader, and therefore
+    /// everything that earlier leaders committed.
     pub(crate) fn is_current(&self) -> bool {
         self.log.leader().is_some() && self.log.lead.ballot == self.state.place.ballot
     }
@@ -162,9 +187,12 @@ impl Replica {
         timeline
     }
 
-    /// Compares a peer's timeline with this one. Two replicas that contradict each other ignore each other, and one
-    /// that a quorum contradicts stops. So does a sole voter that anybody contradicts: it may have gone back to the time
-    /// before the others joined, and would never be outvoted.
+    /// Compares a peer's timeline with the local one. If they conflict, the two replicas ignore
+    /// each other.
+    ///
+    /// A replica has diverged if it conflicts with a quorum. A sole voter has diverged if it
+    /// conflicts with any peer, because it may have been rolled back to before the others joined,
+    /// and could then never be outvoted.
     pub(super) fn on_timeline(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -189,16 +217,18 @@ impl Replica {
             let from = self.contradicted.values().copied().min().unwrap_or(Index::ZERO);
             let peers: Vec<String> = self.contradicted.keys().map(ToString::to_string).collect();
             Rollback::Diverged(format!(
-                "it has committed {group} up to {}, and nodes {} have committed other entries from \
-                 {from} on",
-                self.state.place.index,
-                peers.join(", ")
+                "this member has committed entries in {} up to index {}, but other members ({}) \
+                 have committed conflicting entries starting at index {}",
+                describe_group(group),
+                self.state.place.index.0,
+                peers.join(", "),
+                from.0
             ))
         })
     }
 }
 
-/// Whether a log that ends at `last` cannot contain `place`.
+/// Returns true if a log that ends at `last` cannot contain `place`.
 fn lacks(last: Place, place: Place) -> bool {
     last.index < place.index || last.ballot < place.ballot
 }

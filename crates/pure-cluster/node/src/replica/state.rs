@@ -1,4 +1,4 @@
-//! The state of one group: the result of applying its log.
+//! Holds a replica's state machine, which is the result of applying its log.
 
 use crate::disk::values::ValueLoad;
 use crate::event::{RequestError, Response};
@@ -25,22 +25,25 @@ pub(crate) struct AppliedState {
     pub(super) machine: GroupMachine,
     /// The position of the last applied entry.
     pub(super) place: Place,
-    /// The log time of that entry.
+    /// The log time of the last applied entry.
     pub(super) log_time: u64,
-    /// The leaderships that led there.
+    /// The recent leaderships in the applied part of the log.
     pub(super) timeline: Timeline,
-    /// What the node does for the service beside applying its log; `None` for the metadata group.
+    /// The data model's maintenance policy, such as automatic compaction. `None` for the metadata
+    /// group.
     pub(super) policy: Option<Policy>,
-    /// The timers of the service's sessions while this replica leads, and the queries that wait for them.
+    /// The session timers, which only run on the leader, and the queries that are waiting for them.
     pub(super) sessions: SessionLeader<(ReadOrigin, Query)>,
     pub(super) limits: Limits,
-    /// What the shard might hold at the last tick at which it was awake.
+    /// The shard's space limits, as of the last tick at which it was awake.
     pub(crate) space: Option<Space>,
-    /// The large values that the next entry waits for, and since when by the node's clock.
+    /// The large values that the next entry is waiting for, and the node time at which the wait
+    /// started.
     pub(super) awaited: Option<(ValueLoad, Time)>,
-    /// It has waited so long that other replicas should lead and serve.
+    /// True if the wait has lasted so long that other replicas should lead and serve requests
+    /// instead.
     pub(super) is_stuck: bool,
-    /// When it last began to give up a leadership for that reason.
+    /// The time at which this replica last started a leadership transfer because it was stuck.
     pub(super) handed_over: Option<Time>,
 }
 
@@ -71,8 +74,8 @@ impl AppliedState {
         }
     }
 
-    /// Applies the next committed entry. Returns the response if the entry is a command. A large response is built
-    /// only if `is_awaited` says so.
+    /// Applies the next committed entry, and returns the response if the entry is a command. A
+    /// large response is only built if `is_awaited` returns true.
     pub(super) fn apply(
         &mut self,
         entry: &Entry,
@@ -82,7 +85,8 @@ impl AppliedState {
         let before = self.service().and_then(State::shortage);
         let response = self.machine.apply(entry, is_awaited)?;
         if self.service().and_then(State::shortage).is_some_and(|it| Some(it) != before) {
-            // Only a measurement from after the refusal may clear its alarm.
+            // A new alarm was raised. Discard the old measurement, because only a later one may
+            // clear the alarm.
             self.space = None;
         }
         self.place = entry.place(self.place.ballot);
@@ -94,7 +98,7 @@ impl AppliedState {
         Ok(response)
     }
 
-    /// Replaces the state with that of a checkpoint. Returns the old one.
+    /// Replaces the state machine with one from a checkpoint, and returns the old one.
     pub(super) fn replace(
         &mut self,
         machine: GroupMachine,
@@ -110,7 +114,8 @@ impl AppliedState {
         if let Some(service) = self.machine.service_mut() {
             service.set_large_value_bytes(self.limits.large_value_bytes);
         }
-        // A damaged disk does not record the service of a group. The checkpoint does.
+        // After disk damage, the replica may have started with the wrong data model. The checkpoint
+        // has the right one.
         if self.machine.kind() != old.kind() {
             self.policy = self.machine.kind().map(|it| Policy::new(it, self.limits));
         }
@@ -120,17 +125,18 @@ impl AppliedState {
         old
     }
 
-    /// The state of the group's service; `None` for the metadata group.
+    /// Returns the shard's state, or `None` for the metadata group.
     pub(crate) fn service(&self) -> Option<&State> {
         self.machine.service()
     }
 
-    /// The lowest revision of the users against which a request must have been authorized.
+    /// Returns the minimum auth revision at which a request must have been authorized.
     pub(crate) fn fence(&self) -> u64 {
         base::mutant!(RevocationFenceIgnored, self.machine.fence(), 0)
     }
 
-    /// Checks a pending read again before this state answers it: the metadata checks its caller, a shard its fence.
+    /// Authorizes a pending read again just before it is served. The metadata group checks the
+    /// caller's permissions, and a shard checks the read's auth revision against its fence.
     pub(super) fn authorize_read(
         &self,
         requests: &Requests,
@@ -146,23 +152,25 @@ impl AppliedState {
         is_current.then_some(()).ok_or(RequestError::Unavailable(Unavailable::RightsChanged))
     }
 
-    /// Whether the service has no work that is pending or will become due over time.
+    /// Returns true if the state machine has no pending work, and none that will become due as time
+    /// passes.
     pub(super) fn is_idle(&self) -> bool {
         let RebuildState { phase, lock_delay_ms, .. } = self.machine.rebuild_state();
         self.policy.as_ref().is_none_or(Policy::is_idle)
-            // The leader opens the shard, and allows its locks.
+            // After a rebuild, the leader still has to open the shard and enable its locks.
             && phase == ShardPhase::Open && lock_delay_ms == 0
-            // A higher quota or free memory ends it without a request.
+            // A space alarm must clear without any request once the quota is raised or memory is
+            // freed.
             && self.machine.service().and_then(State::shortage).is_none()
             && session_table(&self.machine).is_none_or(|(table, _)| table.owned().next().is_none())
     }
 
-    /// Whether all discarded history has been freed.
+    /// Returns true if all compacted history has been freed.
     pub(super) fn is_swept(&self) -> bool {
         self.machine.service().is_none_or(State::is_swept)
     }
 
-    /// The whole state, for a backup.
+    /// Returns a snapshot of the entire state, for a backup.
     pub(super) fn snapshot(&self, protocol: ProtocolKind, is_partial: bool) -> Snapshot {
         let source = match self.machine.metadata() {
             Some(metadata) => Source::Metadata(Some(metadata.for_backup().encode())),
@@ -172,7 +180,8 @@ impl AppliedState {
     }
 }
 
-/// The sessions of a loaded service that has any, and its log time.
+/// Returns the session table and the log time, if the state is loaded and its data model has
+/// sessions.
 pub(super) fn session_table(machine: &GroupMachine) -> Option<(&Sessions, u64)> {
     machine.service().and_then(|state| Some((state.sessions()?, state.log_time())))
 }

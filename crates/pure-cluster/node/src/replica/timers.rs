@@ -1,8 +1,12 @@
-//! The timers and heartbeats of a replica, and the conditions under which it stops them ([`crate::replica::quiescence`]).
+//! Runs a replica's timers and heartbeats, and decides when they can be stopped (see
+//! [`crate::replica::quiescence`]).
 //!
-//! A quiescent replica gets no ticks, so work that waited for one would hang. A replica therefore counts as idle only
-//! if it has a leader, has applied its whole log, and has no request, job or deadline pending. The tick also makes a
-//! leader hand over that is alive but stuck on its disk or on a large value, which no election timeout would reveal.
+//! A quiescent replica receives no ticks, so any work that depends on a tick would hang. A replica
+//! therefore only counts as idle if it has a leader, has applied its entire log, and has no pending
+//! requests, jobs or deadlines.
+//!
+//! The tick also transfers leadership away from a leader that is blocked on its disk or on a large
+//! value. Such a leader keeps sending heartbeats, so its followers would never time out.
 
 use super::Replica;
 use crate::peer::heartbeat::Activity;
@@ -15,18 +19,19 @@ use consensus::contract::{Input, Status};
 use consensus::coordinator::Heartbeat;
 use core::time::Duration;
 
-/// A replica that waits for large values gives up one leadership in so many election timeouts.
+/// A replica that is blocked on large values gives up leadership at most once in this many election
+/// timeouts.
 const STUCK_LEADER_TIMEOUTS: u32 = 10;
 
 impl Replica {
-    /// When [`Replica::on_timeout`] has work to do, by the group's clock.
+    /// Returns the group time at which [`Replica::on_timeout`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let consensus =
             earliest(self.log.protocol().deadline(), self.leadership.coordinator.deadline());
         earliest(consensus, self.work_deadline())
     }
 
-    /// The next deadline apart from the timers of elections and replication.
+    /// Returns the next deadline, excluding the election and replication timers.
     fn work_deadline(&self) -> Option<Time> {
         let service = self.state.machine.service();
         let deadlines = [
@@ -58,7 +63,8 @@ impl Replica {
             || self.writes.pending.any_parked();
     }
 
-    /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
+    /// Advances the timers once per heartbeat interval, and returns this replica's part of the
+    /// node's heartbeat.
     pub(crate) fn tick(&mut self, turn: &mut TurnContext<'_>) -> (Activity, Heartbeat) {
         self.unlisted_peers.retain(|(_, heard)| turn.now.since(*heard) < self.log.election_timeout);
         self.checkpoints.follow_voters(self.log.members());
@@ -84,8 +90,9 @@ impl Replica {
         (activity, self.leadership.coordinator.heartbeat(turn.group_time, &own))
     }
 
-    /// Finds out whether the next entry has waited too long for its large values. Returns whether another replica should lead.
-    /// All may wait for the same value, so one that is soon elected again stays.
+    /// Checks whether the next entry has waited too long for its large values. Returns true if
+    /// leadership should be transferred. All replicas may be waiting for the same value, so a
+    /// replica that is re-elected soon afterwards keeps its leadership.
     fn check_values_stuck(&mut self, turn: &mut TurnContext<'_>) -> bool {
         if self.state.is_stuck && self.state.awaited.is_some() {
             self.reconsider_wait(turn);
@@ -100,18 +107,19 @@ impl Replica {
         *self.state.handed_over.get_or_insert(turn.now) >= self.log.lead_since
     }
 
-    /// Whether a request of this node or an entry of any node waits for a further turn.
+    /// Returns true if a local request or an unapplied entry needs another turn to complete.
     pub(crate) fn has_requests_in_flight(&self) -> bool {
         !self.reads.is_idle() || !self.writes.is_idle() || self.unapplied_entries().next().is_some()
     }
 
-    /// Whether its committed entries are close to the delay or the size at which a leader refuses writes.
+    /// Returns true if the unapplied entries are approaching the delay or size at which a leader
+    /// rejects writes.
     pub(crate) fn has_long_backlog(&self, now: Time) -> bool {
         let unapplied = &self.log.unapplied;
         unapplied.delay(now) > self.log.election_timeout * 3 / 4 || unapplied.is_quarter_full()
     }
 
-    /// The nodes that get this replica's heartbeats, if they get the node's.
+    /// Returns the nodes whose heartbeats should include this replica's heartbeat.
     pub(crate) fn heartbeat_recipients(&self) -> Vec<NodeId> {
         let mut all = self.log.participants();
         let unlisted_peers = self.unlisted_peers.iter().map(|(node, _)| *node);
@@ -119,7 +127,8 @@ impl Replica {
         all
     }
 
-    /// Stops the timers of a replica that its group has no use for, unless it has work. Returns when to wake it.
+    /// Stops the timers of a replica that its group no longer uses, unless it has pending work.
+    /// Returns the time at which to wake it.
     pub(crate) fn maybe_suspend(&mut self, now: Time) -> Option<Time> {
         let is_idle = !self.log.leads()
             && !self.log.waits_for_disk()
@@ -134,7 +143,8 @@ impl Replica {
         })
     }
 
-    /// Handles another replica's heartbeat. `both_ways`: the sender hears this node.
+    /// Handles a heartbeat from another replica. `both_ways` is true if the sender is also
+    /// receiving this node's heartbeats.
     pub(crate) fn on_heartbeat(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -162,7 +172,7 @@ impl Replica {
         let own = self.leadership.own(turn.group_time, &self.log);
         let coordinator = &mut self.leadership.coordinator;
         if coordinator.on_heartbeat(turn.group_time, from, both_ways, heartbeat, &own) {
-            // A leader that has stepped down is treated like one whose connection has closed.
+            // Treat a leader that has stepped down as if its connection had closed.
             base::sometimes!(StepDownAnnounced);
             self.step(turn, Input::Link { peer: from, up: false });
         }
@@ -171,7 +181,8 @@ impl Replica {
         }
     }
 
-    /// The end of the log, if all of it is committed and applied and the replica has no other work.
+    /// Returns the position of the end of the log, if the entire log is committed and applied and
+    /// the replica has no other work.
     fn idle_position(&self, turn: &TurnContext<'_>) -> Option<IdlePosition> {
         let Self { log, state, checkpoints, .. } = self;
         let Status { ballot, last, commit, confirmed, transfer, serves, .. } =
@@ -182,7 +193,7 @@ impl Replica {
         let no_requests =
             self.reads.is_idle() && self.writes.is_idle() && self.leadership.transfers.is_empty();
         let no_jobs = self.healing.is_none() && checkpoints.is_idle() && !checkpoints.needed_by_follower
-            // The scheduler looks only at replicas that are awake.
+            // The job scheduler only visits replicas that are awake.
             && !checkpoints.stored.is_requested();
         let idle = settled
             && led
@@ -194,9 +205,11 @@ impl Replica {
         idle.then(|| (ballot, log.protocol().last()))
     }
 
-    /// The ballot and the last index of a quiescent replica that counts towards quorums. It has applied its whole
-    /// log, and has promised and accepted nothing since the leader of that ballot announced that its log ended there.
-    /// A dormant replica has stopped its clock without such an announcement.
+    /// Returns the ballot and last index if this replica is quiescent and counts towards quorums.
+    ///
+    /// Such a replica has applied its entire log, and has neither promised nor accepted anything
+    /// since the leader announced that its log ends at that index. Dormant replicas are excluded,
+    /// because they stop their clocks without such an announcement.
     pub(crate) fn quiescent_position(&self) -> Option<(Ballot, Index)> {
         let counts = || {
             !self.non_voting
@@ -209,7 +222,8 @@ impl Replica {
         })
     }
 
-    /// A leader quiesces once it and all other members have been idle at the same position.
+    /// Determines the activity to report in the next heartbeat. A leader quiesces once all members,
+    /// including itself, are idle at the same position.
     fn update_activity(&mut self, turn: &TurnContext<'_>) -> Activity {
         let group_time = turn.group_time;
         let position = self.idle_position(turn);
@@ -227,7 +241,8 @@ impl Replica {
         Activity::Quiescent
     }
 
-    /// Quiesces at the end of a turn if that was decided and the replica is still idle. Returns when to wake it.
+    /// Quiesces the replica at the end of a turn, if it is scheduled to do so and is still idle.
+    /// Returns the time at which to wake it.
     pub(crate) fn maybe_quiesce(&mut self, turn: &TurnContext<'_>) -> Option<Time> {
         let quiesces = self.quiescence.is_idle()
             && self.quiescence.maybe_begin(turn.now, self.idle_position(turn));

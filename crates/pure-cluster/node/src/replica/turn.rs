@@ -1,4 +1,4 @@
-//! The parts of a lane that a replica borrows while it handles an event.
+//! Defines the shared resources that a replica borrows from its lane while handling an event.
 
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
@@ -15,12 +15,13 @@ use journal::wal::Wal;
 use metadata::state::LocalNode;
 use model::Version;
 
-/// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] and its parts for the fields.
+/// The current time and the resources that all replicas in a lane share. The fields are documented
+/// on [`crate::host::ReplicaHost`] and its components.
 #[derive(Debug)]
 pub(crate) struct TurnContext<'a> {
-    /// The group's time. It stands still while the group is quiescent.
+    /// The time on the group's clock, which is paused while the group is quiescent.
     pub(crate) group_time: Time,
-    /// The node's time.
+    /// The time on the node's clock.
     pub(crate) now: Time,
     pub(crate) durable: Lsn,
     pub(crate) own: &'a LocalNode,
@@ -41,11 +42,12 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) out: &'a mut Vec<Action>,
 }
 
-/// How far the metadata group and `default` have followed the voters that the metadata names.
+/// Tracks whether the metadata group and `default` have adopted the voter set that the metadata
+/// specifies.
 #[derive(Debug, Default)]
 pub(crate) struct VoteProgress {
-    /// The applied index of the metadata at which they were last compared.
+    /// The applied metadata index at which the voter sets were last compared.
     pub(crate) compared: Index,
-    /// The nodes that had a vote to gain or to lose in one of the two groups.
+    /// The nodes that still had to be promoted or demoted in either group at that index.
     pub(crate) moving: Vec<NodeId>,
 }

@@ -1,11 +1,14 @@
-//! Divides the turns of the event loop among the keyspaces, by the work that their meters count
-//! (docs/decisions/0070-meter.md).
+//! Shares the event loop's time fairly among keyspaces.
 //!
-//! One thread runs all groups of a lane, so the costly requests of one keyspace could delay the others, and delay
-//! heartbeats until peers begin an election.
+//! A single thread runs all groups in a lane. Expensive requests in one keyspace could therefore
+//! delay the other keyspaces, or delay heartbeats for long enough to trigger an election.
 //!
-//! In one turn a keyspace begins entries until they have cost the budget, and likewise reads and events. The rest is postponed to a
-//! turn of its own, which follows once the messages have left. Heartbeats, timers and the other keyspaces run in between.
+//! State machines *meter* their work in abstract units, since they cannot read a clock. In each
+//! turn, a keyspace may start applying entries until it has used up its budget. Reads and events
+//! have separate budgets. The remaining work is postponed to a dedicated turn that runs after the
+//! messages have been sent, so heartbeats, timers and other keyspaces can run in between.
+//!
+//! See docs/decisions/0070-meter.md.
 
 use super::machine::GroupMachine;
 use crate::request::StateQuery;
@@ -25,64 +28,68 @@ use metadata::state::Metadata;
 use model::Metered;
 use model::contract::Query as _;
 
-/// Each kind of work has its own budget, so that neither starves the other.
+/// A kind of work. Each kind has its own budget, so that none can starve the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum WorkKind {
     Entries,
     Reads,
-    /// The events of ordered connections. They do not wait here: the connections ask for the next turn themselves.
+    /// Watch events for ordered connections. These are not queued here, because the connections
+    /// schedule their own next turn.
     Events,
 }
 
-/// What the running turn may do.
+/// The kind of the current turn, which determines how much work it may do.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 enum TurnKind {
-    /// It handles what has arrived.
+    /// A turn that handles newly arrived events.
     #[default]
     Ordinary,
-    /// Likewise, on a thread that has other duties.
+    /// Like `Ordinary`, but on a thread that must return to other work quickly.
     Short,
-    /// It goes on with postponed work.
+    /// A turn that resumes postponed work.
     Resumed,
 }
 
-/// The work of each keyspace in the running turn.
+/// Tracks the work that each keyspace has done in the current turn.
 #[derive(Debug, Default)]
 pub(crate) struct TurnBudget {
     work_max: u64,
     /// See [`base::limits::READ_WORK_INLINE`].
     pub(crate) read_work_inline: u64,
     turn: TurnKind,
-    /// The costly keyspaces wait for the requests of others.
+    /// True while keyspaces with expensive entries are yielding to the requests of other keyspaces.
     pub(crate) is_yielding: bool,
-    /// By the first group of a keyspace. Only those that have worked in this turn, wait or are costly are here.
+    /// The accounts, keyed by the first group of each keyspace. A keyspace only has an account if
+    /// it has done work in this turn, has postponed work, or recently applied an expensive entry.
     accounts: BTreeMap<(GroupId, WorkKind), Account>,
-    /// For each further shard of a keyspace, the group of its first one.
+    /// Maps each shard other than the first to the first group of its keyspace.
     first_groups: BTreeMap<GroupId, GroupId>,
-    /// The applied index of the metadata that `first_groups` is from.
+    /// The applied metadata index at which `first_groups` was computed.
     reconciled_index: Index,
 }
 
 #[derive(Default, Debug)]
 struct Account {
     used: u64,
-    /// The groups that have work left.
+    /// The groups that have postponed work.
     waiting: BTreeSet<GroupId>,
-    /// The group that was resumed last. They take turns.
+    /// The group that was resumed last, for round-robin scheduling.
     resumed: Option<GroupId>,
-    /// No work begins until the account is resumed.
+    /// True if no new work may start until the account is resumed.
     is_reserved: bool,
     costly: Option<CostlyEntry>,
 }
 
-/// An entry that took more than a whole budget. Its keyspace is costly for as long again.
+/// An entry that exceeded the entire budget for a turn. Its keyspace then counts as expensive for
+/// as long as the entry took to apply.
 #[derive(Clone, Copy, Debug)]
 enum CostlyEntry {
-    /// The running turn has applied it.
+    /// The entry was applied in the current turn.
     Applied {
         work: u64,
     },
-    /// The clock stands still in a turn, so only the next one shows how long it took.
+    /// The duration is not known yet. The clock does not advance during a turn, so it is measured
+    /// in the next one.
     Unmeasured {
         work: u64,
         since: Time,
@@ -93,7 +100,7 @@ enum CostlyEntry {
 }
 
 impl Account {
-    /// When it needs another turn.
+    /// Returns the time at which this account needs another turn.
     fn deadline(&self, is_yielding: bool) -> Option<Time> {
         match self.costly {
             Some(CostlyEntry::Unmeasured { .. }) => Some(Time::ZERO),
@@ -125,7 +132,7 @@ impl TurnBudget {
         Self { work_max, read_work_inline, ..Self::default() }
     }
 
-    /// The group that stands for the keyspace of this one.
+    /// Returns the first group of this group's keyspace, which identifies the keyspace's accounts.
     pub(crate) fn first_group(&self, group: GroupId) -> GroupId {
         self.first_groups.get(&group).copied().unwrap_or(group)
     }
@@ -134,8 +141,9 @@ impl TurnBudget {
         (self.first_group(group), kind)
     }
 
-    /// Whether a group may begin another entry, read or event in this turn. Events may also do as much as the turn's
-    /// entries have done, so that they keep up with large ones.
+    /// Returns true if a group may start another entry, read or event in this turn. The budget for
+    /// events is increased by the work done for entries in the same turn, so that events can keep
+    /// up with large writes.
     pub(crate) fn allows(&self, group: GroupId, kind: WorkKind) -> bool {
         let account = |kind| self.accounts.get(&self.key(group, kind));
         let entries = (kind == WorkKind::Events).then(|| account(WorkKind::Entries)).flatten();
@@ -147,7 +155,8 @@ impl TurnBudget {
         account(kind).is_none_or(|it| !it.is_reserved && it.used < work_max)
     }
 
-    /// Whether a group may apply its next entry in this turn. `is_backlog_full` overrides the budget.
+    /// Returns true if a group may apply its next entry in this turn. `is_backlog_full` overrides
+    /// the budget, except in a short turn.
     pub(crate) fn allows_entry(
         &self,
         group: GroupId,
@@ -178,7 +187,7 @@ impl TurnBudget {
         }
     }
 
-    /// Answers a query from the state of a group or defers it, and charges its work.
+    /// Runs or defers a query on a group's state, and charges the work to its keyspace.
     pub(crate) fn read(
         &mut self,
         group: GroupId,
@@ -186,7 +195,8 @@ impl TurnBudget {
         query: &StateQuery,
         requester: impl Fn() -> Requester,
     ) -> Response {
-        // A renewal may wait for a node's lookup of these keys. Behind costly reads, its session could expire.
+        // Never defer an internal lookup of a session's keys. A renewal may be waiting for it, and
+        // the session could expire if the lookup were queued behind expensive reads.
         let is_urgent = matches!(query, StateQuery::Service(it) if it.lists_session_keys())
             && requester().from.is_none();
         let work_max = (!is_urgent).then_some(self.read_work_inline);
@@ -198,14 +208,16 @@ impl TurnBudget {
         value
     }
 
-    /// Charges what the meter omits of a read. Quiescent shards are read without this: a used budget would wake them.
+    /// Charges the fixed cost of a read, which the meter does not include. Reads of quiescent
+    /// shards skip this, because using up the budget would wake them.
     pub(crate) fn charge_search(&mut self, group: GroupId, query: &StateQuery) {
         if matches!(query, StateQuery::Service(_)) {
             self.charge(group, WorkKind::Reads, READ_SEARCH_WORK);
         }
     }
 
-    /// Notes that a group has work left. [`TurnBudget::next_waiting`] names it in a later turn.
+    /// Records that a group has postponed work. [`TurnBudget::next_waiting`] returns the group in a
+    /// later turn.
     pub(crate) fn wait(&mut self, group: GroupId, kind: WorkKind) {
         self.accounts.entry(self.key(group, kind)).or_default().waiting.insert(group);
     }
@@ -214,9 +226,11 @@ impl TurnBudget {
         self.turn = TurnKind::Short;
     }
 
-    /// Begins a turn of postponed work, and renews the budgets of the keyspaces that are due. Each carries over what it has
-    /// used beyond the least used account, so costly requests get no larger share than cheap ones (deficit round robin:
-    /// Shreedhar and Varghese, 1995).
+    /// Starts a turn for postponed work, and renews the budgets of the keyspaces that are due.
+    ///
+    /// Each account carries over its usage in excess of the least-used account, so expensive
+    /// requests do not get a larger share than cheap ones. This is deficit round robin (Shreedhar
+    /// and Varghese, 1995).
     pub(crate) fn resume(&mut self, now: Time) {
         self.turn = TurnKind::Resumed;
         let is_due = |it: &Account| {
@@ -231,7 +245,7 @@ impl TurnBudget {
         }
     }
 
-    /// Takes a group that has waited and may go on now.
+    /// Dequeues the next group whose postponed work can be resumed now.
     pub(crate) fn next_waiting(&mut self) -> Option<(GroupId, WorkKind)> {
         self.accounts.iter_mut().find_map(|((_, kind), account)| {
             let after = account.resumed.map_or(Unbounded, Excluded);
@@ -244,7 +258,8 @@ impl TurnBudget {
         })
     }
 
-    /// Whether the keyspace of a group has just applied a costly entry. Its next ones are postponed whatever their size.
+    /// Returns true if the group's keyspace recently applied an expensive entry. Its next entries
+    /// are postponed regardless of their size.
     pub(crate) fn is_costly(&self, group: GroupId) -> bool {
         let account = self.accounts.get(&self.key(group, WorkKind::Entries));
         account.is_some_and(|it| it.costly.is_some())
@@ -254,7 +269,8 @@ impl TurnBudget {
         self.accounts.values().any(|it| it.costly.is_some())
     }
 
-    /// Forgets the keyspaces that neither wait nor are costly. The others begin no work until [`TurnBudget::resume`].
+    /// Drops the accounts that have neither postponed work nor a recent expensive entry. The
+    /// remaining accounts cannot start new work until [`TurnBudget::resume`] is called.
     pub(crate) fn end_turn(&mut self, now: Time, metadata: Option<&Metadata>) {
         let turn = core::mem::take(&mut self.turn);
         self.accounts.retain(|_, account| {
@@ -273,7 +289,7 @@ impl TurnBudget {
         }
     }
 
-    /// When postponed work is due.
+    /// Returns the time at which postponed work is due.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.accounts.values().filter_map(|it| it.deadline(self.is_yielding)).min()
     }
@@ -297,7 +313,7 @@ mod tests {
             assert_eq!(budget.next_waiting(), None);
             budget.end_turn(Time::ZERO, None);
             assert_eq!(budget.deadline(), Some(Time::ZERO));
-            assert!(!budget.allows(group, Entries), "new work does not overtake");
+            assert!(!budget.allows(group, Entries), "new work must queue behind old work");
             budget.resume(Time::ZERO);
             assert_eq!(budget.next_waiting(), Some((group, Entries)));
             budget.charge(group, Entries, 10);
@@ -306,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_costly_keyspace_yields_for_as_long_as_its_entry_took_and_within_a_bound() {
+    fn an_expensive_keyspace_yields_for_as_long_as_its_entry_took_up_to_a_limit() {
         let group = GroupId(2);
         for took in [YIELD_TIME_MAX / 2, YIELD_TIME_MAX * 2] {
             let mut budget = TurnBudget::new(10, 10);
@@ -316,7 +332,7 @@ mod tests {
             budget.end_turn(Time::ZERO, None);
             let now = Time::ZERO + took;
             budget.end_turn(now, None);
-            assert_eq!(budget.deadline(), Some(Time::ZERO), "alone it never idles");
+            assert_eq!(budget.deadline(), Some(Time::ZERO), "no delay unless it has to yield");
             budget.is_yielding = true;
             let due = now + took.min(YIELD_TIME_MAX);
             assert_eq!(budget.deadline(), Some(due));
@@ -330,9 +346,10 @@ mod tests {
         }
     }
 
-    /// Without the carry-over, the costly keyspace would get ten times the share of the other.
+    /// Without the carry-over, the expensive keyspace would get ten times the share of the other
+    /// one.
     #[test]
-    fn keyspaces_that_both_wait_get_equal_work() {
+    fn competing_keyspaces_get_equal_shares() {
         let mut budget = TurnBudget::new(10, 10);
         let mut work = BTreeMap::<GroupId, u64>::new();
         [2, 3].into_iter().for_each(|it| budget.wait(GroupId(it), Entries));
@@ -345,7 +362,7 @@ mod tests {
                 budget.wait(group, kind);
             }
             budget.end_turn(Time::ZERO, None);
-            // The turn of the messages renews nothing.
+            // An ordinary turn does not renew the budgets.
             budget.end_turn(Time::ZERO, None);
         }
         assert_eq!(Vec::from_iter(work.into_values()), [1000, 1000]);

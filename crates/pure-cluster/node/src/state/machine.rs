@@ -1,4 +1,5 @@
-//! Dispatches to a group's state machine: the cluster metadata or a service.
+//! Provides a common interface to the two kinds of state machine: the cluster metadata and a
+//! shard's service.
 
 use crate::request::StateQuery;
 use crate::request::response::Response;
@@ -24,42 +25,45 @@ use placement::sizing::LogRoom;
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a node has one for each group, and seldom moves it")]
+#[expect(clippy::large_enum_variant, reason = "one per group, and rarely moved")]
 pub enum GroupMachine {
-    /// Group 0.
+    /// The state of the metadata group.
     Metadata(Metadata),
-    /// Every other group.
+    /// The state of a shard.
     Service(Box<State>),
-    /// A service whose data has been freed to make room for a fetched checkpoint.
+    /// A shard whose data has been freed to make space for a fetched checkpoint.
     Unloaded(Box<Unloaded>),
 }
 
-/// What remains of a service's state until a fetched checkpoint is loaded. It answers no query and applies no entry.
+/// A placeholder for a shard's state while a fetched checkpoint is loading. It cannot serve queries
+/// or apply entries.
 #[derive(Clone, Debug)]
 pub struct Unloaded {
-    /// An empty state of the same service, which knows the commands, queries and watches that the service takes.
+    /// An empty state of the same service, used to validate commands, queries and watches.
     empty: State,
     applied: Index,
     fence: u64,
     hash: u64,
     summary: Summary,
     large_values: LargeValues,
-    /// The index of the checkpoint.
+    /// The index of the checkpoint that is being loaded.
     checkpoint: Index,
-    /// The entries after the checkpoint that were committed meanwhile: the log may evict them. It is empty unless
-    /// the replica catches up without the checkpoint while that is loaded.
+    /// The entries after the checkpoint that were committed while it was loading. They are kept
+    /// here because the log may evict them. This is empty unless the log catches up without the
+    /// checkpoint in the meantime.
     pub(crate) committed: Vec<Entry>,
 }
 
 impl Unloaded {
-    /// The index of the next entry that belongs in `committed`.
+    /// Returns the index of the next entry to append to `committed`.
     pub(crate) fn next_index(&self) -> Index {
         self.committed.last().map_or(self.checkpoint, |entry| entry.index).next()
     }
 }
 
 impl GroupMachine {
-    /// An empty state machine. Only shards of named keyspaces can have a service other than etcd.
+    /// Creates an empty state machine. Only the shards of named keyspaces can use a service other
+    /// than etcd.
     pub fn new(group: GroupId, kind: ServiceKind) -> Self {
         match group {
             GroupId::METADATA => Self::Metadata(Metadata::default()),
@@ -67,7 +71,7 @@ impl GroupMachine {
         }
     }
 
-    /// How far the log is applied.
+    /// Returns the index of the last applied entry.
     pub fn applied(&self) -> Index {
         match self {
             Self::Metadata(metadata) => metadata.applied(),
@@ -76,7 +80,8 @@ impl GroupMachine {
         }
     }
 
-    /// Gives up the state of a service until the checkpoint at `checkpoint` is loaded. Returns it, to be freed.
+    /// Replaces a shard's state with a placeholder until the checkpoint at index `checkpoint` is
+    /// loaded. Returns the old state, so that the caller can free it.
     pub(crate) fn unload(
         &mut self,
         group: GroupId,
@@ -97,12 +102,13 @@ impl GroupMachine {
         Some(core::mem::replace(self, Self::Unloaded(Box::new(unloaded))))
     }
 
-    /// Whether the data is in memory.
+    /// Returns true if the data is in memory.
     pub(crate) const fn is_loaded(&self) -> bool {
         !matches!(self, Self::Unloaded(_))
     }
 
-    /// A state that tells which commands, queries and watches the service takes. It may lack the data.
+    /// Returns a state that can be used to validate commands, queries and watches. It is empty if
+    /// the data is unloaded.
     pub(crate) fn service_interface(&self) -> Option<&State> {
         match self {
             Self::Unloaded(unloaded) => Some(&unloaded.empty),
@@ -110,12 +116,12 @@ impl GroupMachine {
         }
     }
 
-    /// The data model; `None` for the metadata.
+    /// Returns the data model, or `None` for the metadata group.
     pub fn kind(&self) -> Option<ServiceKind> {
         self.service_interface().map(State::service)
     }
 
-    /// The statistics of a service; zeros for the metadata.
+    /// Returns the shard's statistics, which are all zero for the metadata group.
     pub(crate) fn summary(&self) -> Summary {
         match self {
             Self::Unloaded(unloaded) => unloaded.summary.clone(),
@@ -123,7 +129,7 @@ impl GroupMachine {
         }
     }
 
-    /// The revision of a service; zero for the metadata.
+    /// Returns the shard's revision, or zero for the metadata group.
     pub(crate) fn revision(&self) -> Revision {
         match self {
             Self::Unloaded(unloaded) => unloaded.summary.revision,
@@ -131,7 +137,8 @@ impl GroupMachine {
         }
     }
 
-    /// The fence of a service; zero for the metadata.
+    /// Returns the shard's fence, which is the minimum auth revision that it accepts. Returns zero
+    /// for the metadata group.
     pub(crate) fn fence(&self) -> u64 {
         match self {
             Self::Unloaded(unloaded) => unloaded.fence,
@@ -139,12 +146,12 @@ impl GroupMachine {
         }
     }
 
-    /// How far a rebuild has come with a loaded shard.
+    /// Returns the rebuild progress of a loaded shard.
     pub(crate) fn rebuild_state(&self) -> RebuildState {
         self.service().map(State::rebuild_state).copied().unwrap_or_default()
     }
 
-    /// The part of a service's state that stays on disk.
+    /// Returns the size of the shard's large values, which are stored on disk.
     pub(crate) fn large_values(&self) -> LargeValues {
         match self {
             Self::Unloaded(unloaded) => unloaded.large_values,
@@ -152,13 +159,13 @@ impl GroupMachine {
         }
     }
 
-    /// The size of its data, with the history.
+    /// Returns the size of the data, including history.
     pub(crate) fn size(&self) -> DataSize {
         let large = self.large_values().bytes;
         DataSize { small: self.summary().bytes.saturating_sub(large), large }
     }
 
-    /// The size without the history, which is what a rebuild copies.
+    /// Returns the size of the data without history, which is the amount that a rebuild copies.
     pub(crate) fn live_size(&self) -> DataSize {
         let summary = self.summary();
         let values = self.large_values();
@@ -166,14 +173,16 @@ impl GroupMachine {
         DataSize { small: summary.bytes.saturating_sub(summary.history + large), large }
     }
 
-    /// The large values that the next entry needs. It can be applied once none is missing, while they are held.
+    /// Returns the large values that are needed to apply the next entry. The entry can be applied
+    /// once none of them are missing, and the result must be held until then.
     #[must_use]
     pub fn needs(&self, entry: &Entry, is_awaited: &dyn Fn() -> bool) -> ValueNeeds {
         let state = self.service().filter(|_| entry.kind == EntryKind::Command);
         state.map_or(ValueNeeds::NONE, |it| it.needs(&entry.body, is_awaited))
     }
 
-    /// Applies one committed entry. `is_awaited` says whether a client of this node may wait for its response.
+    /// Applies one committed entry, and returns the response if it is a command. `is_awaited`
+    /// returns true if a client of this node may be waiting for that response.
     pub fn apply(
         &mut self,
         entry: &Entry,
@@ -205,13 +214,14 @@ impl GroupMachine {
                 Ok(None)
             }
             Self::Unloaded(_) => {
-                base::invariant!(I80, false, "{} is applied to an unloaded state", entry.index);
+                base::invariant!(I80, false, "cannot apply {} to an unloaded state", entry.index);
                 Err(CodecError::Invalid { what: "index in an unloaded state", got: entry.index.0 })
             }
         }
     }
 
-    /// The room that a command needs in the logs; `None` if [`GroupMachine::apply`] cannot decode it.
+    /// Returns the amount of free log space that a command requires, or `None` if
+    /// [`GroupMachine::apply`] could not decode it.
     pub(crate) fn needed_room(&self, body: &Bytes) -> Option<LogRoom> {
         match self {
             Self::Metadata(_) => Change::decode(body).ok().map(|_| LogRoom::Compactions),
@@ -219,7 +229,8 @@ impl GroupMachine {
         }
     }
 
-    /// The version that introduced a command; `None` if [`GroupMachine::apply`] cannot decode it.
+    /// Returns the cluster version that introduced a command, or `None` if [`GroupMachine::apply`]
+    /// could not decode it.
     pub(crate) fn since(&self, body: &Bytes) -> Option<Version> {
         match self {
             Self::Metadata(_) => Change::decode(body).ok().map(|change| change.since()),
@@ -227,12 +238,13 @@ impl GroupMachine {
         }
     }
 
-    /// The client and sequence number of a command, if it is numbered.
+    /// Returns the client ID and sequence number of a command, if it is an idempotent write.
     pub(crate) fn number(&self, body: &Bytes) -> Option<WriteNumber> {
         self.service_interface().and_then(|_| entry::envelope(body).ok()?.number())
     }
 
-    /// Reads the current state. A query for another kind of machine gets [`RequestError::Bad(BadRequest::NoSuchKeyspace)`].
+    /// Runs a query on the current state. A query for a different kind of state machine fails with
+    /// [`BadRequest::NoSuchKeyspace`].
     pub(super) fn query(&self, query: &StateQuery, work_max: Option<u64>) -> Metered<Response> {
         if let Self::Service(state) = self {
             return read(state, query, work_max);
@@ -257,17 +269,19 @@ impl GroupMachine {
         Metered { value, work: 0 }
     }
 
-    /// What the group's log lacks and this node should propose.
+    /// Returns the next command that this node should propose to bring the metadata up to date, if
+    /// any.
     pub(crate) fn housekeeping(&self, own: &LocalNode, leads: bool) -> Option<Bytes> {
         self.metadata()?.lacks(own, leads).map(|it| it.encode())
     }
 
-    /// Whether the metadata about this node is complete. Always true for a service.
+    /// Returns true if the metadata has all information about this node. Always returns true for a
+    /// shard.
     pub(crate) fn knows(&self, own: &LocalNode) -> bool {
         self.metadata().is_none_or(|it| it.members().has(own.me) && it.lacks(own, true).is_none())
     }
 
-    /// The state of a service, if it is one and is loaded.
+    /// Returns the shard's state, or `None` for the metadata group or an unloaded shard.
     pub fn service(&self) -> Option<&State> {
         match self {
             Self::Metadata(_) | Self::Unloaded(_) => None,
@@ -275,7 +289,7 @@ impl GroupMachine {
         }
     }
 
-    /// Mutable access to the service state, for sweeping.
+    /// Returns the shard's state mutably, for example to free compacted history.
     pub fn service_mut(&mut self) -> Option<&mut State> {
         match self {
             Self::Metadata(_) | Self::Unloaded(_) => None,
@@ -283,7 +297,7 @@ impl GroupMachine {
         }
     }
 
-    /// The metadata, if this is group 0.
+    /// Returns the cluster metadata, or `None` for a shard.
     pub const fn metadata(&self) -> Option<&Metadata> {
         match self {
             Self::Metadata(metadata) => Some(metadata),
@@ -291,24 +305,25 @@ impl GroupMachine {
         }
     }
 
-    /// Takes a cheap snapshot for a slow reader.
+    /// Takes a cheap snapshot, which can be read in the background while the state keeps changing.
     pub fn freeze(&self) -> Source {
         match self {
             Self::Metadata(metadata) => Source::Metadata(Some(metadata.encode())),
             Self::Service(state) => Source::Service(Box::new(state.freeze())),
             Self::Unloaded(unloaded) => {
-                base::invariant!(I80, false, "a snapshot of an unloaded state");
+                base::invariant!(I80, false, "cannot snapshot an unloaded state");
                 Source::Service(Box::new(unloaded.empty.freeze()))
             }
         }
     }
 
-    /// The incarnation of a node's disk, if this is the metadata and it has one.
+    /// Returns the registered incarnation of a node's disk. Always returns `None` for a shard.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.metadata()?.members().incarnation(node)
     }
 
-    /// A hash of everything applied: equal on every replica that applied as much.
+    /// Returns a hash of the applied state. All replicas have the same hash at the same applied
+    /// index.
     pub(crate) fn state_hash(&self) -> u64 {
         match self {
             Self::Metadata(metadata) => metadata.state_hash(),

@@ -1,4 +1,4 @@
-//! Reads the state of a service.
+//! Runs read queries on a shard's state, and defers those that cannot finish in the event loop.
 
 use crate::request::StateQuery;
 use crate::request::deferred::{DeferredRead, Requester};
@@ -8,7 +8,8 @@ use any_model::State;
 use model::value::ValueNeeds;
 use model::{BadRequest, Metered, Unavailable, Unfinished};
 
-/// Reads the state of a shard. An export is never interrupted: its pages are bounded, and writes wait for them.
+/// Runs a query on a shard's state. Exports ignore `work_max`, because their pages are bounded and
+/// writes are waiting for them.
 fn try_read(
     state: &State,
     query: &StateQuery,
@@ -31,7 +32,8 @@ fn try_read(
     }
 }
 
-/// The first attempt of a read. Its response is deferred if it needs large values, or more than `work_max`.
+/// Makes the first attempt at a read. Returns a deferred response if the read needs large values
+/// from disk or exceeds `work_max`.
 pub(crate) fn read(state: &State, query: &StateQuery, work_max: Option<u64>) -> Metered<Response> {
     let Metered { value, work } = try_read(state, query, work_max);
     let value = value.unwrap_or_else(|why| {
@@ -48,7 +50,8 @@ pub(crate) fn read(state: &State, query: &StateQuery, work_max: Option<u64>) -> 
     Metered { value, work }
 }
 
-/// Runs a deferred read on its snapshot, and replaces it with its response if it finishes. Returns the work.
+/// Retries a deferred read on its snapshot, and replaces `response` with the result if the read
+/// finishes. Returns the amount of work done.
 pub(crate) fn read_again(response: &mut Response, work_max: Option<u64>) -> u64 {
     let Response::Deferred(read) = response else { return 0 };
     let Some(state) = &read.state else { return 0 };

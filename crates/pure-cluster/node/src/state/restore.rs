@@ -13,30 +13,30 @@ use model::value::ValueChunk;
 
 /// A state that is being rebuilt from chunks.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a node restores few states at a time")]
+#[expect(clippy::large_enum_variant, reason = "only a few exist at a time")]
 pub enum StateRestore {
     /// The metadata group.
     Metadata(Option<Metadata>),
     /// A shard.
     Service(Restore),
-    /// A shard of a service that this build does not have. Every step fails.
+    /// A shard whose service this build does not support. Every operation fails.
     Unknown(u8),
 }
 
-/// Why chunks do not form a valid state.
+/// The reason why a state could not be restored from chunks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StateRestoreError {
     /// The metadata group's state cannot be decoded.
     Metadata(CodecError),
-    /// A service's state cannot be decoded.
+    /// A shard's state cannot be decoded.
     Service(SnapshotError),
-    /// This build does not have the service with this number.
+    /// This build does not support the service with this number.
     Unknown(u8),
-    /// The state is at the wrong log index.
+    /// The restored state is not at the expected log index.
     Place {
-        /// The index that the checkpoint names.
+        /// The index recorded in the checkpoint.
         expected: Index,
-        /// The index that the state has applied.
+        /// The applied index of the restored state.
         got: Index,
     },
 }
@@ -44,16 +44,21 @@ pub enum StateRestoreError {
 impl fmt::Display for StateRestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Metadata(error) => write!(f, "the cluster metadata cannot be read: {error}"),
+            Self::Metadata(error) => write!(f, "failed to decode the cluster metadata: {error}"),
             Self::Service(error) => error.fmt(f),
-            Self::Unknown(service) => write!(f, "a newer version wrote it (service {service})"),
-            Self::Place { expected, got } => write!(f, "the state is of {got}, not of {expected}"),
+            Self::Unknown(service) => {
+                write!(f, "written by a newer version (unknown data model {service})")
+            }
+            Self::Place { expected, got } => {
+                write!(f, "expected a state at index {}, but found index {}", expected.0, got.0)
+            }
         }
     }
 }
 
 impl StateRestore {
-    /// Starts restoring the state of a group whose checkpoint names this service.
+    /// Starts restoring a group's state. `service` is the service number recorded in the
+    /// checkpoint.
     #[must_use]
     pub fn new(group: GroupId, service: u8) -> Self {
         match (group, ServiceKind::from_u8(service)) {
@@ -77,7 +82,8 @@ impl StateRestore {
         }
     }
 
-    /// Adds the next chunk of large values, which stay on disk. They are verified if its `content` is given.
+    /// Registers the next chunk of large values, which remain on disk. The values are verified if
+    /// `content` is provided.
     pub fn add_stored(
         &mut self,
         chunk: &Arc<ValueChunk>,
@@ -86,13 +92,13 @@ impl StateRestore {
         match self {
             Self::Service(restore) => restore.add_stored(chunk, content),
             Self::Metadata(_) | Self::Unknown(_) => {
-                refuse_if(true, "this group has no large values")
+                refuse_if(true, "unexpected large values in this group")
             }
         }
         .map_err(StateRestoreError::Service)
     }
 
-    /// The state, which must have applied everything up to `expected` and no more.
+    /// Returns the restored state. Fails unless its applied index is exactly `expected`.
     pub fn finish(self, expected: Index) -> Result<GroupMachine, StateRestoreError> {
         let machine = match self {
             Self::Metadata(metadata) => GroupMachine::Metadata(metadata.unwrap_or_default()),

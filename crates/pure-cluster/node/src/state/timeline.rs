@@ -1,9 +1,20 @@
-//! Detects that two replicas have committed different entries at one index. Consensus rules that out unless a disk
-//! went back unnoticed and its node then voted. See docs/decisions/0015-healing.md.
+//! Detects replicas that have committed different entries at the same index.
 //!
-//! A *timeline* lists the leaderships whose entries a replica has applied, like the timeline history of `PostgreSQL` or
-//! Kafka's leader epochs. Two logs can part only where a leadership begins, so comparing these few points compares
-//! the logs.
+//! Consensus makes this impossible, unless a node's disk was rolled back and the node voted before
+//! the rollback was noticed. See docs/decisions/0015-healing.md.
+//!
+//! A *timeline* lists the leaderships whose entries a replica has applied, similar to the timeline
+//! history in `PostgreSQL` or the leader epochs in Kafka. Two logs can only diverge at the start of
+//! a leadership, so it is enough to compare those few points:
+//!
+//! ```text
+//! index        1  2  3  4  5    timeline (first index, term)
+//! replica A    1  1  1  1       (1, 1)
+//! replica B    1  1  2  2  2    (1, 1) (3, 2)
+//! ```
+//!
+//! Here, B's second leadership starts at index 3, where A has applied an entry from term 1. The
+//! logs therefore conflict at index 3.
 
 use alloc::vec::Vec;
 use base::checksum::crc32c;
@@ -11,39 +22,40 @@ use base::codec::{Codec, CodecError, Reader, Writer};
 use base::{Ballot, Index};
 use consensus::entry::{Entry, Place};
 
-/// The number of leaderships that a timeline remembers.
+/// The maximum number of leaderships in a timeline.
 const RUNS_MAX: usize = 16;
 
-/// Consecutive positions with one ballot.
+/// A run of consecutive log positions with the same ballot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Run {
     first: Index,
     ballot: Ballot,
-    /// A checksum of the first entry; `None` if the run is known only from a checkpoint on. It tells two leaderships
-    /// apart that have the same ballot, because their node forgot the first one.
+    /// A checksum of the first entry, or `None` if the run was restored from a checkpoint. It
+    /// distinguishes two leaderships with the same ballot, which can occur if the leader forgot the
+    /// first one.
     digest: Option<u32>,
 }
 
-/// The newest leaderships in the applied part of a log.
+/// The most recent leaderships in the applied part of a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Timeline {
-    /// Never empty, ascending by `first`.
+    /// The runs, in ascending order of `first`. There is always at least one.
     runs: Vec<Run>,
     /// The last applied index.
     end: Index,
-    /// Whether no later position can have a ballot below the last one here. Multi-Paxos promises that only for a
-    /// ballot that has committed an entry itself.
+    /// True if no later position can have a lower ballot than the last run. Multi-Paxos only
+    /// guarantees this once that ballot has committed an entry of its own.
     pub(crate) is_ordered: bool,
 }
 
 impl Timeline {
-    /// The timeline of a state that was restored at `place`.
+    /// Returns the timeline for a state that was restored at `place`.
     pub(crate) fn starting_at(place: Place) -> Self {
         let run = Run { first: place.index, ballot: place.ballot, digest: None };
         Self { runs: Vec::from([run]), end: place.index, is_ordered: false }
     }
 
-    /// Adds the next applied entry, whose position has `ballot`.
+    /// Appends the next applied entry. `ballot` is the ballot of its position.
     pub(crate) fn push(&mut self, entry: &Entry, ballot: Ballot) {
         self.end = entry.index;
         if self.runs.last().is_some_and(|run| run.ballot == ballot) {
@@ -56,12 +68,12 @@ impl Timeline {
         self.runs.push(Run { first: entry.index, ballot, digest: Some(digest) });
     }
 
-    /// The lowest index at which the two logs are known to differ.
+    /// Returns the lowest index at which the two logs are known to differ, if any.
     pub(crate) fn contradiction(&self, other: &Self) -> Option<Index> {
         [self.first_foreign_run(other), other.first_foreign_run(self)].into_iter().flatten().min()
     }
 
-    /// The start of the first run that cannot be part of the other log.
+    /// Returns the first index of the first run that cannot be part of the other log.
     fn first_foreign_run(&self, other: &Self) -> Option<Index> {
         let differs = |run: &&Run| {
             other.run_at(run.first).is_some_and(|it| {
@@ -69,7 +81,8 @@ impl Timeline {
                 run.ballot != it.ballot || digests.is_some_and(|(one, other)| one != other)
             })
         };
-        // The timelines need not overlap for this: the other log got further under an earlier leadership.
+        // The logs also conflict if the other one reached this index under an earlier leader. This
+        // check works even if the timelines do not overlap.
         let is_overtaken = |run: &&Run| {
             let is_earlier = other.runs.last().is_some_and(|it| it.ballot < run.ballot);
             self.is_ordered && run.first <= other.end && is_earlier
@@ -94,7 +107,7 @@ impl Codec for Timeline {
         }
     }
 
-    /// Decodes the rest of a message.
+    /// Decodes a timeline from the rest of the message.
     fn take(body: &mut Reader) -> Result<Self, CodecError> {
         let end = Index(body.varint()?);
         let is_ordered = body.u8()? != 0;
@@ -115,8 +128,8 @@ mod tests {
     use base::NodeId;
     use consensus::entry::EntryKind;
 
-    /// The timeline from a checkpoint at `from` on, of a log with a letter for each entry. `a` and `A` are two
-    /// leaderships with one ballot.
+    /// Builds the timeline of a log that was restored from a checkpoint at index `from`. Each
+    /// character in `log` is one entry, and `a` and `A` are two leaderships with the same ballot.
     fn of(log: &str, from: usize) -> Timeline {
         let ballot = |letter: u8| Ballot::new(letter.to_ascii_lowercase().into(), NodeId(1));
         let base = from.checked_sub(1).map_or(Ballot::ZERO, |at| ballot(log.as_bytes()[at]));

@@ -194,7 +194,7 @@ fn a_rolled_back_follower_does_not_vote_until_all_peers_have_responded() {
             cluster.start(victim);
             wait(&mut cluster, 10);
             let status = cluster.status(victim);
-            assert!(status.healing.unwrap().contains("older than what this node has acknowledged"));
+            assert!(status.healing.unwrap().contains("the data directory was rolled back"));
             assert_eq!(status.leader, None);
             cluster.kill(victim);
         }
@@ -329,7 +329,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
                 cluster.responses[&read]
             );
         }
-        assert!(cluster.status(leader).diverged.unwrap().contains("committed other entries"));
+        assert!(cluster.status(leader).diverged.unwrap().contains("conflicting entries"));
         assert_eq!(
             cluster.put(leader, "owner", "carol"),
             Response::Error(RequestError::Unavailable(Unavailable::NoLeader))

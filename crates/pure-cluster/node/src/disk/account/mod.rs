@@ -1,16 +1,21 @@
-//! The account of a node's disk: who may use the free space that the file system reports
-//! (docs/decisions/0093-space.md).
+//! Divides the free space on a node's disk among its competing uses.
 //!
-//! Freeing space needs space: a deletion goes into the log, and only a checkpoint removes the files. So the uses are ranked,
-//! and each stops short of what the next one needs:
+//! Freeing space requires space: a deletion must first be written to the log, and files are only
+//! removed by the next checkpoint. The uses are therefore prioritized, and each one must leave
+//! enough space for those with a higher priority:
 //!
 //! ```text
-//!   files | headroom            | clients' share | next checkpoints | reserve
-//!           copies and rebuilds   new writes       what the log has   deleting and compacting
+//! lowest priority                                         highest priority
+//! | headroom      | client share | pending checkpoints | reserve        |
+//! | shard copies, | new writes   | data that is only   | deletions and  |
+//! | rebuilds      |              | in the log so far   | compactions    |
 //! ```
 //!
-//! The reserve is a file, because other programs would take space that is only counted. It is removed while work that frees
-//! space needs it, and created again afterwards.
+//! The *reserve* is an actual file, because other programs could use up space that was merely
+//! accounted for. The file is deleted when an operation that frees space needs it, and is recreated
+//! afterwards.
+//!
+//! See docs/decisions/0093-space.md.
 
 pub(super) mod state;
 
@@ -22,60 +27,69 @@ use core::time::Duration;
 use journal::disk::{DiskOp, DiskUsage, RESERVE_FILE};
 use placement::sizing::{CopySize, REFUSED_MAX};
 
-/// The reserve takes at most one part in so many of the file system.
+/// The reserve is limited to the size of the file system divided by this number.
 const RESERVE_PARTS: u64 = 8;
 
-/// With more headroom than so many reserves, the disk is measured once per election timeout instead of at each tick.
+/// If the headroom exceeds this multiple of the reserve, the disk is measured once per election
+/// timeout instead of on every tick.
 const AMPLE_RESERVES: u64 = 16;
 
-/// Election timeouts until a copy that did not fit is tried again without more headroom. The shard may have shrunk.
+/// The number of election timeouts after which a copy that did not fit is retried, even if the
+/// headroom is unchanged. The shard may have shrunk in the meantime.
 const RETRY_TIMEOUTS: u32 = 10;
 
-/// Election timeouts for which a node is not given a shard again that did not fit, unless it gets the room. Otherwise the planner
-/// would send it back at once.
+/// The number of election timeouts for which a node remembers that a shard did not fit, unless
+/// space becomes available earlier. This keeps the planner from assigning the same shard to it
+/// again immediately.
 const REFUSAL_TIMEOUTS: u32 = 3_600;
 
-/// The reservation of an idle upload expires after so many election timeouts. The upload itself has no timeout.
+/// The number of election timeouts after which an idle upload loses its reservation. The upload
+/// itself does not time out.
 const IDLE_UPLOAD_TIMEOUTS: u32 = 600;
 
-/// The bytes that a node has yet to write.
+/// The disk space that a node's future writes will need, in bytes.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct PendingWrites {
-    /// What its next checkpoints add, because only the log has it so far.
+    /// The amount that the next checkpoints will add, for data that is only in the log so far.
     pub(crate) checkpoints: u64,
-    /// Its largest checkpoint. After scattered writes or under a new key, all of that is written beside the two that are kept.
+    /// The size of the largest checkpoint. After scattered writes or a key rotation, it must be
+    /// rewritten in full while both existing checkpoints are kept.
     pub(crate) largest_checkpoint: u64,
-    /// The second checkpoints of replicas that have only one.
+    /// The space for the second checkpoint of each replica that only has one.
     pub(crate) fallbacks: u64,
-    /// What its running fetches have reserved.
+    /// The space reserved by running fetches.
     pub(crate) reserved: CopySize,
-    /// What its files may grow by at worst, without more data: the sizing guide's rule, less what they take now.
+    /// The worst-case growth of the files if no data is added. This is the requirement from the
+    /// sizing guide minus the current usage.
     pub(crate) worst_case: u64,
 }
 
-/// The copy of a shard that this node wants to fetch.
+/// A shard copy that this node wants to fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WantedCopy {
     pub(crate) size: CopySize,
-    /// The bytes of disk that it would take if this node had no files of the shard.
+    /// The disk space that the copy would use if this node had no files for the shard, in bytes.
     pub(crate) whole_bytes: u64,
-    /// The log index that it covers.
+    /// The last log index that the copy includes.
     pub(crate) index: Index,
-    /// The local replica has fallen behind, or no other member could take its place.
+    /// True if the local replica has fallen behind, or if no other member could hold the shard
+    /// instead.
     pub(crate) is_needed: bool,
-    /// The copy may use the reservation of a rebuild, because it belongs to the rebuild or a quorum may depend on it.
+    /// True if the copy may use the space reserved for a rebuild, because it is part of that
+    /// rebuild or a quorum may depend on it.
     pub(crate) precedes_rebuild: bool,
 }
 
-/// The part of the headroom that the running rebuild has yet to fill.
+/// The part of the headroom that is reserved for the running rebuild.
 #[derive(Default, Debug)]
 pub(crate) struct RebuildReservation {
-    /// The entry of the metadata from which this was computed.
+    /// The metadata index at which this reservation was computed.
     pub(crate) as_of: Index,
-    /// Its shards on this node.
+    /// The shards of the rebuild that are assigned to this node.
     pub(crate) groups: BTreeSet<GroupId>,
     pub(crate) size: CopySize,
-    /// The rebuild waits for an upload and has removed no member, so the reservation may expire.
+    /// True if the reservation may expire, because the rebuild is waiting for an upload and has not
+    /// removed any members.
     pub(crate) may_expire: bool,
 }
 
@@ -89,34 +103,35 @@ struct RefusedCopy {
 /// Entries from a leader that did not fit in the log.
 #[derive(Clone, Copy, Debug)]
 struct RefusedEntries {
-    /// The index of the last one.
+    /// The index of the last rejected entry.
     last: Index,
     bytes: u64,
 }
 
-/// The account of one disk. It refuses nothing until the disk is measured, and a file system may not report its size.
+/// The space accounting for one disk. Nothing is rejected until the disk has been measured, which
+/// never happens if the file system does not report its size.
 #[derive(Debug, Default)]
 pub(crate) struct DiskAccount {
-    /// The size of the reserve on a large disk. With 0 the disk is never measured.
+    /// The size of the reserve on a large disk, in bytes. If it is 0, the disk is never measured.
     reserve_max: u64,
     election_timeout: Duration,
     usage: Option<DiskUsage>,
-    /// The memory that the replicas leave for background work.
+    /// The memory that is available for background work, in bytes.
     pub(crate) free_memory: u64,
     rebuild: RebuildReservation,
-    /// The bytes that the rebuild still needs, even if its reservation has expired.
+    /// The space that the rebuild still needs, even if its reservation has expired.
     rebuild_need: CopySize,
-    /// When `rebuild_need` last changed.
+    /// The time at which `rebuild_need` last changed.
     rebuild_advanced_at: Time,
     pending: PendingWrites,
     pub(super) state: DiskState,
     refused: BTreeMap<GroupId, RefusedCopy>,
     refused_entries: BTreeMap<GroupId, RefusedEntries>,
-    /// When the disk is measured next; `None` while that job runs.
+    /// The time of the next measurement, or `None` while a measurement is running.
     measure_at: Option<Time>,
-    /// Work that frees space has failed for lack of it.
+    /// True if an operation that would free space has itself run out of space.
     needs_reserve: bool,
-    /// The reserve is not created again before this time.
+    /// The earliest time at which the reserve may be recreated.
     refill_at: Time,
 }
 
@@ -131,36 +146,39 @@ impl DiskAccount {
         }
     }
 
-    /// The last measurement.
+    /// Returns the latest measurement.
     pub(crate) const fn usage(&self) -> Option<DiskUsage> {
         self.usage
     }
 
-    /// The size that the reserve should have. The other shares are measured in it. A file system in a shared pool shrinks as
-    /// others fill that, and a larger reserve from before is no free space.
+    /// Returns the target size of the reserve, from which the other shares are derived. A file
+    /// system in a shared pool can shrink, so this is never less than the existing reserve file.
+    /// Otherwise the excess would be counted as free space.
     fn reserve_bytes(&self) -> u64 {
         self.usage.map_or(0, |it| self.reserve_max.min(it.size / RESERVE_PARTS).max(it.reserve))
     }
 
-    /// What stays free for small files, such as manifests.
+    /// Returns the space that is kept free for small files, such as manifests.
     pub(crate) fn slack_bytes(&self) -> u64 {
         self.reserve_bytes() / 8
     }
 
-    /// The free space if the reserve were removed.
+    /// Returns the space that would be free if the reserve were deleted.
     fn free_with_reserve(&self) -> u64 {
         self.usage.map_or(0, |it| it.free.saturating_add(it.reserve))
     }
 
-    /// The free space that clients may fill.
+    /// Returns the free space that client writes may use.
     pub(super) fn client_bytes(&self) -> u64 {
-        // The estimate is far too high for a large shard with a few busy keys, which must not make the disk full.
+        // Cap the estimate. It is far too high for a large shard with a few hot keys, and must not
+        // make the disk count as full.
         let checkpoints = self.pending.checkpoints.min(2 * self.reserve_bytes());
         self.free_with_reserve()
             .saturating_sub(self.reserve_bytes() + checkpoints + self.slack_bytes())
     }
 
-    /// The free space that the replicas may fill to catch up or to change their key; `u64::MAX` if the disk is not measured.
+    /// Returns the free space that replicas may use to catch up or to rotate their key, or
+    /// `u64::MAX` if the disk has not been measured.
     pub(crate) fn recovery_bytes(&self) -> u64 {
         if base::mutant!(BackgroundUsesClientsShare, self.usage.is_none(), true) {
             return u64::MAX;
@@ -168,8 +186,8 @@ impl DiskAccount {
         if self.state.has(FullCause::ClientShare) { 0 } else { self.recovery_bytes_after(0) }
     }
 
-    /// What [`Self::recovery_bytes`] would be on a disk that is not full, after `freed` bytes of files or of pending checkpoints
-    /// are gone.
+    /// Returns what [`Self::recovery_bytes`] would be after freeing `freed` bytes of files or
+    /// pending checkpoints, assuming that the disk is not full.
     pub(crate) fn recovery_bytes_after(&self, freed: u64) -> u64 {
         let clients_share = self.reserve_bytes();
         let PendingWrites { checkpoints, reserved, .. } = self.pending;
@@ -177,12 +195,13 @@ impl DiskAccount {
         self.free_with_reserve().saturating_add(freed).saturating_sub(kept)
     }
 
-    /// The bytes of the new log segments that the free space pays for, without the reserve.
+    /// Returns the total size of the new log segments that fit without using the reserve.
     pub(crate) fn new_segment_bytes(&self, segment_bytes: u64) -> u64 {
         if self.state.is_full() { 0 } else { self.client_bytes() / segment_bytes * segment_bytes }
     }
 
-    /// The headroom: what background work may add to this node for good. It includes what a rebuild has reserved.
+    /// Returns the headroom, which is the space that background work may use permanently. It
+    /// includes the space reserved for a rebuild.
     pub(crate) fn spare(&self) -> CopySize {
         CopySize {
             disk: self
@@ -192,7 +211,8 @@ impl DiskAccount {
         }
     }
 
-    /// The room for a copy. One that `is_needed` may take as much memory as it does on the other holders.
+    /// Returns the space available for a copy. A copy with `is_needed` set is exempt from the
+    /// memory check, because it only needs as much memory as the other replicas already use.
     pub(crate) fn spare_for(&self, copy: WantedCopy) -> CopySize {
         let waits = !copy.precedes_rebuild && self.rebuild.size != CopySize::default();
         if waits {
@@ -209,7 +229,7 @@ impl DiskAccount {
         copy.size.disk <= spare.disk && copy.size.memory <= spare.memory
     }
 
-    /// The free space with which this node can always catch up.
+    /// Returns the free space that guarantees that this node can always catch up.
     pub(crate) fn needed_bytes(&self) -> u64 {
         self.pending.worst_case.saturating_sub(self.usage.map_or(0, |it| it.reserve))
     }
@@ -218,8 +238,9 @@ impl DiskAccount {
         self.measure_at.is_some_and(|due| due <= now)
     }
 
-    /// Begins a measurement, and returns the change of the reserve that comes before it. `is_idle` says that no work is
-    /// under way for which the reserve may have been removed.
+    /// Starts a measurement. Returns an operation to perform first if the reserve should be created
+    /// or deleted. `is_idle` is true if no running operation could be relying on the released
+    /// reserve.
     pub(crate) fn begin_measurement(&mut self, now: Time, is_idle: bool) -> Option<DiskOp> {
         self.measure_at = None;
         let usage = self.usage?;
@@ -228,7 +249,8 @@ impl DiskAccount {
             self.refill_at = now + self.election_timeout;
             return Some(DiskOp::remove(RESERVE_FILE));
         }
-        // A part of the reserve is better than none. The new file is complete before it replaces a smaller one.
+        // A partial reserve is better than none. The new file is fully written before it replaces a
+        // smaller one.
         let size = self.reserve_bytes().min(usage.free.saturating_sub(self.slack_bytes() / 2));
         let is_larger = size > usage.reserve + self.slack_bytes();
         let is_spare = is_idle || self.client_bytes() > self.reserve_bytes() / 2;
@@ -239,7 +261,8 @@ impl DiskAccount {
         Some(DiskOp::Create { file: RESERVE_FILE.into(), size, prewritten: false })
     }
 
-    /// Takes a measurement. Returns whether the reserve was removed since the last one, so that failed work may succeed.
+    /// Records a measurement. Returns true if the reserve was deleted since the previous
+    /// measurement, so that failed operations are worth retrying.
     pub(crate) fn on_measured(
         &mut self,
         now: Time,
@@ -256,7 +279,8 @@ impl DiskAccount {
             return false;
         };
         let was_full = self.state.has(FullCause::ClientShare);
-        // A quota can refuse space that is reported as free. The reserve shows that some can be had.
+        // A quota can deny space that the file system reports as free. An existing reserve proves
+        // that allocations succeed.
         let has_seen_space = usage.reserve > 0 && self.client_bytes() > self.reserve_bytes() / 2;
         if self.client_bytes() == 0 {
             self.state.add(FullCause::ClientShare);
@@ -280,13 +304,15 @@ impl DiskAccount {
         had_reserve && usage.reserve == 0
     }
 
-    /// Takes the measurement of a start. The next one is due at once, because the log is not applied yet.
+    /// Records the measurement taken at startup. The next one is due immediately, because the log
+    /// has not been applied yet.
     pub(crate) fn open(&mut self, now: Time, usage: Option<DiskUsage>) {
         self.on_measured(now, usage, PendingWrites::default());
         self.measure_at = Some(now);
     }
 
-    /// A write has failed for lack of space. If it `frees_space`, it gets the reserve.
+    /// Records that a write ran out of space. If `frees_space` is true, the reserve is released for
+    /// it.
     pub(crate) fn on_no_space(&mut self, frees_space: bool) {
         if self.usage.is_some() {
             self.state.add(FullCause::ClientShare);
@@ -294,19 +320,21 @@ impl DiskAccount {
         self.needs_reserve |= base::mutant!(ReserveNeverReleased, frees_space, false);
     }
 
-    /// Whether so many bytes can be written without making the disk full.
+    /// Returns true if `bytes` can be written without filling the disk.
     pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
         self.usage.is_none() || bytes <= self.client_bytes()
     }
 
-    /// Whether the log may have another file of this size. One that `is_last_resort`, because soon not even a deletion could be
-    /// written, may take a part of the reserve. The rest is for the checkpoint that follows the deletion.
+    /// Returns true if a log segment of this size may be created. `is_last_resort` means that even
+    /// deletions will soon be impossible without it. Such a segment may use part of the reserve,
+    /// and the rest is left for the checkpoint after the deletion.
     pub(crate) fn admits_segment(&self, bytes: u64, is_last_resort: bool) -> bool {
         let fits_in_reserve = bytes + 2 * self.slack_bytes() <= self.free_with_reserve();
         self.has_room_for(bytes) || is_last_resort && fits_in_reserve
     }
 
-    /// Counts a new segment until the next measurement has it. Otherwise the same free space could admit a second one.
+    /// Deducts a new segment from the free space until the next measurement includes it. Otherwise
+    /// the same space could be granted twice.
     pub(crate) const fn on_segment_created(&mut self, bytes: u64) {
         if let Some(usage) = &mut self.usage
             && bytes <= usage.free
@@ -315,13 +343,16 @@ impl DiskAccount {
         }
     }
 
-    /// Reserves the space for a fetched checkpoint. It replaces files of `replaced` bytes, but only once it is complete.
+    /// Reserves space for a fetched checkpoint, and returns false if it does not fit. The
+    /// checkpoint replaces `replaced` bytes of files, but only after it is complete.
     pub(crate) fn reserve_copy(&mut self, group: GroupId, copy: WantedCopy, replaced: u64) -> bool {
         let bytes = copy.size.disk;
-        // Only such a copy frees a full disk whose log has missed the deletions.
+        // Let a much smaller copy use the reserve. It is the only way to free a full disk whose log
+        // has missed the deletions.
         let frees_space = bytes <= replaced / 2
             && bytes + self.pending.reserved.disk + self.slack_bytes() <= self.free_with_reserve();
-        // A node that cannot follow the metadata cannot even give up its shards.
+        // Always allow a small metadata copy, because a node needs current metadata to move its
+        // shards away.
         let is_small = match group {
             GroupId::METADATA => bytes <= self.slack_bytes(),
             _ if self.state.has(FullCause::ClientShare) => false,
@@ -340,7 +371,7 @@ impl DiskAccount {
         &self.rebuild
     }
 
-    /// Replaces the reservation of the rebuild. Returns whether it has ended.
+    /// Updates the rebuild's reservation. Returns true if the reservation has just ended.
     pub(crate) fn reserve_rebuild(&mut self, now: Time, mut new: RebuildReservation) -> bool {
         if new.size != self.rebuild_need {
             self.rebuild_need = new.size;
@@ -356,18 +387,19 @@ impl DiskAccount {
         has_ended
     }
 
-    /// Counts bytes that are about to be written, until the next measurement has them.
+    /// Accounts for bytes that are about to be written, until the next measurement includes them.
     pub(crate) const fn spend(&mut self, bytes: u64) {
         self.pending.reserved.disk += bytes;
     }
 
-    /// Records that a copy does not fit, and returns whether that is news.
+    /// Records that a copy does not fit. Returns true if this was not already recorded for the
+    /// group.
     pub(crate) fn on_refused(&mut self, now: Time, group: GroupId, copy: WantedCopy) -> bool {
         base::sometimes!(CopyRefused);
         self.refused.insert(group, RefusedCopy { copy, at: now }).is_none()
     }
 
-    /// Records that the log has no room for `bytes` of a group's entries, which end at `last`.
+    /// Records that `bytes` of a group's entries, ending at index `last`, did not fit in the log.
     pub(crate) fn on_entries_refused(&mut self, group: GroupId, last: Index, bytes: u64) {
         base::sometimes!(EntriesRefused);
         self.refused_entries.insert(group, RefusedEntries { last, bytes });
@@ -377,36 +409,40 @@ impl DiskAccount {
         self.refused_entries.remove(&group);
     }
 
-    /// Forgets the refusals of replicas that have caught up in another way. `applied` gives the index of each.
+    /// Clears the rejections for replicas that have caught up by other means. `applied` returns the
+    /// applied index of a group.
     pub(crate) fn forget_caught_up(&mut self, applied: impl Fn(GroupId) -> Option<Index>) {
         self.refused.retain(|group, it| applied(*group) < Some(it.copy.index));
         self.refused_entries.retain(|group, it| applied(*group).is_some_and(|at| at < it.last));
     }
 
-    /// Whether it is worth asking for the list of a checkpoint's chunks.
+    /// Returns true if a fetch may be attempted, because the group has not had a copy rejected
+    /// recently.
     pub(crate) fn may_fetch(&self, now: Time, group: GroupId) -> bool {
         let pause = self.election_timeout * RETRY_TIMEOUTS;
         self.refused.get(&group).is_none_or(|it| now.since(it.at) >= pause)
     }
 
-    /// Whether the last copy of this group did not fit.
+    /// Returns true if the last copy of this group did not fit.
     pub(crate) fn has_refused_copy(&self, group: GroupId) -> bool {
         self.refused.contains_key(&group)
     }
 
-    /// Whether this node does not follow a group, because its copy or its entries did not fit.
+    /// Returns true if this node cannot keep up with a group because its copy or its entries did
+    /// not fit.
     pub(crate) fn has_refused(&self, group: GroupId) -> bool {
         self.has_refused_copy(group) || self.refused_entries.contains_key(&group)
     }
 
-    /// Those groups, as many as a heartbeat carries. Refused entries come first, because a leader must react to them.
+    /// Returns the groups whose copy or entries did not fit, up to the limit for a heartbeat.
+    /// Groups with rejected entries come first, because their leader must react.
     pub(crate) fn refused_groups(&self) -> Vec<GroupId> {
         let of_copies = self.refused.keys().filter(|it| !self.refused_entries.contains_key(it));
         self.refused_entries.keys().chain(of_copies).copied().take(REFUSED_MAX).collect()
     }
 
-    /// The refused copies with which local replicas must catch up. A replica that still needs its copy is offered it again and
-    /// again, so an old refusal does not count.
+    /// Returns the rejected copies that local replicas need in order to catch up. Old rejections
+    /// are ignored, because a replica that still needs a copy keeps receiving offers.
     pub(crate) fn needed_copies(&self, now: Time) -> impl Iterator<Item = (GroupId, WantedCopy)> {
         let recent = self.election_timeout * RETRY_TIMEOUTS * 3;
         let is_waiting = move |it: &RefusedCopy| it.copy.is_needed && now.since(it.at) < recent;
@@ -416,8 +452,9 @@ impl DiskAccount {
             .map(|(group, it)| (*group, it.copy))
     }
 
-    /// The least number of bytes that are missing for the replicas of the groups that `count` to catch up. `is_log_blocked` says
-    /// that records wait for a segment which does not fit.
+    /// Returns the minimum additional space that the groups selected by `counts` need in order to
+    /// catch up, in bytes. `is_log_blocked` is true if records are waiting for a segment that does
+    /// not fit.
     pub(crate) fn missing_bytes(
         &self,
         now: Time,
@@ -465,21 +502,21 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_full_until_space_is_seen_beside_the_reserve() {
+    fn a_disk_is_full_until_it_has_both_the_reserve_and_free_space() {
         let mut account = measured(0, RESERVE);
         assert!(account.state.is_full());
         measure(&mut account, RESERVE, 0);
-        assert!(account.state.is_full(), "the removed reserve is no free space");
+        assert!(account.state.is_full(), "the released reserve is not free space");
         measure(&mut account, 200, RESERVE);
-        assert!(account.state.is_full(), "the next writes would fill it again");
+        assert!(account.state.is_full(), "too little space for new writes");
         measure(&mut account, 5_000, 0);
-        assert!(account.state.is_full(), "a quota may refuse that space");
+        assert!(account.state.is_full(), "a quota may deny that space");
         measure(&mut account, 5_000, RESERVE);
         assert!(!account.state.is_full());
     }
 
     #[test]
-    fn only_work_that_frees_space_gets_the_reserve_and_it_returns_afterwards() {
+    fn the_reserve_is_released_only_to_free_space_and_is_recreated_afterwards() {
         let mut account = measured(0, RESERVE);
         account.on_no_space(false);
         assert_eq!(account.begin_measurement(Time::ZERO, true), None);
@@ -493,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_share_the_headroom_and_leave_the_clients_their_share() {
+    fn copies_share_the_headroom_but_not_the_space_for_client_writes() {
         let mut account = measured(3_800, RESERVE);
         assert_eq!(account.spare().disk, 3_000);
         assert!(account.reserve_copy(GROUP, on_disk(2_000), 0));
@@ -506,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_needed_copy_may_take_the_room_of_the_largest_checkpoint() {
+    fn only_a_needed_copy_may_use_the_space_kept_for_the_largest_checkpoint() {
         let mut account = measured(3_800, RESERVE);
         account.pending.largest_checkpoint = 2_000;
         assert!(!account.reserve_copy(GROUP, WantedCopy { is_needed: false, ..on_disk(2_000) }, 0));
@@ -514,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn new_replicas_leave_a_rebuild_its_room_and_follow_when_it_has_ended() {
+    fn new_replicas_wait_for_the_space_that_a_rebuild_has_reserved() {
         let mut account = measured(3_800, RESERVE);
         account.rebuild.size.disk = 2_000;
         assert!(account.fits(WantedCopy { precedes_rebuild: true, ..on_disk(2_000) }));
@@ -543,10 +580,10 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_a_copy_that_frees_space_and_one_last_segment() {
+    fn a_full_disk_accepts_a_copy_that_frees_space_and_one_last_segment() {
         let mut account = measured(0, RESERVE);
         assert!(!account.admits_segment(400, false) && account.admits_segment(400, true));
-        assert!(!measured(400, 0).admits_segment(400, true), "the rest is for a checkpoint");
+        assert!(!measured(400, 0).admits_segment(400, true), "the rest is kept for a checkpoint");
         assert!(!account.reserve_copy(GROUP, on_disk(500), 600));
         assert!(account.reserve_copy(GROUP, on_disk(500), 50_000));
     }

@@ -1,30 +1,33 @@
-//! The recorded state of the local disk: it has space, or it is full.
+//! Records whether the local disk is full, and why.
 
 use alloc::collections::BTreeSet;
 use base::GroupId;
 
-/// Whether the local disk is full. Heartbeats, `status`, the admission of writes and the scheduler all read this one value.
+/// Indicates whether the local disk is full. Heartbeats, `status`, write admission and the job
+/// scheduler all use this one value.
 ///
-/// The state is recorded instead of being computed from the free space, because the free space of a full disk fluctuates: a failed
-/// checkpoint removes its files, and the reserve is removed and created again. The disk becomes full with the first
-/// [`FullCause`], and has space again when the last one is resolved.
+/// The state is stored rather than derived from the free space, because the free space on a full
+/// disk fluctuates: a failed checkpoint deletes its files, and the reserve is deleted and
+/// recreated. The disk becomes full when the first [`FullCause`] is added, and stays full until the
+/// last one is resolved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum DiskState {
     #[default]
     HasSpace,
-    /// The set is never empty.
+    /// The disk is full for these reasons. The set is never empty.
     Full(BTreeSet<FullCause>),
 }
 
-/// A reason why the disk is full. Each one is resolved only by evidence that there is space.
+/// A reason why the disk is full. Each cause is only resolved by evidence that space is available.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum FullCause {
-    /// The space for client writes is used up, or a write has failed. Resolved by a measurement that shows the reserve and half
-    /// as much free space.
+    /// The space for client writes is used up, or a write has failed. Resolved when a measurement
+    /// shows that the reserve exists and that half as much space is free in addition.
     ClientShare,
-    /// The next log segment could not be created. Resolved when it exists.
+    /// The next log segment could not be created. Resolved when the segment has been created.
     LogSegment,
-    /// A checkpoint of this group did not fit. Resolved when the group has a new one, or needs none.
+    /// This group's checkpoint did not fit. Resolved when the group writes a checkpoint or no
+    /// longer needs one.
     Checkpoint(GroupId),
 }
 
@@ -39,7 +42,7 @@ impl DiskState {
         matches!(self, Self::Full(_))
     }
 
-    /// The unresolved causes; none if the disk has space.
+    /// Returns the unresolved causes. There are none unless the disk is full.
     pub(crate) fn causes(&self) -> impl Iterator<Item = FullCause> {
         let causes = match self {
             Self::HasSpace => None,
@@ -52,7 +55,7 @@ impl DiskState {
         matches!(self, Self::Full(causes) if causes.contains(&cause))
     }
 
-    /// Records a cause, which makes the disk full.
+    /// Adds a cause and marks the disk as full.
     pub(crate) fn add(&mut self, cause: FullCause) {
         match self {
             Self::HasSpace => *self = Self::Full([cause].into()),
@@ -60,7 +63,7 @@ impl DiskState {
         }
     }
 
-    /// Resolves the causes that match. The disk has space again if no other remains.
+    /// Resolves the matching causes. The disk is no longer full once all causes are resolved.
     pub(crate) fn resolve(&mut self, matches: impl Fn(FullCause) -> bool) {
         if let Self::Full(causes) = self {
             causes.retain(|cause| !matches(*cause));

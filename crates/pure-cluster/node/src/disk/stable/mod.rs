@@ -1,8 +1,12 @@
-//! Converts what the log holds of a group into the stable state of its protocol. `readable` does the same for a
-//! damaged log, which only a recovery may use.
+//! Converts a group's recovered WAL records into the *stable state* from which its protocol
+//! restarts: the vote, the commit index, and the entries after the checkpoint.
+//!
+//! A normal startup requires a complete log. The [`readable`] module extracts what it can from a
+//! damaged log, which is only allowed during disaster recovery.
 
 pub mod readable;
 
+use crate::state::describe_group;
 use alloc::format;
 use alloc::string::String;
 use base::{GroupId, Index};
@@ -11,23 +15,28 @@ use consensus::entry::{Entry, EntryKind};
 use consensus::kind::ProtocolKind;
 use journal::history::GroupRecovered;
 
-/// Why an entry of the log cannot be used.
+/// The reason why a log entry cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryFault {
-    /// An earlier entry is lost, so the log may be quarantined and repaired.
+    /// An earlier entry is missing. The log is damaged, and may be quarantined and repaired.
     Gap,
-    /// A newer release wrote it. The log is intact and must stay.
+    /// The entry was written by a newer release. The log is intact and must not be quarantined.
     UnknownKind,
 }
 
 impl EntryFault {
     pub(crate) fn describe(self, group: GroupId, index: Index, damaged: &[String]) -> String {
         let why = match self {
-            Self::Gap => "an entry before it is missing",
-            Self::UnknownKind => "its kind is unknown; a newer version wrote it",
+            Self::Gap => "an earlier entry is missing",
+            Self::UnknownKind => "the entry has an unknown type and was written by a newer version",
         };
         let label = if damaged.is_empty() { "" } else { "; damaged checkpoints: " };
-        format!("the log of {group} at {index}: {why}{label}{}", damaged.join("; "))
+        format!(
+            "failed to read the log of {} at index {}: {why}{label}{}",
+            describe_group(group),
+            index.0,
+            damaged.join("; ")
+        )
     }
 }
 
@@ -38,12 +47,13 @@ pub(crate) struct BadEntry {
     pub(crate) why: EntryFault,
 }
 
-/// The index after which a group's log is complete.
+/// Returns the index after which a group's log is complete.
 pub(crate) fn base_of(found: &GroupRecovered) -> Index {
     found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released)
 }
 
-/// Adds the vote, the commit index and the entries after its base to a state that has none.
+/// Fills an empty stable state with the recovered vote, the commit index, and the entries after its
+/// base index.
 pub(crate) fn with_log(
     mut stable: Stable,
     kind: ProtocolKind,

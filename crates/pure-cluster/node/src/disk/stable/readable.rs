@@ -1,9 +1,27 @@
-//! Decides what a damaged or quarantined log can contribute to the recovery of a group that has lost its quorum.
+//! Determines which entries in a damaged or quarantined log can be used to recover a group that has
+//! lost its quorum.
 //!
-//! Such a log can be of any age, and can end in entries that a later leader has replaced. Applying those to a newer
-//! checkpoint would produce a state that never existed. So a log counts only if it provably continues the checkpoint,
-//! and only up to its first gap. The candidates are then ranked as their protocol's election would rank them, and one
-//! is used. `recover quorum` and `recover shards` both follow these rules.
+//! An ordinary [repair](crate#repairing-a-damaged-log) ignores the damaged log and copies
+//! everything from the leader. Once the quorum is lost there is no leader, and the damaged logs may
+//! hold the only copies of acknowledged writes.
+//!
+//! Such a log can be arbitrarily old, and can end in entries that a later leader overwrote.
+//! Applying those entries to a newer checkpoint would produce a state that never existed.
+//! `recover quorum` and `recover shards` therefore follow three rules:
+//!
+//! 1. A log is only a candidate if it provably continues from the checkpoint.
+//! 2. A log is only used up to its first gap.
+//! 3. The candidates are ranked as an election would rank them, and only the best one is used. Logs
+//!    are never merged.
+//!
+//! For example, under Raft, with a checkpoint at index 5 and term 3:
+//!
+//! ```text
+//! index   4  5  6  7  8  9
+//! log A   2  2  2  2          rejected: conflicts with the checkpoint at index 5
+//! log B   2  3  3  3  ?  3    usable up to index 7, where its last term is 3
+//! log C      3  4             usable up to index 6, and chosen for its higher term
+//! ```
 
 use crate::disk::stable::{BadEntry, EntryFault, base_of};
 use alloc::collections::BTreeMap;
@@ -19,40 +37,44 @@ use journal::recover::fragments::LogFragment;
 /// A readable part of one replica's log.
 #[derive(Clone, Debug)]
 pub struct ReadableLog {
-    /// Whether it comes from a quarantined log.
+    /// True if this part comes from a quarantined log.
     pub is_quarantined: bool,
     /// The incarnation of the replica that wrote it.
     pub incarnation: Incarnation,
-    /// The committed position that the log began after. `None` if damage hides what preceded its entries.
+    /// The committed index after which the log starts, or `None` if damage hides what came before
+    /// its entries.
     start: Option<Index>,
-    /// In ascending order. Under Multi-Paxos there may be gaps.
+    /// The entries, in ascending order. Under Multi-Paxos, there may be gaps.
     entries: Vec<Entry>,
     /// The ballot under which each entry was last accepted.
     accepted: Vec<Ballot>,
-    /// The log records that its entries are committed up to this index.
+    /// The highest commit index recorded in the log.
     committed: Index,
     vote: Option<Bytes>,
 }
 
-/// The entries with which a log extends a checkpoint.
+/// The entries from a log that extend a checkpoint.
 #[derive(Clone, Copy, Debug)]
 pub struct Continuation<'a> {
-    /// They follow the checkpoint without a gap.
+    /// The consecutive entries that directly follow the checkpoint.
     pub entries: &'a [Entry],
-    /// The index up to which they are known to be committed; at least that of the checkpoint.
+    /// The index up to which the entries are known to be committed. It is at least the index of the
+    /// checkpoint.
     pub committed: Index,
-    /// See [`election_rank`].
+    /// The rank of this log in an election. The candidate with the highest rank has the most recent
+    /// history.
     pub rank: Place,
 }
 
 impl ReadableLog {
-    /// The entries that continue the committed state at `base`. `None` if the log ends earlier, begins later, or
-    /// belongs to a history that does not contain `base`.
+    /// Returns the entries that continue from the committed state at `base`. Returns `None` if the
+    /// log ends before `base`, starts after it, or belongs to a history that does not contain it.
     #[must_use]
     pub fn continuation(&self, protocol: ProtocolKind, base: Place) -> Option<Continuation<'_>> {
         let first = self.entries.partition_point(|it| it.index <= base.index);
         let (before, after) = self.entries.split_at(first);
-        // Multi-Paxos decides each slot separately, so `usable_slots` judges them one by one.
+        // Multi-Paxos decides each slot independently, so `usable_slots` checks them one by one
+        // instead.
         let is_connected = protocol.has_gaps() || self.matches(base, before.last(), after.first());
         if !mutant!(LogNotMatchedToCheckpoint, is_connected, true) {
             return None;
@@ -72,8 +94,9 @@ impl ReadableLog {
         })
     }
 
-    /// The Log Matching property of Raft and Zab: logs that share an entry share everything before it, and the entries
-    /// of one ballot all come from one log.
+    /// Returns true if the log provably continues from `base`. This relies on the Log Matching
+    /// property of Raft and Zab: logs that share an entry also share all earlier entries, and all
+    /// entries with the same ballot come from one leader's log.
     fn matches(&self, base: Place, before: Option<&Entry>, after: Option<&Entry>) -> bool {
         if let Some(entry) = before.filter(|it| it.index == base.index) {
             return entry.ballot == base.ballot;
@@ -86,13 +109,14 @@ impl ReadableLog {
         }
     }
 
-    /// The index up to which this log proves that the group has committed entries, even if it cannot supply them.
+    /// Returns the index up to which this log proves that entries were committed, even if it does
+    /// not contain all of them.
     #[must_use]
     pub const fn committed(&self) -> Index {
         self.committed
     }
 
-    /// The position of its last entry, with the ballot under which that was accepted.
+    /// Returns the index of the last entry, and the ballot under which that entry was accepted.
     #[must_use]
     pub fn last(&self) -> Option<Place> {
         Some(Place { ballot: *self.accepted.last()?, index: self.entries.last()?.index })
@@ -121,11 +145,13 @@ impl ReadableLog {
         Ok(log)
     }
 
-    /// Whether `later`, the next fragment of the same log, resumes exactly where this one ends. All groups share a
-    /// log, so most damage destroys no entry of a given group.
+    /// Returns true if `later`, the next fragment of the same log, resumes exactly where this
+    /// fragment ends. This is common, because all groups share the WAL and most damage does not
+    /// affect a given group's entries.
     ///
-    /// The destroyed records could also have replaced entries. But committed entries are never replaced, and a leader
-    /// does not replace its own.
+    /// The destroyed records could also have overwritten entries in this fragment. That is ruled
+    /// out for entries that are committed or come from the same leader as the next entry, because
+    /// neither kind is ever overwritten.
     fn is_resumed_by(&self, later: &Self) -> bool {
         let Some((next, ballot)) = later.entries.first().zip(later.accepted.first()) else {
             return false;
@@ -148,8 +174,9 @@ impl ReadableLog {
     }
 }
 
-/// How many of the `slots` after `base` belong to the history of one Multi-Paxos proposer. Each comes with the ballot under
-/// which it was last accepted. Beyond the index `committed`, an acceptor's window can mix the slots of several proposers.
+/// Returns how many of the `slots` after `base` belong to the history of a single Multi-Paxos
+/// proposer. Each slot is paired with the ballot under which it was last accepted. Beyond index
+/// `committed`, an acceptor can hold a mix of slots from different proposers.
 pub(crate) fn usable_slots<'a>(
     base: Place,
     committed: Index,
@@ -160,9 +187,10 @@ pub(crate) fn usable_slots<'a>(
     let mut count = 0;
     for (entry, accepted) in slots {
         if entry.index > committed {
-            // A later proposer did not learn of a stale slot, so it was never chosen (docs/decisions/0032).
+            // A later proposer did not learn about a stale slot, so that slot was never chosen
+            // (docs/decisions/0032).
             let is_stale = mutant!(StaleSlotRecovered, accepted < leadership, false);
-            // The proposer of this slot may have put another entry into the previous one.
+            // The proposer of this slot may have proposed a different entry for the previous slot.
             let is_detached = previous.is_some_and(|(it, it_accepted)| {
                 it.index > committed && it_accepted < accepted && it.ballot != entry.ballot
             });
@@ -177,11 +205,13 @@ pub(crate) fn usable_slots<'a>(
     count
 }
 
-/// Orders the logs of a group as an election does: the highest rank has the most recent history. `entries` follow
-/// `base`, and `vote` is the replica's last vote record.
+/// Computes the rank of a log as an election would. The log with the highest rank has the most
+/// recent history. `entries` are the entries after `base`, and `vote` is the replica's last vote
+/// record.
 ///
-/// Raft and Multi-Paxos compare the newest leadership that wrote an entry, and then the length. Zab compares the epoch
-/// in which the whole log was accepted, which may have no entry yet.
+/// Raft and Multi-Paxos compare the latest ballot that wrote an entry, and then the length of the
+/// log. Zab compares the epoch in which the log as a whole was accepted, even if that epoch has no
+/// entries yet.
 pub(crate) fn election_rank<'a>(
     protocol: ProtocolKind,
     base: Place,
@@ -201,11 +231,11 @@ pub(crate) fn election_rank<'a>(
     mutant!(LongestLogRecovered, rank, Place { ballot: Ballot::ZERO, ..rank })
 }
 
-/// Sorts the fragments of a data directory by group.
+/// Splits the log fragments of a data directory by group.
 ///
 /// # Errors
 ///
-/// Fails if a newer version wrote an entry.
+/// Fails if an entry was written by a newer version.
 pub(crate) fn readable_logs(
     fragments: impl IntoIterator<Item = LogFragment>,
 ) -> Result<BTreeMap<GroupId, Vec<ReadableLog>>, (GroupId, BadEntry)> {
@@ -241,7 +271,8 @@ mod tests {
         Place { ballot: ballot(round), index: Index(index) }
     }
 
-    /// A fragment after damage, with one entry for each round from index `first` on.
+    /// Returns a fragment that follows damage. It starts at index `first`, and has one entry for
+    /// each element of `rounds`.
     fn log(first: u64, rounds: &[u64]) -> ReadableLog {
         let entry = |(round, index): (&u64, u64)| Entry {
             index: Index(index),
@@ -271,9 +302,9 @@ mod tests {
             let checkpoint = place(3, 5);
             assert_eq!(usable(&log(4, &[2, 3, 3, 3]), protocol, checkpoint), 2);
             assert_eq!(usable(&log(6, &[3, 3]), protocol, checkpoint), 2);
-            assert_eq!(usable(&log(1, &[2, 2, 2]), protocol, checkpoint), 0, "it ends earlier");
-            assert_eq!(usable(&log(7, &[3, 3]), protocol, checkpoint), 0, "it begins later");
-            assert_eq!(usable(&log(4, &[2, 2, 2, 2]), protocol, checkpoint), 0, "it was replaced");
+            assert_eq!(usable(&log(1, &[2, 2, 2]), protocol, checkpoint), 0, "ends too early");
+            assert_eq!(usable(&log(7, &[3, 3]), protocol, checkpoint), 0, "starts too late");
+            assert_eq!(usable(&log(4, &[2, 2, 2, 2]), protocol, checkpoint), 0, "was overwritten");
         }
     }
 

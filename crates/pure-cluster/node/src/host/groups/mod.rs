@@ -1,5 +1,14 @@
-//! Holds the replicas of a lane and tracks which need work. A node may have hundreds, so quiescent replicas and those
-//! untouched in a turn cost nothing. `survivor` selects the log of a replica whose shard is lost.
+//! Stores the replicas of a lane, and tracks which of them have work to do.
+//!
+//! A node can have hundreds of replicas, so a turn must not visit all of them. Each replica is in
+//! one of three states:
+//!
+//! - *Quiescent*: its timers are stopped, and it is only visited when woken.
+//! - *Awake*: it is visited on every tick, and when its timer expires.
+//! - *Touched*: it is awake and was accessed in this turn, so it is also visited at the end of the
+//!   turn.
+//!
+//! The `survivor` module selects the log to use when recovering a shard that has lost its quorum.
 
 pub(crate) mod survivor;
 
@@ -24,32 +33,35 @@ use model::machine::rebuild::RebuildState;
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     all: Replicas,
-    /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
-    /// late.
+    /// The replicas that are not quiescent, each with its timer in node time. A timer may fire
+    /// early, but never late.
     awake: BTreeMap<GroupId, Option<Time>>,
-    /// The same timers, earliest first.
+    /// The timers from `awake`, ordered by deadline.
     due: BTreeSet<(Time, GroupId)>,
-    /// The awake replicas touched in this turn, ascending. Only they have work at the end of the turn.
+    /// The awake replicas that were accessed in this turn, in ascending order. Only these have work
+    /// to do at the end of the turn.
     touched: Vec<GroupId>,
-    /// The untouched replicas that wait for the disk.
+    /// The untouched replicas that are waiting for a WAL write.
     writing: BTreeSet<GroupId>,
-    /// The quiescent replicas, each with its latest wake time.
+    /// The quiescent replicas, each with the time by which it must be woken.
     quiescent: BTreeMap<GroupId, Time>,
-    /// Quiescent leaders with a follower that missed the announcement.
+    /// The quiescent leaders that have a follower that missed the quiescence announcement.
     unannounced: BTreeSet<GroupId>,
-    /// For each group, the highest index that this process has shown to clients other than from a present replica.
+    /// The highest index of each group that this process has served to clients from a source other
+    /// than a current local replica.
     shown: BTreeMap<GroupId, Index>,
-    /// The entries after each shard's checkpoint that a quarantined log still has, until the node is repaired. Only the
-    /// recovery of a lost shard reads them. They take as much memory as they would in an undamaged log.
+    /// The quarantined entries that follow each shard's checkpoint. They are kept until the repair
+    /// finishes, and are only used to recover a shard that has lost its quorum. They use as much
+    /// memory as they would in an intact log.
     pub(crate) quarantined: BTreeMap<GroupId, Vec<ReadableLog>>,
 }
 
-/// A map from group to replica, as two sorted vectors. Every message looks up a replica, and a binary search of the ids takes
-/// about half the instructions of a lookup in a B-tree.
+/// A map from group ID to replica, stored as two sorted vectors. Every message requires a lookup,
+/// and a binary search takes about half as many instructions as a B-tree lookup.
 #[derive(Debug, Default)]
 struct Replicas {
     groups: Vec<GroupId>,
-    /// Boxed, so that an insertion moves little.
+    /// The replicas, boxed to make insertions cheap.
     replicas: Vec<Box<Replica>>,
 }
 
@@ -84,18 +96,18 @@ impl Replicas {
 /// Selects the replicas to visit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Selection {
-    /// All that are not quiescent.
+    /// All replicas that are not quiescent.
     Awake,
-    /// Those whose timer has expired, and the touched ones.
+    /// The touched replicas, and those whose timer has expired.
     Due(Time),
-    /// Those that wait for the disk, and the touched ones.
+    /// The touched replicas, and those that are waiting for a WAL write.
     Written,
     /// The replicas that were touched in this turn.
     Touched,
 }
 
 impl Groups {
-    /// All replicas start awake.
+    /// Creates the set with all replicas awake.
     pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
         let mut groups = Self::default();
         for (group, replica) in all {
@@ -109,9 +121,10 @@ impl Groups {
         self.all.get(group)
     }
 
-    /// The cluster's metadata, as far as this node has applied it.
+    /// Returns this node's applied copy of the cluster metadata.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
-        // The metadata group has the lowest id. Any other replica returns `None`.
+        // The metadata group has the lowest ID. If the first replica belongs to another group, this
+        // returns `None`.
         self.all.replicas.first()?.machine().metadata()
     }
 
@@ -119,17 +132,19 @@ impl Groups {
         self.metadata().map(Metadata::users)
     }
 
-    /// A keyspace other than `default`, if this node knows of it.
+    /// Looks up a keyspace other than `default` in the local metadata.
     pub(crate) fn keyspace(&self, id: KeyspaceId) -> Option<&Keyspace> {
         self.metadata()?.keyspaces().get(id)
     }
 
-    /// Whether this node has a replica that the group keeps current. A standby's replica of `default` is not.
+    /// Returns true if this node has a replica that the group keeps up to date. This excludes a
+    /// standby's replica of `default`.
     pub(crate) fn holds(&self, group: GroupId) -> bool {
         self.get(group).is_some_and(|it| !it.is_dormant || it.log.leads())
     }
 
-    /// Whether a replica has the data with which its shard began. One that lags behind a rebuild has none or only a part.
+    /// Returns true if a replica has all of its shard's initial data. A replica that is lagging
+    /// behind a rebuild may have only part of it.
     pub(crate) fn is_filled(&self, replica: &Replica) -> bool {
         let RebuildState { rebuild, phase, .. } = replica.machine().rebuild_state();
         let is_expected = || {
@@ -139,24 +154,26 @@ impl Groups {
         if rebuild > Index::ZERO { !phase.is_new() } else { !is_expected() }
     }
 
-    /// The position of a response that shows this node's state of a group as it is.
+    /// Returns the position to report for a response that was served from the local state without a
+    /// freshness guarantee.
     pub(crate) fn served_locally(&self, group: GroupId) -> Option<Served> {
         let replica = self.get(group)?;
         Some(replica.log.served(replica.machine().applied(), Freshness::UNKNOWN))
     }
 
-    /// The highest index of a group that clients have seen from other nodes or from a removed replica, if any.
+    /// Returns the highest index of a group that this node has served to clients from another node
+    /// or from a since-removed replica.
     pub(crate) fn shown(&self, group: GroupId) -> Option<Index> {
         self.shown.get(&group).copied()
     }
 
-    /// Clients may have seen a group at this index.
+    /// Records that clients may have observed a group at this index.
     pub(crate) fn on_shown(&mut self, group: GroupId, index: Index) {
         let shown = self.shown.entry(group).or_default();
         *shown = index.max(*shown);
     }
 
-    /// Forgets what was shown of deleted shards.
+    /// Drops the served indexes of deleted shards.
     pub(crate) fn forget_deleted(&mut self) {
         if let Some(metadata) =
             self.all.get(GroupId::METADATA).and_then(|it| it.machine().metadata())
@@ -165,29 +182,30 @@ impl Groups {
         }
     }
 
-    /// Whether the local replica knows who leads the group. One that is arriving or has been removed does not.
+    /// Returns true if the local replica can tell who leads the group. A replica that is still
+    /// joining or has been removed cannot.
     pub(crate) fn is_informed(&self, group: GroupId) -> bool {
         let is_member =
             |it: &Replica| it.log.leader().is_some() || it.log.members().votes(it.log.me);
         self.holds(group) && self.get(group).is_some_and(is_member)
     }
 
-    /// The memory of all backlogs.
+    /// Returns the memory used by all log backlogs, in bytes.
     pub(crate) fn backlog_bytes(&self) -> usize {
         self.iter().map(|(_, it)| it.log.protocol().backlog_bytes()).sum()
     }
 
-    /// Whether the metadata says that a shard was deleted.
+    /// Returns true if the metadata shows that a shard was deleted.
     pub(crate) fn is_gone(&self, group: GroupId) -> bool {
         self.metadata().is_some_and(|it| it.keyspaces().is_gone(group))
     }
 
-    /// Whether this node leads a group, as far as it knows.
+    /// Returns true if this node believes that it is the leader of the group.
     pub(crate) fn leads(&self, group: GroupId) -> bool {
         self.get(group).is_some_and(|it| it.log.leads())
     }
 
-    /// Accesses a replica without waking it, for changes that create no work.
+    /// Returns a replica without waking it. Only use this for changes that do not create work.
     pub(crate) fn get_mut(&mut self, group: GroupId) -> Option<&mut Replica> {
         if self.awake.contains_key(&group) {
             self.touch(group);
@@ -209,7 +227,7 @@ impl Groups {
         }
     }
 
-    /// Accesses all replicas without waking them.
+    /// Returns all replicas without waking them.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.touch_all();
         self.all.replicas.iter_mut().map(Box::as_mut)
@@ -234,7 +252,7 @@ impl Groups {
         self.awake.keys().filter_map(|group| self.get(*group))
     }
 
-    /// The replicas touched in this turn.
+    /// Returns the replicas that were touched in this turn.
     pub(crate) fn touched(&self) -> impl Iterator<Item = &Replica> {
         self.touched.iter().filter_map(|group| self.get(*group))
     }
@@ -264,14 +282,15 @@ impl Groups {
         }
     }
 
-    /// Ends a turn and updates the timers. Replicas with remaining work stay touched.
+    /// Updates the timers at the end of a turn. Replicas that still have work to do remain touched.
     pub(crate) fn end_turn(&mut self, now: Time) {
         let Self { all, awake, due, touched, writing, .. } = self;
         touched.retain(|group| {
             let Some(replica) = all.get(*group) else { return false };
             let alarm = awake.entry(*group).or_default();
             let next = replica.deadline().map(|due| replica.quiescence.node_time(due));
-            // Most events only postpone the deadline. One early timer is cheaper than reinserting it in every turn.
+            // Most events only postpone the deadline. Letting a timer fire early is cheaper than
+            // reinserting it in every turn.
             let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
             if !early && *alarm != next {
                 alarm.map(|alarm| due.remove(&(alarm, *group)));
@@ -285,7 +304,7 @@ impl Groups {
         });
     }
 
-    /// The earliest timer, as of the end of the last turn.
+    /// Returns the earliest timer, as of the end of the last turn.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.due.first().map(|(due, _)| *due)
     }
@@ -304,7 +323,7 @@ impl Groups {
         self.all.remove(group)
     }
 
-    /// Wakes and touches a replica.
+    /// Wakes a replica, marks it as touched, and returns it.
     pub(crate) fn wake(
         &mut self,
         now: Time,
@@ -341,7 +360,7 @@ impl Groups {
         }
     }
 
-    /// Quiesces a replica, at most until `until`.
+    /// Marks a replica as quiescent until it is woken, or until `until` at the latest.
     pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
         base::sometimes!(Quiesced);
         self.unschedule(group);
@@ -357,12 +376,12 @@ impl Groups {
         self.writing.remove(&group);
     }
 
-    /// The number of quiescent replicas.
+    /// Returns the number of quiescent replicas.
     pub(crate) fn quiescent(&self) -> usize {
         self.quiescent.len()
     }
 
-    /// Handles a peer's heartbeat for a group and returns whether the group stays quiescent.
+    /// Handles a peer's heartbeat for a group. Returns true if the group remains quiescent.
     pub(crate) fn stays_quiescent(
         &mut self,
         group: GroupId,
@@ -377,13 +396,13 @@ impl Groups {
         let idle_here =
             activity == Activity::Idle && (heartbeat.ballot, heartbeat.last) == position;
         if idle_here && log.leads() {
-            // The follower has missed that the leader is quiescent.
+            // The follower missed the leader's quiescence announcement.
             self.unannounced.insert(group);
         }
         idle_here || activity == Activity::Quiescent
     }
 
-    /// Takes the quiescent leaders that must announce their quiescence again.
+    /// Removes and returns the quiescent leaders that must repeat their announcement.
     pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = &Replica> {
         let unannounced = core::mem::take(&mut self.unannounced);
         let quiescent = unannounced.into_iter().filter(|group| self.quiescent.contains_key(group));

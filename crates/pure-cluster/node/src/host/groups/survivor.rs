@@ -1,7 +1,9 @@
-//! Selects the log with which a local replica can stand in for a shard that has lost its quorum.
+//! Selects the log that a local replica contributes when recovering a shard that has lost its
+//! quorum.
 //!
-//! A node whose log was damaged restarts from its checkpoints, and quarantines the log. If the shard has no quorum,
-//! nobody sends it the newer entries again, and the quarantined log may be the only place that has them.
+//! A node with a damaged log quarantines it and restarts from its checkpoints. If the shard has no
+//! quorum, there is no leader to resend the newer entries, and the quarantined log may hold the
+//! only copy of them.
 
 use crate::disk::stable::readable::{election_rank, usable_slots};
 use crate::host::groups::Groups;
@@ -17,19 +19,19 @@ use model::machine::rebuild::ShardPhase;
 /// The entries that a recovery would apply to the state of a replica.
 #[derive(Debug)]
 pub(crate) struct SurvivingLog<'a> {
-    /// They follow the state without a gap.
+    /// The consecutive entries that directly follow the applied state.
     pub(crate) entries: Vec<&'a Entry>,
-    /// The index up to which they are known to be committed.
+    /// The index up to which the entries are known to be committed.
     pub(crate) committed: Index,
     /// See [`election_rank`].
     pub(crate) rank: Place,
-    /// Whether they come from a quarantined log.
+    /// True if the entries come from a quarantined log.
     pub(crate) is_quarantined: bool,
 }
 
 impl<'a> SurvivingLog<'a> {
-    /// The most recent of the replica's own log and its quarantined ones. `None` if the replica knows a leader, or has
-    /// not received all the data with which its shard began.
+    /// Selects the most up-to-date log among the replica's live and quarantined logs. Returns
+    /// `None` if the replica has a leader, or has not received all of the shard's initial data.
     pub(crate) fn of(groups: &'a Groups, replica: &'a Replica) -> Option<Self> {
         if replica.log.leader().is_some() {
             return None;
@@ -54,8 +56,9 @@ impl<'a> SurvivingLog<'a> {
     }
 }
 
-/// The entries of the replica's own log that follow its state. Under Multi-Paxos they end before the slots that an earlier
-/// proposer has left behind, which would otherwise outrank a shorter log with more acknowledged writes.
+/// Returns the entries in the replica's live log that follow its applied state. Under Multi-Paxos,
+/// stale slots from an earlier proposer are excluded. They could otherwise outrank a shorter log
+/// that has more acknowledged writes.
 fn live_entries(replica: &Replica) -> Vec<&Entry> {
     let mut entries: Vec<&Entry> = replica.unapplied_entries().collect();
     let protocol = replica.log.protocol();

@@ -1,8 +1,9 @@
-//! Computes the [`KeyspaceStatus`], from which every API builds its health responses.
+//! Computes the [`KeyspaceStatus`], on which the health responses of all APIs are based.
 //!
-//! Load balancers and rolling restarts act on these responses, and a node may hold only some shards of a keyspace, or
-//! none. So a status covers every shard, and waits for the reports of other nodes where no local replica knows the
-//! leader. A member that is still getting its votes, or has lost its disk, is shown as not ready.
+//! Load balancers and rolling restarts act on these responses, so the status must cover every shard
+//! of the keyspace, including shards that have no replica on this node. For those, the request
+//! waits for reports from other nodes. A member that is not yet a voter in all of its groups, or
+//! whose disk was wiped, is reported as not ready.
 
 pub(crate) mod tolerance;
 
@@ -24,22 +25,27 @@ use metadata::member::Role;
 use model::{BadRequest, RequestError, Unavailable};
 use placement::tolerance::majority;
 
-/// After this many election timeouts without a leader, a group is not in an ordinary election.
+/// The number of election timeouts without a leader after which a group is considered stuck rather
+/// than in a normal election.
 const LEADERLESS_ELECTIONS: u32 = 2;
 
-/// The requests for a status that wait, and what the driver has been told.
+/// Tracks pending status requests, and the leadership problems that have been reported to the
+/// driver.
 #[derive(Debug, Default)]
 pub(crate) struct StatusTracker {
-    /// Admitted requests that wait for the first reports of other nodes, for an election timeout at most.
+    /// The admitted requests that are waiting for the first reports from other nodes. They wait for
+    /// at most one election timeout.
     waiting: Vec<(RequestId, KeyspaceId)>,
-    /// The named keyspaces that the driver knows to have no leader.
+    /// The keyspaces that have been reported to the driver as having no leader.
     leaderless: BTreeSet<KeyspaceId>,
-    /// The voters that the driver knows each local group without a leader to wait for.
+    /// For each local group without a leader, the unavailable voters that have been reported to the
+    /// driver.
     awaited: BTreeMap<GroupId, Vec<NodeId>>,
 }
 
 impl StatusTracker {
-    /// Reports the health of the request's keyspace: at once if this node knows it, and otherwise when others have reported.
+    /// Returns the status of the request's keyspace if it is known locally. Otherwise queues the
+    /// request until other nodes have reported.
     pub(crate) fn on_request(
         &mut self,
         host: &mut ReplicaHost,
@@ -56,7 +62,8 @@ impl StatusTracker {
         Ok(None)
     }
 
-    /// Runs once per heartbeat interval.
+    /// Sends leader queries, completes pending requests and reports changes. Called once per
+    /// heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         query_leaders(host, now);
         self.complete_statuses(host, now);
@@ -64,7 +71,7 @@ impl StatusTracker {
         self.report_awaited_voters(host, now, out);
     }
 
-    /// Answers the waiting requests that have an answer now.
+    /// Responds to the pending requests whose status is now known.
     pub(crate) fn complete_statuses(&mut self, host: &mut ReplicaHost, now: Time) {
         for (id, keyspace) in core::mem::take(&mut self.waiting) {
             match keyspace_status(host, now, keyspace) {
@@ -78,8 +85,9 @@ impl StatusTracker {
         }
     }
 
-    /// Tells the driver which named keyspaces, or the metadata, have lost or found their leaders. A keyspace has lost them if no shard is known
-    /// to have a leader, and some shard is known to have none.
+    /// Notifies the driver when a named keyspace or the metadata group loses or regains its
+    /// leaders. A keyspace counts as leaderless if at least one shard is known to have no leader,
+    /// and no shard is known to have one.
     fn report_leaderless(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let mut leaderless = BTreeSet::new();
         for keyspace in host.metadata().into_iter().flat_map(|it| it.keyspaces().all()) {
@@ -99,8 +107,9 @@ impl StatusTracker {
         self.leaderless = leaderless;
     }
 
-    /// Tells the driver which voters each group without a leader waits for, whenever that changes. The member list
-    /// cannot tell an operator that: a group may still need a member that the metadata has removed.
+    /// Notifies the driver whenever the set of voters that a leaderless group is waiting for
+    /// changes. An operator cannot infer this from the member list, because a group may still need
+    /// a member that was removed from the metadata.
     fn report_awaited_voters(&mut self, host: &ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let mut awaited = BTreeMap::new();
         for Replica { log, .. } in host.groups.awake() {
@@ -122,7 +131,8 @@ impl StatusTracker {
     }
 }
 
-/// The status of a keyspace; `None` until other nodes have reported on the shards that this one does not hold.
+/// Returns the status of a keyspace, or `None` until other nodes have reported on the shards that
+/// have no local replica.
 fn keyspace_status(
     host: &mut ReplicaHost,
     now: Time,
@@ -168,8 +178,9 @@ fn unready_members(host: &ReplicaHost, now: Time) -> Vec<NodeId> {
     unready.into_iter().collect()
 }
 
-/// Clients take the voters of a keyspace that stands for a whole cluster for that cluster's list of members. So a
-/// member enters and leaves them only when it has done so in all groups.
+/// Hides membership changes that are still in progress. If a keyspace emulates an entire cluster,
+/// clients treat its voters as the cluster's member list. A member is therefore only added or
+/// removed once the change is complete in all groups.
 fn hide_transitions(groups: &Groups, keyspace: KeyspaceId, status: &mut KeyspaceStatus) {
     let Some((metadata, keyspace)) = groups.metadata().zip(groups.keyspace(keyspace)) else {
         return;
@@ -189,7 +200,8 @@ fn hide_transitions(groups: &Groups, keyspace: KeyspaceId, status: &mut Keyspace
     }
 }
 
-/// The groups of a keyspace. Only a node that follows the metadata can tell that there is no such keyspace.
+/// Returns the groups of a keyspace. A keyspace is only reported as nonexistent if the local
+/// metadata is up to date.
 fn groups_of(groups: &Groups, keyspace: KeyspaceId) -> Result<Vec<GroupId>, RequestError> {
     if keyspace == KeyspaceId::DEFAULT {
         return Ok(Vec::from([GroupId::DEFAULT]));
@@ -204,7 +216,7 @@ fn groups_of(groups: &Groups, keyspace: KeyspaceId) -> Result<Vec<GroupId>, Requ
     }
 }
 
-/// The status of a keyspace that had only this shard.
+/// Returns the status of a single shard, as if it were the only shard in its keyspace.
 pub(crate) fn shard_status(
     host: &ReplicaHost,
     now: Time,
@@ -232,7 +244,8 @@ pub(crate) fn shard_status(
     })
 }
 
-/// The voters without those that a change is adding. Clients derive the fault tolerance from their number.
+/// Returns the voters, excluding any that are still being added. Clients derive the fault tolerance
+/// from the number of voters.
 fn established_voters(log: &ReplicatedLog) -> Vec<NodeId> {
     log.members_after_failover().outgoing_voters().ids().collect()
 }
@@ -245,12 +258,13 @@ fn follower_counts(host: &ReplicaHost, now: Time, replica: &Replica) -> Follower
     let established = established_voters(log);
     let is_synced = |node: &&NodeId| **node != log.me && group.available.contains(node);
     let synced = established.iter().filter(is_synced).count();
-    // Clients add the leader and subtract a majority of the voters. The result must not exceed the real tolerance.
+    // Clients compute the fault tolerance by adding the leader and subtracting a majority of the
+    // voters. The result must not exceed the actual tolerance.
     let synced = synced.min(group.spare() + majority(established.len()) - 1);
     FollowerCounts { reached: reached.len(), synced }
 }
 
-/// Sends the questions about tracked groups that are due.
+/// Sends the leader queries that are due for tracked groups.
 fn query_leaders(host: &mut ReplicaHost, now: Time) {
     let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
     for group in host.tracked_leaders.take_due(now) {
@@ -260,14 +274,16 @@ fn query_leaders(host: &mut ReplicaHost, now: Time) {
     }
     for (node, groups) in queries {
         if host.net.peers.has(node) {
-            // Calls go only to nodes that are heard.
+            // Remote requests are only sent to nodes whose heartbeats are arriving, so subscribe to
+            // them.
             host.monitor(now, node);
             host.net.send(node, PeerMessage::LeadersQuery { groups });
         }
     }
 }
 
-/// Answers another node's questions. A group of which this node has no replica is reported without a leader.
+/// Responds to a peer's leader query. Groups that have no local replica are reported as having no
+/// leader.
 pub(crate) fn on_leaders_query(
     host: &mut ReplicaHost,
     now: Time,
@@ -278,7 +294,7 @@ pub(crate) fn on_leaders_query(
     host.net.send(from, PeerMessage::LeadersResponse { reports });
 }
 
-/// What the local replica of a group says of it.
+/// Builds a report from the local replica's view of its group.
 fn leader_report(host: &ReplicaHost, now: Time, group: GroupId) -> LeaderReport {
     let Some(replica @ Replica { log, .. }) =
         host.groups.get(group).filter(|_| host.groups.holds(group))
@@ -291,7 +307,7 @@ fn leader_report(host: &ReplicaHost, now: Time, group: GroupId) -> LeaderReport 
     };
     let keyspace = host.metadata().and_then(|it| it.keyspaces().of_shard(group));
     let is_only_shard = keyspace.is_none_or(|it| it.shards.len() == 1);
-    // A quiescent group sends no messages, and relies on the heartbeats of the leader's node.
+    // A quiescent group sends no messages, so use the heartbeats from the leader's node.
     let contact = match log.leader() {
         Some(_) if log.leads() => now,
         Some(leader) => host.net.links.heard(leader).unwrap_or(log.lead_since),
@@ -308,7 +324,8 @@ fn leader_report(host: &ReplicaHost, now: Time, group: GroupId) -> LeaderReport 
     }
 }
 
-/// The status of one shard by a replica's report, which has this age.
+/// Converts a replica's report into a shard status. `age` is the time since the report was
+/// received.
 fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
     KeyspaceStatus {
         leader: report.leader,

@@ -1,4 +1,4 @@
-//! Describes the replication groups to [`placement::tolerance`], as far as this node knows them.
+//! Converts this node's view of the consensus groups into input for [`placement::tolerance`].
 
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
@@ -10,11 +10,13 @@ use metadata::member::{Member, Role};
 use metadata::state::change::Change;
 use placement::tolerance::{Group, VoterSet};
 
-/// The fewest voters that a group may have until the requested changes are complete; `None` if this node cannot tell.
+/// Returns the lowest number of voters that a group may have before the requested changes are
+/// complete, or `None` if this node cannot tell.
 pub(crate) fn intended_voters(host: &ReplicaHost, group: GroupId) -> Option<usize> {
     let metadata = host.metadata().filter(|it| !it.members().is_empty())?;
     if group > GroupId::DEFAULT {
-        // The planner reassigns a shard some time after its keyspace has asked for fewer replicas.
+        // When a keyspace's replication factor is reduced, the planner only reassigns its shards
+        // after a delay.
         let replicas = metadata.keyspaces().of_shard(group)?.replicas;
         return Some(metadata.keyspaces().shard(group)?.nodes.len().min(replicas));
     }
@@ -34,12 +36,15 @@ pub(crate) fn intended_voters(host: &ReplicaHost, group: GroupId) -> Option<usiz
     Some(fewest.min(members.voters_max()).max(1))
 }
 
-/// The voters that the metadata group or `default` would keep without those that are removed, or are drained and have a
-/// successor; `None` if there are no such voters.
+/// Returns the number of voters that the metadata group or `default` will have once the departing
+/// voters are gone, or `None` if no voter is departing. A voter is departing if it was removed, or
+/// if it is drained and has a successor.
 ///
-/// A removal starts with a drain, and ends as soon as the member's shards have moved. The group then drops the member even if its
-/// successor is still copying. A drained voter without a successor is not counted, because it may keep its vote indefinitely.
-/// Removing that one needs shards with fewer replicas, which already lower the tolerance of the cluster as a whole.
+/// A removal starts with a drain, and finishes as soon as the member's shards have moved. The group
+/// then drops the member, even if its successor is still catching up. A drained voter without a
+/// successor is not considered departing, because it may keep its vote indefinitely. Removing it
+/// would require shards with fewer replicas, which already lowers the tolerance of the cluster as a
+/// whole.
 fn staying_voters(host: &ReplicaHost, group: GroupId) -> Option<usize> {
     let members = host.metadata()?.members();
     let can_take_over = |it: &Member| it.is_up() && !it.is_vacating() && !members.is_drained(it.id);
@@ -53,8 +58,9 @@ fn staying_voters(host: &ReplicaHost, group: GroupId) -> Option<usize> {
     (staying < voters.len()).then_some(staying)
 }
 
-/// Describes a keyspace's only shard together with the metadata group and `default`. Whoever stops a server because
-/// that keyspace can spare it stops the server's other replicas too.
+/// Describes a keyspace's only shard, together with the metadata group and `default`. An operator
+/// who stops a server based on this keyspace's fault tolerance also stops the server's other
+/// replicas.
 pub(super) fn with_cluster_groups(
     host: &ReplicaHost,
     now: Time,
@@ -75,7 +81,8 @@ pub(super) fn with_cluster_groups(
     groups
 }
 
-/// Describes a group by its local replica. Only a leader knows which voters lag.
+/// Describes a group using its local replica. Lagging voters are only known if that replica is the
+/// leader.
 pub(super) fn of_replica(
     host: &ReplicaHost,
     now: Time,
@@ -106,8 +113,8 @@ pub(super) fn of_replica(
     described
 }
 
-/// Describes a shard by the voters that another node has reported. That report omits the incoming half of a joint
-/// configuration, so the quorums of a moving shard are unknown.
+/// Describes a shard using the voters that another node reported. The report omits the incoming
+/// half of a joint configuration, so the quorums of a shard that is being moved are unknown.
 fn of_remote_shard(
     host: &ReplicaHost,
     now: Time,
@@ -126,7 +133,8 @@ fn of_remote_shard(
     described
 }
 
-/// Whether the metadata lists a member as up, and this node has no evidence against that.
+/// Returns true if the metadata lists a member as up, and this node has no evidence to the
+/// contrary.
 fn is_believed_up(host: &ReplicaHost, now: Time, node: NodeId) -> bool {
     let member = host.metadata().and_then(|it| it.members().get(node));
     member.is_some_and(Member::is_up) && !host.net.links.is_silent(now, node)

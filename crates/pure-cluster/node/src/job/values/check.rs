@@ -1,8 +1,11 @@
-//! The job that gives a chunk of values as many good copies as it should have under the current key, from any good one, and removes
-//! its other files. It is the scrub, the repair, the rotation of the key, and what follows a fetch or a change of the voters.
+//! The job that restores the required number of intact copies of a value chunk, encrypted with the
+//! current key, and deletes any other copies.
 //!
-//! Any of the files may be the last good copy. So the job reads all of them first, changes nothing unless one is whole,
-//! and removes files only after it has written the new ones.
+//! This one job implements scrubbing, local repair, key rotation, and the adjustment of copies
+//! after a fetch or a voter change.
+//!
+//! Any of the files may be the last good copy. The job therefore reads all of them first, changes
+//! nothing unless one is intact, and deletes files only after writing the new ones.
 
 use super::chunks::{Copies, listed};
 use alloc::collections::VecDeque;
@@ -14,37 +17,39 @@ use journal::checkpoint::{ChunkFile, ValueFiles};
 use journal::disk::DiskOp;
 use model::value::ValueChunk;
 
-/// A chunk whose files are being read.
+/// A check of one value chunk in progress.
 #[derive(Debug)]
 pub(crate) struct ChunkCheck {
     result: CheckedChunk,
-    /// The files under the current key, and then those under former ones.
+    /// The files that remain to be read. Those for the current key come first, followed by those
+    /// for old keys.
     unread: VecDeque<ChunkFile>,
-    /// How many of these should exist.
+    /// The number of remaining files that should exist.
     wanted: usize,
-    /// How many others are under the current key.
+    /// The number of remaining files for the current key that should not exist.
     spare: usize,
-    /// How many files were found under former keys. They are replaced also if no missing copy is written.
+    /// The number of files found for old keys. These are replaced even if `writes_missing` is
+    /// false.
     former: usize,
     plain: Option<Bytes>,
     unwritten: Vec<ChunkFile>,
-    /// Whether a copy that does not exist is written.
+    /// True if missing copies should be written.
     writes_missing: bool,
-    /// Files under former keys, and a copy too many.
+    /// The files to delete: those for old keys, and any surplus copy.
     obsolete: Vec<String>,
 }
 
-/// What a check has found.
+/// The result of checking a value chunk.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedChunk {
     pub(crate) chunk: Arc<ValueChunk>,
-    /// The files that exist and were damaged.
+    /// The files that existed but were damaged.
     pub(crate) damaged: Vec<String>,
-    /// How many copies did not exist.
+    /// The number of copies that were missing.
     pub(crate) missing: usize,
-    /// Whether some of those may have been left so.
+    /// True if some missing copies may not have been written.
     pub(crate) is_incomplete: bool,
-    /// Whether a copy was whole.
+    /// True if at least one copy was intact.
     pub(crate) is_intact: bool,
 }
 
@@ -97,7 +102,7 @@ impl ChunkCheck {
         !self.unread.is_empty()
     }
 
-    /// `content` is `None` if the read has failed.
+    /// Verifies one copy. `content` is `None` if the read failed.
     pub(crate) fn on_read(&mut self, content: Option<&Bytes>) {
         let Some(file) = self.unread.pop_front() else { return };
         let plain = content.and_then(|it| file.open(it).ok());

@@ -1,8 +1,11 @@
-//! Knows which chunks of values are in use, and how many copies they need.
+//! Tracks which value chunks are in use, and how many copies they need.
 //!
-//! A backup or a watch may still read a value that no checkpoint lists, so the manifests alone cannot say which files
-//! may go. A chunk is in use while anything holds a reference to it. It needs two local copies in a group of fewer than
-//! three voters, where no peer may be there to repair it, and otherwise one.
+//! A backup or a watch may still be reading a value that no checkpoint lists, so the manifests
+//! alone do not determine which files can be deleted. Instead, a chunk is in use for as long as
+//! anything holds a reference to it.
+//!
+//! A chunk normally has one local copy, and is repaired from peers. In a group with fewer than
+//! three voters, a peer may not be available, so each chunk has two local copies.
 
 use alloc::sync::{Arc, Weak};
 use alloc::vec::Vec;
@@ -10,10 +13,12 @@ use base::GroupId;
 use journal::checkpoint::Chunk;
 use model::value::ValueChunk;
 
-/// With so many voters, peers can repair a value even while one of them is away.
+/// The minimum number of voters at which a value can be repaired from peers even while one of them
+/// is down.
 const ONE_COPY_VOTERS_MIN: usize = 3;
 
-/// How many files each chunk of a group should have on one node (docs/decisions/0094-one-copy.md).
+/// The number of copies that a node keeps of each of a group's value chunks. See
+/// docs/decisions/0094-one-copy.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Copies {
     One = 1,
@@ -22,7 +27,7 @@ pub(crate) enum Copies {
 }
 
 impl Copies {
-    /// The copies in a group with so many voters.
+    /// Returns the number of copies for a group with this many voters.
     pub(crate) const fn for_voters(voters: usize) -> Self {
         if voters >= ONE_COPY_VOTERS_MIN { Self::One } else { Self::Two }
     }
@@ -32,30 +37,33 @@ impl Copies {
     }
 }
 
-/// The chunks of one replica that some value may still be in. A backup or a watch can hold one that no checkpoint lists.
+/// The value chunks of one replica that may still be in use. These can include chunks that only a
+/// backup or a watch refers to.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct ValueChunks(Vec<Weak<ValueChunk>>);
 
 impl ValueChunks {
-    /// Adds a chunk that is durable. It is in use while the result or a clone exists.
+    /// Adds a durable chunk. It counts as in use until the returned handle and all of its clones
+    /// are dropped.
     pub(crate) fn add(&mut self, group: GroupId, Chunk { id, bytes }: Chunk) -> Arc<ValueChunk> {
         let chunk = Arc::new(ValueChunk::new(group, id, bytes));
         self.push(&chunk);
         chunk
     }
 
-    /// Adds those of a job, and forgets those that are not in use.
+    /// Adds the chunks from a job, and drops the chunks that are no longer in use.
     pub(crate) fn extend(&mut self, other: Self) {
         self.0.retain(|it| it.strong_count() > 0);
         self.0.extend(other.0);
     }
 
-    /// Adds a chunk that another list has.
+    /// Adds an existing chunk handle.
     pub(crate) fn push(&mut self, chunk: &Arc<ValueChunk>) {
         self.0.push(Arc::downgrade(chunk));
     }
 
-    /// Whether it has no chunk, not even one that was in use until a moment ago.
+    /// Returns true if the list is empty. Chunks that were released but have not been dropped from
+    /// the list still count.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -65,7 +73,7 @@ impl ValueChunks {
     }
 }
 
-/// A chunk as a manifest lists it.
+/// Returns the manifest entry for a value chunk.
 pub(crate) const fn listed(chunk: &ValueChunk) -> Chunk {
     Chunk { id: chunk.id, bytes: chunk.bytes }
 }

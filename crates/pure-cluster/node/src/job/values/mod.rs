@@ -1,4 +1,8 @@
-//! The jobs that read large values and keep good copies of their chunks (docs/decisions/0085-values-on-disk.md).
+//! The jobs that read, write and verify large values.
+//!
+//! Large values are kept on disk instead of in memory, packed into immutable files called *value
+//! chunks*. The state machine only holds a handle with the location of each value. See
+//! docs/decisions/0085-values-on-disk.md.
 
 mod check;
 mod chunks;

@@ -1,7 +1,9 @@
-//! Reads large values, each from the first copy of its chunk that has it intact. Neighbours are read together.
+//! Reads large values, using the first copy of the chunk in which each value is intact. Adjacent
+//! values are read together.
 //!
-//! One bad sector fails a whole read, and must not cost the values beside it. So values that no copy has yielded
-//! together are tried again one by one. A chunk whose first copy has failed is reported for the scrub.
+//! A single bad sector fails the entire read, but must not make the neighboring values unreadable.
+//! If a combined read fails on every copy, its values are therefore retried individually. If the
+//! first copy fails, the chunk is reported to the scrubber.
 
 use super::chunks::listed;
 use alloc::collections::VecDeque;
@@ -13,17 +15,17 @@ use journal::checkpoint::{ChunkFile, ValueFiles};
 use journal::disk::{Disk, DiskDone, DiskOp};
 use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueLocation, ValueNeeds};
 
-/// Two values are read together if at most this many bytes are between them.
+/// The maximum gap between two values that are read together, in bytes.
 const GAP_BYTES_MAX: usize = 32 << 10;
 
-/// The result for one value.
+/// The result of reading one value.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadValue {
-    /// Its position among the values of the job.
+    /// The position of the value in the job's input.
     pub(crate) number: usize,
-    /// `None` if no copy has it.
+    /// The value, or `None` if it could not be read from any copy.
     pub(crate) loaded: Option<LoadedValue>,
-    /// Its chunk, if the first copy did not have it.
+    /// The value's chunk, if the value could not be read from the first copy.
     pub(crate) suspect: Option<Arc<ValueChunk>>,
 }
 
@@ -34,12 +36,12 @@ struct WantedRange {
     range: Range<usize>,
 }
 
-/// Values of one chunk, in the order of their offsets.
+/// A run of nearby values in one chunk, ordered by offset.
 #[derive(Clone, Debug)]
 struct ReadRun {
     chunk: Arc<ValueChunk>,
     values: Vec<WantedRange>,
-    /// How many files were tried.
+    /// The number of copies that have been tried.
     tried: usize,
 }
 
@@ -50,7 +52,7 @@ impl ReadRun {
     }
 }
 
-/// The reads of a run from one file.
+/// An attempt to read a run from one copy of its chunk.
 #[derive(Clone, Debug)]
 struct ReadAttempt {
     run: ReadRun,
@@ -59,7 +61,7 @@ struct ReadAttempt {
     results: Vec<Bytes>,
 }
 
-/// Values that are being read.
+/// A job that reads a set of large values.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueReads {
     files: ValueFiles,
@@ -84,14 +86,16 @@ impl ValueReads {
     }
 
     fn add(&mut self, number: usize, value: ValueHandle) {
-        // The place comes first: a value that loses it is in memory from then on. One that has neither was just stored.
+        // Other threads can change the handle, so the order matters. Check the location first: a
+        // value that loses its location stays in memory afterwards. If neither is set, the value
+        // has just been stored, so check the location again.
         let place = value.place();
         let loaded = value.loaded();
         let Some(ValueLocation { chunk, offset }) =
             place.or_else(|| value.place()).filter(|_| loaded.is_none())
         else {
             let loaded = loaded.or_else(|| value.loaded());
-            base::invariant!(I197, loaded.is_some(), "{value:?} is nowhere");
+            base::invariant!(I197, loaded.is_some(), "{value:?} is neither in memory nor on disk");
             return self.done.push(ReadValue { number, loaded, suspect: None });
         };
         let wanted = WantedRange { number, range: value.range_at(offset), value };
@@ -113,7 +117,7 @@ impl ValueReads {
                     let ops = file.read_part(&run.range()).into();
                     self.attempt = Some(ReadAttempt { run, file, ops, results: Vec::new() });
                 }
-                // One bad sector fails a whole read, so each value gets its own.
+                // A single bad sector fails the entire read, so retry each value separately.
                 None if run.values.len() > 1 => {
                     let alone = |it| ReadRun {
                         chunk: Arc::clone(&run.chunk),
@@ -135,7 +139,7 @@ impl ValueReads {
         self.attempt.as_mut()?.ops.pop_front()
     }
 
-    /// `bytes` is empty if the read has failed.
+    /// Handles the result of a read. `bytes` is empty if the read failed.
     pub(crate) fn on_read(&mut self, bytes: Bytes) {
         self.attempt.iter_mut().for_each(|it| it.results.push(bytes.clone()));
         let Some(ReadAttempt { mut run, file, results, .. }) =
@@ -159,14 +163,14 @@ impl ValueReads {
         }
     }
 
-    /// The result for each value, in any order.
+    /// Returns the result for each value, in no particular order.
     pub(crate) fn finish(self) -> Vec<ReadValue> {
         self.done
     }
 }
 
-/// Reads the missing values of `needs` at once, where no lane runs. They are in memory while the result is held. `None` if
-/// one cannot be read.
+/// Synchronously reads the missing values in `needs`, for tools that do not run a lane. The values
+/// stay in memory until the result is dropped. Returns `None` if any value is unreadable.
 pub fn read_values(
     disk: &mut dyn Disk,
     files: &ValueFiles,

@@ -1,6 +1,8 @@
-//! Frees a full disk for the checkpoint that would remove its garbage: chunks that are largely garbage lose their second copy.
+//! Frees space on a full disk by deleting the second copy of value chunks that are mostly garbage.
 //!
-//! The first copy is verified before that, and the next checkpoints move the values to new chunks with two copies.
+//! This makes space for the checkpoint that will remove the garbage. The first copy is verified
+//! before the second is deleted, and later checkpoints move the live values to new chunks that have
+//! two copies again.
 
 use super::chunks::listed;
 use alloc::string::String;
@@ -12,12 +14,13 @@ use journal::checkpoint::{Chunk, ChunkFile, ValueFiles};
 use journal::disk::DiskOp;
 use model::value::ValueChunk;
 
-/// One failed checkpoint removes at most so many copies. If that is not enough, the next one fails too and removes more.
+/// The maximum number of copies to delete after one failed checkpoint. If that is not enough, the
+/// next checkpoint also fails and deletes more.
 const COPIES_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 struct Candidate {
-    /// `None` if all its values are compacted.
+    /// The chunk's handle, or `None` if all of its values have been compacted.
     in_use: Option<Arc<ValueChunk>>,
     kept: ChunkFile,
     spare: ChunkFile,
@@ -27,12 +30,13 @@ struct Candidate {
 #[derive(Clone, Debug)]
 pub(crate) struct Thinning {
     unread: Vec<Candidate>,
-    /// The second copies of the verified chunks.
+    /// The second copies of the verified chunks, which can be deleted.
     pub(crate) spare_files: Vec<String>,
 }
 
 impl Thinning {
-    /// Takes the first chunks that have both copies in the `listing`: those that only a checkpoint lists, and then sparse ones.
+    /// Selects a limited number of chunks that have both copies in `listing`. Unused chunks that
+    /// only a checkpoint refers to come first, followed by sparse chunks.
     pub(crate) fn new(
         files: &ValueFiles,
         group: GroupId,
@@ -53,7 +57,7 @@ impl Thinning {
         self.unread.last().map(|it| it.kept.read())
     }
 
-    /// `content` is empty if the read has failed.
+    /// Verifies the first copy of a chunk. `content` is empty if the read failed.
     pub(crate) fn on_read(&mut self, content: &Bytes) {
         if let Some(intact) = self.unread.pop().filter(|it| it.kept.open(content).is_ok()) {
             intact.in_use.iter().for_each(|it| _ = it.request_move());

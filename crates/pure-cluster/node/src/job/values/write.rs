@@ -1,10 +1,12 @@
-//! The part of a checkpoint that stores large values: it reads those that it moves, writes the copies of the new chunks, and
-//! afterwards finds the files that nobody needs.
+//! The part of a checkpoint job that stores large values.
 //!
-//! Writing all values again would make each checkpoint as costly as the whole data. So a checkpoint keeps the existing
-//! chunks, and writes only new values and those of the chunks that it gives up. A new value may leave memory only when
-//! the manifest is durable. A file may go only when neither checkpoint nor an unfinished fetch lists it, and no reader
-//! holds it.
+//! Rewriting all values would make every checkpoint as expensive as a full copy of the data. A
+//! checkpoint therefore keeps the existing value chunks. It only writes new values, and moves the
+//! live values out of chunks that it wants to delete. Two rules prevent data loss:
+//!
+//! - A new value may only be evicted from memory once the manifest is durable (I222).
+//! - A file may only be deleted if no checkpoint or unfinished fetch lists it, and no reader holds
+//!   it.
 
 use super::chunks::{Copies, ValueChunks, listed};
 use super::read::ValueReads;
@@ -23,52 +25,56 @@ use model::chunk::layout::{
 };
 use model::value::{LoadedBytes, LoadedValue, ValueChunk, ValueHandle, ValueLocation};
 
-/// What a checkpoint must know of its replica's large values.
+/// The information that a checkpoint job needs about its replica's large values.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueContext {
     pub(crate) group: GroupId,
     pub(crate) files: ValueFiles,
     pub(crate) in_use: ValueChunks,
-    /// The chunks that the checkpoint in the other slot lists, or one that was partly fetched.
+    /// The chunks listed by the checkpoint in the other slot, or by a partially fetched checkpoint.
     pub(crate) of_others: Vec<Chunk>,
     pub(crate) is_disk_short: bool,
-    /// The room that the disk has for second copies.
+    /// The disk space available for second copies, in bytes.
     pub(crate) spare_bytes: u64,
-    /// The most bytes of old values that the disk has room to move.
+    /// The maximum amount of existing values to move, in bytes, given the free disk space.
     pub(crate) move_bytes_max: u64,
-    /// Whether this and the next checkpoints must give up all chunks that hold garbage now.
+    /// True if this checkpoint and its successors must rewrite every chunk that currently contains
+    /// garbage.
     pub(crate) defragments: bool,
     pub(crate) copies: Copies,
-    /// Whether chunks lack their second copy because they were fetched or the group has shrunk, and the disk has not been short since.
+    /// True if second copies are missing because the chunks were fetched or the group shrank, and
+    /// the disk has not been low on space since then.
     pub(crate) had_one_copy: bool,
 }
 
-/// What a checkpoint has done with large values.
+/// The changes that a checkpoint made to the large values.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct StoredValues {
     /// The new chunks.
     pub(crate) chunks: ValueChunks,
-    /// The bytes of the new values, for the cache.
+    /// The newly stored values, to be added to the cache.
     pub(crate) saved: Vec<LoadedValue>,
-    /// The values that were to be moved, and could not be read.
+    /// The values that should have been moved but could not be read.
     pub(crate) unreadable: Vec<ValueHandle>,
-    /// The chunks that lack a copy, or have one too many or one under a former key.
+    /// The chunks that have too few copies, too many copies, or a copy encrypted with an old key.
     pub(crate) incomplete: Vec<Arc<ValueChunk>>,
-    /// The chunks that no checkpoint lists, and that a backup or a watch still holds.
+    /// The chunks that no checkpoint lists, but that a backup or a watch still holds.
     pub(crate) held: ValueChunks,
-    /// Whether one of the two checkpoints still lists a chunk that must move, or a move was postponed.
+    /// True if either checkpoint still lists a chunk that must be rewritten, or if a move was
+    /// postponed.
     pub(crate) has_more_to_move: bool,
 }
 
-/// The large values of a checkpoint that is being written.
+/// Writes the large values for a checkpoint.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueWriter {
     context: ValueContext,
     stage: WriterStage,
-    /// The files of the newest chunk that are not written yet, and its content. I222: none when the manifest is written.
+    /// The copies of the current chunk that remain to be written, with their contents. This must be
+    /// empty when the manifest is written (I222).
     unwritten: Vec<(ChunkFile, Bytes)>,
     written: Vec<(Chunk, Vec<PlacedValue>)>,
-    /// The chunks that are largely garbage, once the values are known.
+    /// The chunks that are mostly garbage, or `None` until the values are known.
     sparse: Option<Vec<Arc<ValueChunk>>>,
     pub(crate) result: StoredValues,
 }
@@ -92,14 +98,16 @@ impl ValueWriter {
         }
     }
 
-    /// Takes all large values of the state, and chooses those to move. `of_own_slot` is what the checkpoint in this slot lists.
+    /// Receives all large values in the state, and selects those to move. `of_own_slot` lists the
+    /// chunks of the previous checkpoint in this slot.
     pub(crate) fn begin(&mut self, values: Vec<ValueHandle>, of_own_slot: &[Chunk]) {
         self.sparse = Some(sparse_chunks(&values));
         if self.context.defragments {
             request_defragmentation(&values);
         }
         let mut moved = chunks_to_move(&values, self.context.move_bytes_max);
-        // Moving needs space, and dropping a chunk without live values needs none. So a full disk drops those first.
+        // Moving values needs space, but deleting a chunk without live values does not. On a full
+        // disk, delete those chunks first.
         if self.context.is_disk_short && self.lists_dead_chunks(&values, of_own_slot) {
             self.result.has_more_to_move = !moved.is_empty();
             moved.clear();
@@ -109,14 +117,15 @@ impl ValueWriter {
         self.stage = WriterStage::Reading { values, moved, reads: Box::new(reads) };
     }
 
-    /// Whether one of the two checkpoints lists a chunk that holds none of these values.
+    /// Returns true if either checkpoint lists a chunk that contains none of these values.
     fn lists_dead_chunks(&self, values: &[ValueHandle], of_own_slot: &[Chunk]) -> bool {
         let live: BTreeSet<Chunk> =
             values.iter().filter_map(ValueHandle::place).map(|it| listed(&it.chunk)).collect();
         of_own_slot.iter().chain(&self.context.of_others).any(|chunk| !live.contains(chunk))
     }
 
-    /// The next read of values that are moved. After the last one, all values have their places.
+    /// Returns the next read for values that are being moved. Once all reads are done, assigns a
+    /// location to every value and returns `None`.
     pub(crate) fn next_read(&mut self) -> Option<DiskOp> {
         if let WriterStage::Reading { reads, .. } = &mut self.stage
             && let Some(op) = reads.next()
@@ -131,7 +140,8 @@ impl ValueWriter {
                 moved.iter().flat_map(|it| &it.values).inspect(|_| base::sometimes!(ValuesMoved));
             self.result.unreadable = wanted.filter(|it| it.loaded().is_none()).cloned().collect();
             let layout = ValueLayout::incremental(values, &moved);
-            // The other checkpoint still lists the moved ones, and a start may choose it.
+            // Include the moved chunks. The other checkpoint still lists them, and a restart may
+            // use that checkpoint.
             let mut chunks = layout.kept().iter().chain(moved.iter().map(|it| &it.chunk));
             self.result.has_more_to_move |= chunks.any(|it| it.must_move());
             self.stage = WriterStage::Writing(layout);
@@ -145,17 +155,17 @@ impl ValueWriter {
         }
     }
 
-    /// Whether all values have their places.
+    /// Returns true once every value has been assigned a location.
     pub(crate) const fn is_writing(&self) -> bool {
         matches!(self.stage, WriterStage::Writing(_))
     }
 
-    /// The next chunk of places, which belongs in the slot.
+    /// Returns the next chunk of value locations, which is stored in the slot like a state chunk.
     pub(crate) fn next_places(&mut self) -> Option<Bytes> {
         if let WriterStage::Writing(layout) = &mut self.stage { layout.next_places() } else { None }
     }
 
-    /// The next write of a new chunk; `None` after the last.
+    /// Returns the next write of a new value chunk, or `None` when all have been written.
     pub(crate) fn next_write(&mut self) -> Option<DiskOp> {
         if self.unwritten.is_empty()
             && let WriterStage::Writing(layout) = &mut self.stage
@@ -170,7 +180,7 @@ impl ValueWriter {
         self.unwritten.pop().map(|(file, plain)| file.write(&plain))
     }
 
-    /// The chunks for the manifest.
+    /// Returns the value chunks to list in the manifest.
     pub(crate) fn listed(&self) -> Vec<Chunk> {
         base::invariant!(I222, self.is_writing() && self.unwritten.is_empty());
         let kept = if let WriterStage::Writing(layout) = &self.stage { layout.kept() } else { &[] };
@@ -180,7 +190,8 @@ impl ValueWriter {
             .collect()
     }
 
-    /// The manifest is durable, so the values can leave the memory.
+    /// Records the new locations once the manifest is durable, which allows the values to be
+    /// evicted from memory.
     pub(crate) fn on_committed(&mut self) {
         base::invariant!(I222, self.unwritten.is_empty());
         self.stage = WriterStage::NotBegun;
@@ -194,14 +205,15 @@ impl ValueWriter {
         }
     }
 
-    /// Begins to free a full disk. `values` are those of the state, if the checkpoint has not come to them.
+    /// Starts freeing space on a full disk. `values` are the state's large values, if the
+    /// checkpoint failed before it reached them.
     pub(crate) fn thin(
         &mut self,
         listing: &[(String, u64)],
         of_own_slot: &[Chunk],
         values: &[ValueHandle],
     ) -> Thinning {
-        // The first failure only makes the next attempt smaller.
+        // Keep all copies after the first failure. The next attempt writes less, and may succeed.
         let is_needed = self.context.is_disk_short && self.context.in_use.in_use().next().is_some();
         let sparse = is_needed.then(|| self.sparse.take().unwrap_or_else(|| sparse_chunks(values)));
         let mut unused: BTreeSet<Chunk> =
@@ -216,7 +228,8 @@ impl ValueWriter {
         )
     }
 
-    /// The files in a listing that nobody needs. `of_own_slot` is what the checkpoint in this slot lists.
+    /// Returns the value files in `listing` that are no longer needed. `of_own_slot` lists the
+    /// chunks of the checkpoint in this slot.
     pub(crate) fn leftovers(
         &mut self,
         listing: &[(String, u64)],
@@ -241,11 +254,13 @@ impl ValueWriter {
             let mut current = files.current(*group, id);
             let lacks_copy = !current.by_ref().take(copies.count()).all(|it| it.is_in(listing));
             let has_spare = current.any(|it| it.is_in(listing));
-            // The scrub would read the chunk after each checkpoint, and write nothing.
+            // If there is no space for the copy, the scrubber would read the chunk after every
+            // checkpoint without writing anything.
             let must_wait =
                 u64::from(id.bytes) > self.context.spare_bytes && files.has(listing, *group, id);
             if lacks_copy && !is_rotating && !had_one_copy && sparse.contains(&chunk.id) {
-                // A full disk may have removed its second copy, which would fill that disk again.
+                // The second copy may have been deleted to free space, and restoring it would fill
+                // the disk again. Move the values instead.
                 self.result.has_more_to_move |= chunk.request_move();
             } else if (lacks_copy && !must_wait || has_spare || is_rotating) && !chunk.must_move() {
                 self.result.incomplete.push(chunk);

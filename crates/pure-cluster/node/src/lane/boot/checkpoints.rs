@@ -9,7 +9,7 @@ use journal::disk::Disk;
 use journal::keyring::Keyring;
 use journal::record::Owner;
 
-/// Restores the states of all groups from their checkpoints.
+/// Restores the state of every group from its checkpoints.
 pub(super) fn restore_all(
     disk: &mut dyn Disk,
     owner: &Owner,
@@ -17,7 +17,7 @@ pub(super) fn restore_all(
 ) -> Result<BTreeMap<GroupId, Restored>, BootError> {
     let mut found = checkpoint::find(disk, owner, keys).map_err(BootError::Checkpoint)?;
     let mut states = BTreeMap::new();
-    // All other groups have a checkpoint from their creation on.
+    // These two groups exist even without a checkpoint. All others get one when they are created.
     found.entry(GroupId::METADATA).or_default();
     found.entry(GroupId::DEFAULT).or_default();
     for (group, found) in found {

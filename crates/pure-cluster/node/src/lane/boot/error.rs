@@ -1,7 +1,8 @@
-//! Errors that prevent a node from starting.
+//! Defines the errors that prevent a node from starting.
 
 use crate::disk::restore::RestoreError;
 use crate::disk::stable::EntryFault;
+use crate::state::describe_group;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index};
@@ -16,30 +17,30 @@ use journal::recover::RecoverError;
 use metadata::bootstrap::BootstrapError;
 use metadata::version::Unsupported;
 
-/// Why a node does not start. Nothing was changed, except that a torn end of
-/// the log may have been cut.
+/// An error that prevents a node from starting. The data directory is unchanged, except that a torn
+/// write at the end of the log may have been discarded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BootError {
     /// The initial cluster configuration is invalid.
     Bootstrap(BootstrapError),
-    /// The identity of the data directory cannot be read.
+    /// The identity file cannot be read.
     Identity(IdentityError),
-    /// Its keys cannot be used.
+    /// The encryption keys cannot be used.
     Keys(KeysError),
-    /// The log cannot be used.
+    /// The WAL cannot be recovered.
     Recover(RecoverError),
-    /// The disk failed while a checkpoint was read.
+    /// A disk operation failed.
     Disk(DiskError),
     /// The checkpoints cannot be used.
     Checkpoint(CheckpointError),
-    /// A checkpoint is intact, and this build cannot decode it. The text names the file and the field.
+    /// A checkpoint is intact, but this build cannot decode it. The string names the file and the
+    /// field.
     NewerCheckpoint(String),
     /// This build does not support the cluster version of the data directory.
     Version(Unsupported),
-    /// The data directory was made for another protocol.
+    /// The data directory was created for a different consensus protocol.
     Protocol {
-        /// The name of the protocol that it was made for, or its number if this
-        /// version does not know it.
+        /// The name of the stored protocol, or its number if this release does not recognize it.
         is: String,
         /// The configured protocol, if any.
         given: Option<ProtocolKind>,
@@ -51,15 +52,15 @@ pub enum BootError {
         /// The protocol's error.
         error: OpenError,
     },
-    /// A group's log holds what this version cannot read.
+    /// A group's log has a gap, or contains an entry that this release cannot decode.
     Log {
         /// The group.
         group: GroupId,
         /// The index of the affected entry.
         index: Index,
-        /// What is wrong.
+        /// The problem with the entry.
         why: EntryFault,
-        /// Checkpoints that cannot be read.
+        /// Descriptions of the group's damaged checkpoints.
         damaged: Vec<String>,
     },
 }
@@ -74,7 +75,8 @@ impl From<RestoreError> for BootError {
 }
 
 impl BootError {
-    /// Whether startup failed because the disk is full. Nothing is lost, and the node starts once there is space.
+    /// Returns true if startup failed because the disk is full. No data is lost, and the node can
+    /// start once space is freed.
     #[must_use]
     pub const fn is_disk_full(&self) -> bool {
         match self {
@@ -87,8 +89,9 @@ impl BootError {
         }
     }
 
-    /// What is lost, if durable data is lost and not merely inaccessible. It lacks the advice, which applies only to a node
-    /// without peers.
+    /// Describes the damage if durable data was lost, and returns `None` if the data is merely
+    /// inaccessible. Unlike the `Display` output, the description has no hint, because the hint
+    /// only applies to a node without peers.
     pub(super) fn loss(&self) -> Option<String> {
         match self {
             Self::Recover(error) => error.loss(),
@@ -103,7 +106,7 @@ impl BootError {
 impl fmt::Display for BootError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.fmt_reason(f)?;
-        let advice = "; nothing is lost: free some disk space and start again";
+        let advice = "; no data was lost\n  try: free some disk space and restart";
         if self.is_disk_full() { f.write_str(advice) } else { Ok(()) }
     }
 }
@@ -120,24 +123,31 @@ impl BootError {
             Self::Version(error) => error.fmt(f),
             Self::NewerCheckpoint(why) => write!(
                 f,
-                "a checkpoint is intact, but this release of Trimaran cannot read it ({why}); nothing was \
-                 changed\n  try: the release that the other members run"
+                "a checkpoint is intact, but this release of Trimaran cannot read it ({why}); \
+                 the data directory was not modified\n  \
+                 try: install the release that the other members are running"
             ),
             Self::Protocol { is, given: Some(given) } => write!(
                 f,
-                "the data directory was made for {is}, this node was started for {}; leave \
-                 --protocol out or say --protocol {is}: a cluster cannot change its protocol yet",
+                "the data directory was created for {is}, but --protocol is set to {}; an \
+                 existing cluster cannot change its protocol\n  \
+                 try: omit --protocol, or use --protocol {is}",
                 given.name()
             ),
             Self::Protocol { is, given: None } => write!(
                 f,
-                "the data directory was made for a protocol that this version does not know \
-                 ({is}); start a newer version"
+                "the data directory uses an unknown consensus protocol ({is})\n  \
+                 try: install a newer version of Trimaran"
             ),
-            Self::Open { group, error } => write!(f, "the log of {group}: {error}"),
+            Self::Open { group, error } => {
+                write!(f, "failed to open the log of {}: {error}", describe_group(*group))
+            }
             Self::Log { group, index, why, damaged } => {
-                let advice =
-                    if damaged.is_empty() { "" } else { "; restore these files or a backup" };
+                let advice = if damaged.is_empty() {
+                    ""
+                } else {
+                    "\n  try: restore these files, or restore from a backup"
+                };
                 write!(f, "{}{advice}", why.describe(*group, *index, damaged))
             }
         }

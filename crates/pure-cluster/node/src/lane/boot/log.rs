@@ -1,10 +1,17 @@
-//! Opens the lane's log at startup and derives each group's stable protocol state. A corrupt log is quarantined if
-//! there are peers to repair it from.
+//! Opens the WAL at startup and derives the stable protocol state of each group. A damaged log is
+//! quarantined if there are peers to repair it from.
 //!
-//! A checkpoint and the log are separate files, so a crash can leave a fetched checkpoint beside the log that it was to
-//! replace. Replaying that log could apply entries that were never committed. So each group's log either continues its
-//! checkpoint, or gets a restore record that makes it begin there, or lacks entries and counts as corrupt
-//! (docs/decisions/0092-installed-checkpoints.md).
+//! Installing a fetched checkpoint takes two writes: the checkpoint's manifest, and a *restore
+//! record* in the WAL that invalidates the old entries. A crash between them leaves the checkpoint
+//! next to a log that it should have replaced, and replaying that log could apply entries that were
+//! never committed. Each group's log is therefore compared with its checkpoint, with one of three
+//! results:
+//!
+//! - The log continues from the checkpoint, and is used as it is.
+//! - The log does not lead to the checkpoint, and the missing restore record is written.
+//! - Entries after the checkpoint are missing, so the log is damaged.
+//!
+//! See docs/decisions/0092-installed-checkpoints.md.
 
 use super::error::BootError;
 use super::members::MemberSources;
@@ -14,6 +21,7 @@ use crate::disk::stable::readable::{ReadableLog, readable_logs};
 use crate::disk::stable::{EntryFault, base_of, with_log};
 use crate::event::Peer;
 use crate::replica::log::state::{LogState, RetainedVote};
+use crate::state::describe_group;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -32,51 +40,52 @@ use journal::recover::fragments::read_fragments;
 use journal::recover::{RecoverError, Recovered, recover};
 use journal::wal::Options;
 
-/// The readable parts of the logs of each group.
+/// The readable parts of each group's logs.
 type GroupLogs = BTreeMap<GroupId, Vec<ReadableLog>>;
 
 /// The parameters for opening the log.
 #[derive(Clone, Copy)]
 pub(super) struct LogOpener<'a> {
     pub(super) keys: &'a Keyring,
-    /// The protocol of groups whose checkpoint does not record one.
+    /// The protocol to use for groups whose checkpoint does not specify one.
     pub(super) protocol: ProtocolKind,
     pub(super) segment_bytes: u64,
-    /// Whether the data directory had a log before.
+    /// True if the data directory had a log before, so that a missing log counts as damage.
     pub(super) must_exist: bool,
     pub(super) on_damage: OnDamage<'a>,
 }
 
-/// What to do with a damaged log.
+/// The policy for handling a damaged log.
 #[derive(Clone, Copy)]
 pub(super) enum OnDamage<'a> {
-    /// The log is quarantined if other members can repair it.
+    /// Quarantine the log, provided that other members can repair it.
     Repair(MemberSources<'a>),
-    /// A group whose log does not continue its checkpoint is left out, and the other groups keep their logs. Only for
-    /// a node that will not vote again.
+    /// Skip each group whose log does not continue from its checkpoint, and keep the logs of the
+    /// other groups. This is only safe for a node that will never vote again.
     Skip,
 }
 
 pub(super) struct OpenedLog {
     pub(super) recovered: Recovered,
     pub(super) owner: Owner,
-    /// The groups that can start. The logs of all others stay in `recovered`.
+    /// The stable state of each group that can start. The logs of the other groups remain in
+    /// `recovered`.
     pub(super) stables: BTreeMap<GroupId, Stable>,
-    /// The shards whose checkpoints are all damaged, while the log is under repair too.
+    /// The shards that have no usable checkpoint while the log is also under repair.
     pub(super) lost_shards: BTreeSet<GroupId>,
     /// The log state and vote of every group that appears in the log.
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
-    /// The corruption of an earlier log, which stays quarantined until the node is repaired.
+    /// A description of the damage, if the node is under repair.
     pub(super) healing: Option<String>,
-    /// The other members as the node last knew them, if it is under repair.
+    /// The last known peers. Only set if the node is under repair.
     pub(super) last_peers: Vec<Peer>,
-    /// What was left out, and why.
+    /// Descriptions of the logs that were skipped, with the reasons.
     pub(super) skipped: Vec<String>,
 }
 
 impl LogOpener<'_> {
-    /// Opens the log. If it is corrupt and the node has peers, it is quarantined, and the groups resume from their
-    /// checkpoints without their votes.
+    /// Opens the log. If it is damaged and the node has peers, the log is quarantined, and the
+    /// groups resume from their checkpoints as non-voting replicas.
     pub(super) fn open(
         self,
         disk: &mut dyn Disk,
@@ -95,7 +104,8 @@ impl LogOpener<'_> {
             let last = sources
                 .last_members(disk, &self.options(owner), checkpoint)
                 .map_err(BootError::Disk)?;
-            // A log under repair may have got only as far as the time when this node was alone.
+            // A sole voter has no peers to repair from. But a log that is already under repair may
+            // only have caught up to a time before the other members joined.
             if last.is_sole_voter && !is_under_repair {
                 return found;
             }
@@ -108,7 +118,8 @@ impl LogOpener<'_> {
         Ok(OpenedLog { last_peers, ..opened })
     }
 
-    /// Reads what remains of the live and the quarantined logs. Also returns the files that could not be used.
+    /// Reads the intact parts of the live and quarantined logs. Also returns the files that could
+    /// not be used.
     pub(super) fn readable_logs(
         self,
         disk: &mut dyn Disk,
@@ -127,9 +138,11 @@ impl LogOpener<'_> {
         Ok((logs, found.ignored))
     }
 
-    /// The quarantined entries of shards, if the node is under repair. `recover shards` may need them.
+    /// Returns the shard entries in the quarantined log if the node is under repair, because
+    /// `recover shards` may need them.
     ///
-    /// A repair from peers does not, so a quarantined file that the disk cannot read must not keep the node from starting.
+    /// A repair from peers does not need these entries, so an unreadable quarantined file must not
+    /// prevent the node from starting.
     pub(super) fn quarantined_shards(
         self,
         disk: &mut dyn Disk,
@@ -142,7 +155,7 @@ impl LogOpener<'_> {
         let mut all = match self.readable_logs(disk, log.owner, states) {
             Ok((all, _)) => all,
             Err(BootError::Disk(why)) => {
-                log.skipped.push(format!("the quarantined log cannot be read: {why}"));
+                log.skipped.push(format!("failed to read the quarantined log: {why}"));
                 GroupLogs::new()
             }
             Err(why) => return Err(why),
@@ -168,14 +181,16 @@ impl LogOpener<'_> {
         why: &str,
     ) -> Result<OpenedLog, BootError> {
         base::sometimes!(LogQuarantined);
-        let lacks =
-            states.iter().map(|(group, it)| format!(" {group} {} and up", it.place.index.next()));
-        let why = format!("{why}; what is lacking is in{}", lacks.collect::<String>());
+        let affected = states.iter().map(|(group, it)| {
+            format!("{} (after index {})", describe_group(*group), it.place.index.0)
+        });
+        let affected = affected.collect::<Vec<String>>().join(", ");
+        let why = format!("{why}; entries may be missing from {affected}");
         lost::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
         Self { must_exist: false, ..self }.read(disk, owner, states)
     }
 
-    /// Opens the log as it is, and fails if it is corrupt.
+    /// Opens the log without quarantining it, and fails if it is damaged.
     pub(super) fn read(
         self,
         disk: &mut dyn Disk,
@@ -190,8 +205,8 @@ impl LogOpener<'_> {
             let state = LogState::decode(*group, found.incarnation, owner.incarnation);
             retained_votes.insert(*group, RetainedVote { state, promise: found.vote.clone() });
         }
-        // The node stopped between the two records that discard `default`. That replica always exists, so it is now
-        // repaired like one whose log is lost.
+        // Discarding the replica of `default` takes two records, and the node stopped between them.
+        // That replica must always exist, so repair it as if it had no log.
         let default = retained_votes.get(&GroupId::DEFAULT);
         if healing.is_some() && default.is_some_and(|it| it.state == LogState::Removed) {
             retained_votes.remove(&GroupId::DEFAULT);
@@ -202,11 +217,12 @@ impl LogOpener<'_> {
         let mut skipped = Vec::new();
         for (group, state) in states {
             if retained_votes.get(group).is_some_and(|it| it.state == LogState::Removed) {
-                // The node stopped while it removed this replica.
+                // The node stopped while it was removing this replica.
                 continue;
             }
             let logged_base = recovered.groups.get(group).map_or(Index::ZERO, base_of);
-            // Only the metadata knows the data model of a shard without a checkpoint, so its log stays in `recovered`.
+            // Without a checkpoint, the shard's data model is only known from the metadata. Leave
+            // its log in `recovered` until the metadata is available.
             let has_only_log = *group > GroupId::DEFAULT
                 && state.stored.newest().is_none()
                 && logged_base == Index::ZERO;
@@ -244,8 +260,11 @@ impl LogOpener<'_> {
         })
     }
 
-    /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated
-    /// in any group. Its incarnation is adopted; with other ids it is discarded if it has no records.
+    /// Recovers the WAL.
+    ///
+    /// If there is a log but no identity file, the first startup crashed before the node took part
+    /// in any group. The log's incarnation is adopted if its cluster and node IDs match. Otherwise
+    /// the log is discarded, provided that it has no records.
     fn recover(
         self,
         disk: &mut dyn Disk,
@@ -270,19 +289,23 @@ impl LogOpener<'_> {
     }
 }
 
-/// How a group's log relates to its checkpoint. See docs/decisions/0092-installed-checkpoints.md.
+/// The relationship between a group's log and its checkpoint. See
+/// docs/decisions/0092-installed-checkpoints.md.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Continuity {
-    /// The log begins at the checkpoint, or has the entries that it was made of.
+    /// The log starts at the checkpoint, or contains the entries that the checkpoint was built
+    /// from.
     Continues,
-    /// The start must write a restore record. Without it, the log would seem complete if the checkpoint became corrupt:
-    /// the node would vote with an older state, or apply entries that were never committed.
+    /// A restore record must be written. Without it, the log would appear complete if the
+    /// checkpoint were later damaged. The node could then vote with an older state, or apply
+    /// entries that were never committed.
     NeedsRestore,
-    /// Entries are lost.
+    /// Entries are missing, so the log is damaged.
     Broken,
 }
 
-/// `installed` is what the manifest of the checkpoint at `place` records.
+/// Compares a group's log with its checkpoint at `place`. `installed` is the index of the last
+/// installed checkpoint, as recorded in the manifest.
 fn continuity(
     kind: ProtocolKind,
     found: &GroupRecovered,
@@ -298,18 +321,20 @@ fn continuity(
     let continues = match installed {
         _ if base == place.index => true,
         None => v1::leads_to(kind, found, place),
-        // A matching slot proves nothing about those that an install has replaced.
+        // In Multi-Paxos, a matching slot proves nothing about earlier slots that an install
+        // replaced.
         Some(installed) if kind.has_gaps() => {
             base::mutant!(SlotsBelowInstallTrusted, has_last && installed <= base, true)
         }
-        // I150 keeps the entry that tells whether the later ones are valid.
+        // The entry at the checkpoint's index shows whether later entries are valid. It is always
+        // retained (I150), so its absence means damage.
         Some(_) if last.is_none() && !found.entries.is_empty() => return Continuity::Broken,
         Some(_) => has_last,
     };
     if continues { Continuity::Continues } else { Continuity::NeedsRestore }
 }
 
-/// Converts a group's log after its checkpoint into the protocol's stable state.
+/// Converts the part of a group's log that follows its checkpoint into the protocol's stable state.
 fn stable(
     kind: ProtocolKind,
     group: GroupId,
@@ -332,7 +357,7 @@ fn stable(
     };
     let empty = Stable { restore_unwritten, ..empty };
     if restore_unwritten && !kind.has_gaps() {
-        // Any entries after the checkpoint's position were never committed.
+        // Any entries after the checkpoint's index were never committed, so drop them.
         base::sometimes!(LogVoidAtBoot);
         return Ok(Stable { vote: found.vote.map(|(_, body)| body), ..empty });
     }
@@ -347,7 +372,7 @@ mod tests {
     use base::{Ballot, Incarnation};
     use journal::history::RecoveredEntry;
 
-    /// Judges a log that begins after `base` and has one entry, beside a checkpoint at index 5.
+    /// Compares a checkpoint at index 5 with a log that starts after `base` and has a single entry.
     fn judge(kind: ProtocolKind, base: u64, entry_at: u64, installed: Option<u64>) -> Continuity {
         let ballot = Ballot::ZERO;
         let entry = RecoveredEntry {

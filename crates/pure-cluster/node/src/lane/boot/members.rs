@@ -1,7 +1,8 @@
-//! Finds the current members for a node whose log is damaged. Its initial members may all be gone, and its checkpoint
-//! may be from the time when it was alone.
+//! Determines the current members for a node whose log is damaged.
 //!
-//! A wrong answer costs only availability: the node refuses to start, or waits for peers without a vote.
+//! No single source is reliable: the initial members may all have been replaced, and the metadata
+//! checkpoint may predate every other member. A wrong result only affects availability. The node
+//! either refuses to start, or waits for its peers without voting.
 
 use crate::disk::restore::Restored;
 use crate::event::Peer;
@@ -17,7 +18,7 @@ use journal::wal::Options;
 use metadata::bootstrap::Bootstrap;
 use metadata::state::change::Change;
 
-/// What a node knows of the members, apart from its checkpoints and its log.
+/// The sources of membership information other than the checkpoints and the log.
 #[derive(Clone, Copy)]
 pub(super) struct MemberSources<'a> {
     pub(super) bootstrap: &'a Bootstrap,
@@ -25,17 +26,18 @@ pub(super) struct MemberSources<'a> {
     pub(super) known_peers: Option<&'a [Peer]>,
 }
 
-/// The members as this node last knew them.
+/// The last known membership.
 pub(super) struct LastMembers {
     /// The other members whose addresses are known.
     pub(super) peers: Vec<Peer>,
-    /// No other member can lead, so none can repair this node.
+    /// True if there is no other voter, in which case this node cannot be repaired.
     pub(super) is_sole_voter: bool,
 }
 
 impl MemberSources<'_> {
-    /// Each source overrides the one before: the initial members, the checkpoint of the metadata, the readable entries
-    /// after it, and the startup record.
+    /// Returns the last known membership. The sources, in increasing order of precedence, are the
+    /// initial members, the metadata checkpoint, the readable log entries after that checkpoint,
+    /// and the startup record.
     pub(super) fn last_members(
         self,
         disk: &mut dyn Disk,
@@ -60,7 +62,8 @@ impl MemberSources<'_> {
                 note_addresses(&mut peers, change);
             }
         }
-        // A configuration without this node is from before it joined.
+        // Ignore a configuration that does not include this node, because it predates the node's
+        // join.
         let members = members.filter(|it| it.votes(me) || it.learns(me));
         let is_listed = |id| members.as_ref().is_none_or(|it| it.votes(id) || it.learns(id));
         let peers: Vec<Peer> = match self.known_peers {
@@ -69,7 +72,8 @@ impl MemberSources<'_> {
         };
         let is_sole_voter = match &members {
             _ if self.known_peers.is_some_and(<[Peer]>::is_empty) => true,
-            // The record does not say who votes. If it has further members, the configuration is out of date.
+            // The startup record does not say which members vote. If it lists additional members,
+            // the configuration is out of date.
             Some(members) => members.is_alone(me) && peers.iter().all(|it| is_listed(it.id)),
             None => peers.is_empty(),
         };
@@ -77,7 +81,8 @@ impl MemberSources<'_> {
     }
 }
 
-/// The change cannot be applied to the metadata, because earlier ones may be missing.
+/// Updates `peers` with the addresses in a metadata change. The change cannot simply be applied to
+/// the metadata, because earlier changes may be missing.
 fn note_addresses(peers: &mut BTreeMap<NodeId, Peer>, change: Change) {
     match change {
         Change::Move { node, peer_urls } | Change::Moved { node, peer_urls } => {

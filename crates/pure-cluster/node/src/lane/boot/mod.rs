@@ -1,10 +1,33 @@
-//! Node startup: loads the identity, checkpoints and log from a data directory and builds the lane with its replicas.
-//! Shared by the server and the simulator.
+//! Opens a data directory and builds a [`Lane`] from it. The server and the simulator share this
+//! code.
 //!
-//! A crash during the first start must not look like a loss of data, nor a loss like a first start. So a new directory
-//! gets its log first, then its non-voting marker if there are other members, and its identity last. A directory with
-//! an identity must therefore have a log. The keys are opened before any checkpoint or log, so that a wrong key does
-//! not pass for damage.
+//! The `startup` crate decides whether a new node bootstraps a cluster or joins one, and passes
+//! that decision in [`BootOptions`]. [`boot()`] then takes these steps:
+//!
+//! 1. Read the identity file, which holds the cluster ID, the node ID and the *incarnation*, a
+//!    number that identifies this lifetime of the disk. A stored identity takes precedence over the
+//!    options.
+//! 2. Open the encryption keys. This comes before any data is read, so that a wrong key is not
+//!    mistaken for damage.
+//! 3. Restore each group from its newest intact checkpoint.
+//! 4. Recover the WAL. A torn write at the end is discarded, and a damaged log is quarantined for
+//!    [repair](crate#repairing-a-damaged-log).
+//! 5. Create a replica for each group from its checkpoint, its vote and its remaining log entries.
+//!
+//! # New data directories
+//!
+//! A crash during the first startup must not look like data loss, and data loss must not look like
+//! a first startup. The files of a new directory are therefore created in this order:
+//!
+//! ```text
+//! log --> non-voting marker (if there are other members) --> identity
+//! ```
+//!
+//! A directory without an identity has never taken part in a group, and can safely be initialized
+//! again. A directory with an identity must have a log, so a missing log is damage.
+//!
+//! An empty directory could also belong to a former voter whose disk was wiped. The [non-voting
+//! marker](NON_VOTING_FILE) keeps the node from voting until its peers have ruled that out.
 
 mod checkpoints;
 mod error;
@@ -62,7 +85,8 @@ use metadata::bootstrap::{Bootstrap, MemberSpec};
 use metadata::state::LocalNode;
 use model::servers::Server;
 
-/// The name of the file that identifies a data directory's node. It exists from the first start on.
+/// The name of the file that identifies the owner of a data directory. It is created during the
+/// first startup.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
 
 pub use crate::control::RepairPolicy;
@@ -74,126 +98,143 @@ pub use metadata::version::Supported;
 pub use origin::{Origin, origin_in};
 pub use stopped::{StoredGroups, read_groups};
 
-/// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
-/// ([`boot`] reports why).
+/// Returns the node's original name from the contents of [`IDENTITY_FILE`], or `None` if they
+/// cannot be decoded. In that case, [`boot`] reports the error.
 #[must_use]
 pub fn name_in(identity: &Bytes) -> Option<String> {
     identity::decode(identity).ok().map(|identity| identity.name)
 }
 
-/// The file that exists while a node with a new data directory must not vote.
+/// The name of the marker file that prevents a node with a new data directory from voting.
 pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
 
 /// The startup options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootOptions {
-    /// Its name; one of the members'.
+    /// The node's name, which must match one of the members.
     pub name: String,
-    /// Its name in `members`, if that is another one. DNS records and collected lists give members no names. With it a directory
-    /// begins again as with `servers`.
+    /// The name under which `members` lists this node, if it differs from `name`. This happens with
+    /// DNS records and discovered member lists, which do not include names. If it is set, an unused
+    /// data directory is reinitialized as described for `servers`.
     pub listed_as: Option<String>,
-    /// Distinguishes clusters with the same members. Ignored if the data directory has an identity.
+    /// A token that distinguishes clusters with the same members. Ignored if the data directory has
+    /// an identity.
     pub token: String,
     /// The initial members, in any order. Ignored if the data directory has an identity.
     pub members: Vec<MemberSpec>,
-    /// The other members as the node's startup record last saw them; `None` without a record. A damaged log is repaired
-    /// from them.
+    /// The other members according to the startup record, or `None` if there is no record. These
+    /// are the peers from which a damaged log is repaired.
     pub known_peers: Option<Vec<Peer>>,
-    /// The protocol of its groups. `None` selects the stored one, or Raft for a new data directory.
+    /// The consensus protocol. `None` selects the stored protocol, or Raft for a new data
+    /// directory.
     pub protocol: Option<ProtocolKind>,
-    /// The cluster to join, if the data directory is new, or has another id and has never voted. Its data is then
-    /// discarded.
+    /// The cluster to join. This applies if the data directory is new. It also applies if the
+    /// directory has a different ID and has never voted, in which case its data is discarded.
     pub joining: Option<Joining>,
-    /// The servers that its configuration file lists, if it has such a file. A directory that has neither voted nor joined nor
-    /// been restored then begins again whenever `members` have changed.
+    /// The servers listed in the node's configuration file, if it has one. If this is not empty, a
+    /// change to `members` reinitializes a data directory that has never voted, joined a cluster or
+    /// been restored from a backup.
     pub servers: Vec<Server>,
-    /// What opens or closes the cluster.
+    /// The settings that control unauthenticated access to the cluster.
     pub access: AccessConfig,
-    /// Where clients reach this node.
+    /// The URLs at which clients can reach this node.
     pub client_urls: Vec<String>,
-    /// The cluster versions that this node supports: [`Supported::BUILD`], except in the tests of upgrades.
+    /// The cluster versions that this node supports. This is [`Supported::BUILD`], except in
+    /// upgrade tests.
     pub supported: Supported,
-    /// How often to tick and how long to wait for a leader.
+    /// The heartbeat interval and election timeout.
     pub timing: Timing,
-    /// How long a request may take.
+    /// The maximum time that a request may take.
     pub request_timeout: Duration,
-    /// Bytes of data and history that a keyspace without a quota of its own may hold; `None` is no limit.
+    /// The default keyspace quota for data and history, in bytes. `None` means unlimited.
     pub quota: Option<u64>,
-    /// Bytes that all shards on this node may hold together, so that its memory suffices; `None` is no limit.
+    /// The memory limit for all shards on this node combined, in bytes. `None` means unlimited.
     pub data_bytes_max: Option<u64>,
-    /// How long history is kept; `None`: until a client discards it.
+    /// The retention period for history. `None` keeps history until a client compacts it.
     pub keep_history: Option<Duration>,
-    /// How many revisions are kept, in place of a period.
+    /// The number of revisions to retain, as an alternative to a retention period.
     pub keep_revisions: Option<u64>,
-    /// Its zone and weight.
+    /// The node's zone and placement weight.
     pub site: Site,
-    /// How the cluster repairs itself while this node leads it.
+    /// The policy for replacing failed members, which applies while this node is the metadata
+    /// leader.
     pub repair: RepairPolicy,
-    /// The size of a segment of the log, in bytes.
+    /// The size of a WAL segment, in bytes.
     pub segment_bytes: u64,
-    /// The log growth since a group's newest checkpoint that triggers the next one, if it also exceeds half the size
-    /// of that checkpoint.
+    /// The amount by which a group's log must grow to trigger a checkpoint, in bytes. The growth
+    /// must also exceed half the size of the previous checkpoint.
     pub checkpoint_bytes: u64,
-    /// The size of the reserve on disk: see [`base::limits::RESERVE_SEGMENTS`]. With 0 the node keeps no account of its disk,
-    /// and learns that it is full only when a write fails.
+    /// The size of the disk reserve, in bytes (see [`base::limits::RESERVE_SEGMENTS`]). 0 disables
+    /// disk space accounting, so the node only detects a full disk when a write fails.
     pub reserve_bytes: u64,
-    /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
+    /// The amount of log after the newest checkpoint that stays in memory once all replicas have
+    /// received it, in bytes.
     pub held_bytes: usize,
-    /// See [`base::limits::BACKLOG_BYTES`]. It is less with small checkpoints or little memory.
+    /// The memory budget for entries that lagging members still need (see
+    /// [`base::limits::BACKLOG_BYTES`]). It is reduced if the checkpoint threshold or the memory
+    /// limit is small.
     pub backlog_bytes: usize,
-    /// See [`base::limits::LARGE_VALUE_BYTES`]. It must be the same on all nodes.
+    /// The size at which a value is stored on disk instead of in memory (see
+    /// [`base::limits::LARGE_VALUE_BYTES`]). It must be the same on all nodes.
     pub large_value_bytes: usize,
-    /// The size of the cache of large values.
+    /// The size of the large value cache, in bytes.
     pub cache_bytes: u64,
-    /// How many discarded changes one turn frees.
+    /// The number of compacted changes to free in each turn.
     pub sweep_per_turn: usize,
-    /// See [`base::limits::WORK_PER_TURN`]. At least 1.
+    /// The work budget of a keyspace in each turn (see [`base::limits::WORK_PER_TURN`]). Must be at
+    /// least 1.
     pub work_per_turn: u64,
-    /// See [`base::limits::READ_WORK_INLINE`].
+    /// The work limit for a read that runs in the event loop (see
+    /// [`base::limits::READ_WORK_INLINE`]).
     pub read_work_inline: u64,
-    /// The record bytes that may wait for the disk before a leader transfers leadership and stops proposing.
+    /// The maximum number of bytes that may be queued for the WAL. Above this limit, a leader stops
+    /// proposing, and transfers leadership if the queue does not drain.
     pub pending_bytes: usize,
-    /// The keys that encrypt the data directory. With them a plain one is encrypted.
+    /// The master keys for encryption at rest. If they are set, an unencrypted data directory is
+    /// encrypted.
     pub master_keys: Option<MasterKeys>,
-    /// Seeds all random choices of this process. Must differ at each start.
+    /// The seed for all random choices in this process. It must be different for every startup.
     pub seed: u64,
-    /// The incarnation for a new data directory. Ignored if the directory has one.
+    /// The incarnation to give a new data directory. Ignored if the directory already has one.
     pub incarnation: u64,
 }
 
-/// A node that is ready to be driven.
+/// The result of a successful [`boot`].
 #[derive(Debug)]
 pub struct Booted {
-    /// The lane with its replicas.
+    /// The lane, ready to receive events.
     pub lane: Lane,
-    /// Its cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Its id.
+    /// This node's ID.
     pub me: NodeId,
-    /// The incarnation of its data directory.
+    /// The incarnation of the data directory.
     pub incarnation: Incarnation,
-    /// The protocol of its groups.
+    /// The consensus protocol of the cluster.
     pub protocol: ProtocolKind,
     /// The other members.
     pub peers: Vec<Peer>,
     /// A one-line recovery report for operators.
     pub report: String,
-    /// The checkpoints that could not be used, and why.
+    /// Descriptions of the damaged checkpoints that were skipped.
     pub damaged: Vec<String>,
 }
 
-/// Fails as [`boot`] would if these keys do not open this content of [`KEY_FILE`].
+/// Checks that the master keys can open the given contents of [`KEY_FILE`]. Returns the same error
+/// as [`boot`] would.
 pub fn check_keys(file: &[u8], master_keys: Option<&MasterKeys>) -> Result<(), BootError> {
     journal::keys::check(file, master_keys).map_err(BootError::Keys)
 }
 
-/// Fails as [`boot`] would if the options contradict this content of [`IDENTITY_FILE`] or, without one, make no cluster.
+/// Checks that the options are consistent with the given contents of [`IDENTITY_FILE`], or that
+/// they describe a valid cluster if there is no such file. Returns the same error as [`boot`]
+/// would.
 pub fn check_options(file: Option<Bytes>, options: &BootOptions) -> Result<(), BootError> {
     let known = file.as_ref().map(identity::decode).transpose().map_err(BootError::Identity)?;
     resolve::bootstrap(known.as_ref(), options).map(drop)
 }
 
-/// Opens the data directory, initialises it if it is new, and builds the lane.
+/// Opens the data directory, initializes it if it is new, and builds the lane.
 pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Booted, BootError> {
     let stored = identity::load(disk).map_err(BootError::Identity)?;
     let keys = journal::keys::open(disk, options.master_keys.as_ref()).map_err(BootError::Keys)?;
@@ -236,7 +277,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let peers =
         if last_peers.is_empty() { addresses::first(&bootstrap, me) } else { last_peers.clone() };
     let OpenedLog { recovered, stables, lost_shards, .. } = &mut log;
-    // Their files stay, to tell a later start that these replicas have existed.
+    // Keep the files of these shards, so that a later startup can tell that the replicas existed.
     states.retain(|group, _| !lost_shards.contains(group));
     let unusable: BTreeSet<GroupId> =
         states.keys().copied().filter(|it| !stables.contains_key(it)).collect();
@@ -247,7 +288,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         }
     }
     for (group, state) in &states {
-        // I150: if the log lacks the restore record of the newest checkpoint, it may lack that of the older one too.
+        // I150: if the restore record of the newest checkpoint is missing, the record of the older
+        // checkpoint may be missing too.
         let is_unlogged = stables.get(group).is_some_and(|it| it.restore_unwritten);
         let older = state.stored.released();
         recovered.wal.release(*group, if is_unlogged { older.prev() } else { older });
@@ -257,7 +299,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
     let repair = Repair::new(eligibility, log.healing.clone(), divergence);
     let mut lane = assemble(log, states, keys, repair, bootstrap, options, now)?;
-    // The lane has not run, so the release that supports the directory finds it as it was.
+    // Check the version before the lane runs, so that the directory stays unchanged for a release
+    // that supports it.
     lane.host.check_version().map_err(BootError::Version)?;
     lane.host.groups.quarantined = quarantined;
     find_missing_values(disk, &mut lane.host)?;
@@ -268,7 +311,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report, damaged })
 }
 
-/// Finds the chunks of values that have no file, so that the node is never taken for healthy, and repairs them at once.
+/// Marks value chunks whose files are missing as damaged, so that the node does not report itself
+/// healthy and the repair starts immediately.
 fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<(), BootError> {
     let chunks = host.groups.iter().flat_map(|(_, it)| it.checkpoints.stored.value_chunks.in_use());
     let chunks: Vec<_> = chunks.collect();
@@ -285,7 +329,8 @@ fn find_missing_values(disk: &mut dyn Disk, host: &mut ReplicaHost) -> Result<()
     Ok(())
 }
 
-/// Opens the account of the disk, so that one without free space takes no write before the first job has measured it.
+/// Takes an initial measurement of the disk. Otherwise a node with a full disk would accept writes
+/// until the first measurement job finished.
 fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
     if host.disk.space.account.is_measurement_due(now)
         && let DiskDone::Measured(usage) = disk.perform(DiskOp::Measure)
@@ -298,7 +343,8 @@ fn measure_disk(disk: &mut dyn Disk, host: &mut ReplicaHost, now: Time) {
 fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
     let OpenedLog { recovered, stables, healing, .. } = log;
     let mut line = format!(
-        "{} records in {} segments from number {} on, {} bytes of a torn end cut",
+        "recovered {} log records from {} segment(s) starting at segment {}, and discarded {} \
+         bytes of incomplete writes",
         recovered.report.records,
         recovered.report.segments,
         recovered.report.log_start,
@@ -306,8 +352,8 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
     );
     if let Some(damage) = healing {
         line.push_str(&format!(
-            "; the log was damaged: {damage}; it will be repaired from peers, and \
-             until then this node does not vote or count towards a quorum"
+            "; the log was damaged: {damage}; it will be repaired from peers, and this member \
+             will not vote or count towards a quorum until then"
         ));
     }
     for skipped in &log.skipped {
@@ -327,7 +373,7 @@ fn report(log: &OpenedLog, states: &BTreeMap<GroupId, Restored>) -> String {
     line
 }
 
-/// The content of the identity file of a new data directory.
+/// Builds the contents of the identity file for a new data directory.
 pub fn new_identity(owner: Owner, name: &str, bootstrap: &Bootstrap) -> Identity {
     let member = |it: &Member| identity::Member {
         node: it.id,
@@ -359,7 +405,7 @@ fn assemble(
         recovered, owner, healing, mut stables, mut retained_votes, lost_shards, ..
     } = log;
     let mut wal = recovered.wal;
-    // A log under repair may have had any entry.
+    // If the log is under repair, there is no way to know where it used to end.
     let intact = stables.get(&GroupId::METADATA).filter(|_| healing.is_none());
     let last_stored = intact.map(|it| it.entries.last().map_or(it.base.index, |it| it.index));
     let non_voting = !repair.may_vote();
@@ -387,8 +433,8 @@ fn assemble(
         },
     };
     for (group, state) in states {
-        // A shard's initial members are in its first checkpoint, and a joining node learns earlier memberships from
-        // the log.
+        // A shard's initial members are stored in its first checkpoint, and a joining node learns
+        // the earlier configurations from the log. Neither uses the bootstrap voters.
         let named = group > GroupId::DEFAULT || bootstrap.joined.is_some();
         let voters = if named { Voters::majority([]) } else { bootstrap.voters.clone() };
         let stable = stables.remove(&group).unwrap_or_default();
@@ -435,23 +481,25 @@ const fn space_limits(options: &BootOptions) -> SpaceLimits {
     }
 }
 
-/// How much of the log below a checkpoint stays in memory: at most half the checkpoint threshold, or followers would
-/// never need a checkpoint.
+/// Returns the policy for keeping checkpointed entries in memory. The amount is capped at half the
+/// checkpoint threshold, because otherwise followers would never need a checkpoint.
 fn retention(options: &BootOptions) -> Retention {
     let usual = Retention::default();
     let half = usize::try_from(options.checkpoint_bytes / 2).unwrap_or(usize::MAX);
     Retention { bytes: usual.bytes.min(half), held_bytes: options.held_bytes, ..usual }
 }
 
-/// The budget of the backlogs. Like the tail it shrinks with the checkpoint threshold, and it must leave memory for the data.
+/// Returns the memory budget for entries that lagging members still need. It is capped by the
+/// checkpoint threshold, and by half the memory limit so that there is space left for the data.
 fn backlog_bytes(options: &BootOptions) -> usize {
     let most = options.checkpoint_bytes.min(options.data_bytes_max.unwrap_or(u64::MAX) / 2);
     let written = options.backlog_bytes.min(usize::try_from(most).unwrap_or(usize::MAX));
-    // An entry takes more memory than the value that was written with it.
+    // Allow for the overhead of an entry on top of the value that it writes.
     written + written / 16
 }
 
-/// The minimum TTL of a session: 1.5 election timeouts (etcd's rule), so that a leader change alone expires none.
+/// Returns the minimum session TTL. As in etcd, this is 1.5 election timeouts, so that a leader
+/// change alone cannot expire a session.
 fn session_ttl_min(election: Duration) -> Duration {
     election * 3 / 2
 }

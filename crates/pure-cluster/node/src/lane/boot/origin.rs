@@ -1,8 +1,10 @@
-//! Describes how a data directory began, and recognises callers from an earlier cluster with the same ids.
+//! Describes how a data directory was created, and detects peers from an earlier cluster with the
+//! same ID.
 //!
-//! Ids are computed from the initial configuration. A founder that loses its disk can therefore found a second cluster
-//! with the id of the first, while the members that joined the first still run. Their handshakes reveal that: they come
-//! from a node that the directory did not begin with, and name another disk for this one.
+//! IDs are derived from the initial configuration. If an initial member's disk is wiped, it can
+//! therefore bootstrap a second cluster with the same ID, while members that joined the first
+//! cluster are still running. Their handshakes reveal the mistake: they come from a node that is
+//! not an initial member, and they expect this node to have a different disk.
 
 use super::error::BootError;
 use crate::event::Peer;
@@ -14,36 +16,38 @@ use bytes::Bytes;
 use journal::identity::{self, Identity};
 use metadata::token::ClusterToken;
 
-/// How a data directory began.
+/// The identity and membership with which a data directory was created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Origin {
-    /// Its cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Its node.
+    /// The node ID.
     pub node: NodeId,
-    /// Its disk.
+    /// The incarnation of the disk.
     pub incarnation: Incarnation,
-    /// The token of the cluster.
+    /// The cluster token.
     pub token: ClusterToken,
-    /// The members at that time.
+    /// The members at the time when the directory was created.
     pub members: Vec<Peer>,
-    /// Whether the cluster existed before.
+    /// True if the node joined an existing cluster instead of bootstrapping one.
     pub has_joined: bool,
 }
 
 impl Origin {
-    /// Whether this node was a member when the directory began.
+    /// Returns true if `node` was a member when the directory was created.
     #[must_use]
     pub fn lists(&self, node: NodeId) -> bool {
         self.members.iter().any(|it| it.id == node)
     }
 
-    /// Whether the caller has joined a cluster with the same id, in which another disk than `own` had this node's address.
-    /// `is_first_run` says that this process has created the directory.
+    /// Returns true if the handshake comes from an earlier cluster with the same ID, in which this
+    /// node's address belonged to a disk other than `own`. `is_first_run` is true if the current
+    /// process created the data directory.
     #[must_use]
     pub fn is_disputed_by(&self, hello: &Hello, own: Incarnation, is_first_run: bool) -> bool {
-        // That cluster may have given this node a new id. But if members could join while this node was down, an
-        // unknown id may be one of theirs, dialled at a stale address.
+        // The earlier cluster may have given this node a new ID. But if members could have joined
+        // while this node was down, an unknown ID may belong to one of them, and the peer may just
+        // have dialed a stale address.
         let knows_all_ids = is_first_run || self.members.len() == 1;
         let is_for_this_node = hello.to == self.node || knows_all_ids && !self.lists(hello.to);
         hello.cluster == self.cluster
@@ -53,7 +57,7 @@ impl Origin {
     }
 }
 
-/// Reads the content of [`super::IDENTITY_FILE`].
+/// Decodes the origin from the contents of [`super::IDENTITY_FILE`].
 pub fn origin_in(identity: &Bytes) -> Result<Origin, BootError> {
     let Identity { owner, bootstrap, .. } =
         identity::decode(identity).map_err(BootError::Identity)?;
@@ -74,7 +78,7 @@ mod tests {
     use crate::event::Class;
 
     #[test]
-    fn only_a_later_member_that_expects_another_disk_disputes_the_origin() {
+    fn only_a_later_member_that_expects_a_different_disk_disputes_the_origin() {
         let own = Incarnation(5);
         let origin = Origin {
             cluster: ClusterId(7),

@@ -1,8 +1,8 @@
-//! Gives a data directory that has never voted to another member id, without any of its data.
+//! Reinitializes a data directory that has never voted under a new member ID, discarding its data.
 //!
-//! The new identity is written beside the old one first, and takes its place last. After a crash in between, the next
-//! start repeats the steps. The directory always has an identity and its non-voting marker, so the node never takes
-//! itself for a founder.
+//! The new identity is first written next to the old one, and replaces it only as the last step. If
+//! the node crashes in between, the next startup repeats the steps. The directory has an identity
+//! and a non-voting marker throughout, so the node can never mistake itself for an initial member.
 
 use super::{BootError, BootOptions, new_identity, resolve};
 use alloc::string::String;
@@ -11,8 +11,8 @@ use journal::disk::Disk;
 use journal::identity::{self, Identity};
 use journal::record::Owner;
 
-/// Begins or resumes the change of identity, if one is due. Returns the new identity once the old data is gone. The
-/// caller creates a log, and then calls [`identity::adopt_next`].
+/// Starts or resumes a change of identity, if one is needed. Returns the new identity after
+/// removing the old data. The caller must then create a log and call [`identity::adopt_next`].
 pub(super) fn prepare(
     disk: &mut dyn Disk,
     stored: Option<&Identity>,
@@ -35,7 +35,7 @@ pub(super) fn prepare(
     Ok(next)
 }
 
-/// The identity that the options ask for, if it is another one.
+/// Returns the identity that the options specify, if it differs from the stored one.
 fn wanted_identity(stored: &Identity, options: &BootOptions) -> Option<Identity> {
     let Some(joining) = &options.joining else { return corrected_identity(stored, options) };
     let mut bootstrap = resolve::from_joining(joining, options);
@@ -50,9 +50,10 @@ fn wanted_identity(stored: &Identity, options: &BootOptions) -> Option<Identity>
     Some(new_identity(owner, &options.name, &bootstrap))
 }
 
-/// The identity of a founder whose file or collected list has changed before the cluster began.
+/// Returns a new identity for an initial member whose configured or discovered member list changed
+/// before the cluster was bootstrapped.
 fn corrected_identity(stored: &Identity, options: &BootOptions) -> Option<Identity> {
-    // A restored directory has another token.
+    // A directory that was restored from a backup has a different token.
     let is_of_file = !stored.bootstrap.joined && stored.bootstrap.token == options.token.as_bytes();
     if options.servers.is_empty() && options.listed_as.is_none() || !is_of_file {
         return None;

@@ -1,8 +1,10 @@
-//! Reconciles the startup options with the identity in the data directory, which takes precedence.
+//! Reconciles the startup options with the identity stored in the data directory, which takes
+//! precedence.
 //!
-//! The options often outlive the members that they list, and ids that were computed from changed options would make the
-//! node a stranger to its own data. So the initial members and the token count only for a new directory. A protocol
-//! that differs from the stored one is an error, because ignoring it would mislead the operator.
+//! Command lines often keep listing members long after those have been replaced, and IDs derived
+//! from edited options would no longer match the node's own data. The initial members and the token
+//! therefore only apply to a new directory. A conflicting protocol is an error, however, because
+//! ignoring it would mislead the operator.
 
 use super::{BootError, BootOptions, Joining};
 use alloc::format;
@@ -14,8 +16,9 @@ use journal::identity::{self, Identity};
 use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 
-/// Determines the bootstrap record. A stored identity overrides the options: members may have joined, left or moved
-/// since, and the node must start whatever initial cluster it is given.
+/// Determines the bootstrap record. A stored identity overrides the options, because members may
+/// have joined, left or moved since. The node must start regardless of the initial cluster that it
+/// is given.
 pub(super) fn bootstrap(
     known: Option<&Identity>,
     options: &BootOptions,
@@ -30,7 +33,7 @@ pub(super) fn bootstrap(
     Bootstrap::new(&options.token, protocol, &options.members).map_err(BootError::Bootstrap)
 }
 
-/// Which member this node is.
+/// Determines this node's member ID.
 pub(super) fn me(
     known: Option<&Identity>,
     bootstrap: &Bootstrap,
@@ -46,7 +49,7 @@ pub(super) fn me(
     }
 }
 
-/// The bootstrap record of a node that joins an existing cluster.
+/// Returns the bootstrap record for a node that is joining an existing cluster.
 pub(super) fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstrap {
     Bootstrap {
         token: options.token.clone(),
@@ -57,7 +60,7 @@ pub(super) fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstra
     }
 }
 
-/// The bootstrap record stored in the identity file.
+/// Returns the bootstrap record stored in the identity file.
 fn from_identity(known: &Identity, protocol: ProtocolKind) -> Bootstrap {
     let identity::Bootstrap { token, members, joined, .. } = &known.bootstrap;
     let member =
@@ -72,7 +75,8 @@ fn from_identity(known: &Identity, protocol: ProtocolKind) -> Bootstrap {
     }
 }
 
-/// The protocol stored in the data directory, or the configured one if the directory is new.
+/// Returns the protocol stored in the data directory, or the configured protocol if the directory
+/// is new.
 fn protocol(
     known: Option<&Identity>,
     given: Option<ProtocolKind>,

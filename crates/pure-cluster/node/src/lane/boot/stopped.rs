@@ -1,4 +1,4 @@
-//! Reads the data directory of a stopped node without running it, for the offline tools.
+//! Reads the data directory of a stopped node, for use by offline tools.
 
 use super::checkpoints::restore_all;
 use super::error::BootError;
@@ -18,27 +18,28 @@ use journal::disk::Disk;
 use journal::record::Owner;
 use journal::recover::RecoverError;
 
-/// What the data directory of a stopped node holds.
+/// The contents of a stopped node's data directory.
 #[derive(Debug)]
 pub struct StoredGroups {
     /// Each group's newest intact checkpoint, and the readable parts of its live and quarantined logs.
     pub groups: BTreeMap<GroupId, (Restored, Vec<ReadableLog>)>,
-    /// The replicas that have a log but no checkpoint files, unless that log is a repaired one. They may have been removed.
+    /// The replicas that have a log but no checkpoint files, and may therefore have been removed.
+    /// Logs that were restarted for a repair are excluded.
     pub orphans: BTreeSet<(GroupId, Incarnation)>,
-    /// Where their large values are: see [`crate::job::read_values`].
+    /// The files that hold large values. See [`crate::job::read_values`].
     pub value_files: ValueFiles,
-    /// Why the node may be missing entries that it has acknowledged, if it may.
+    /// A description of the damage, if the node may be missing entries that it acknowledged.
     pub damage: Option<String>,
-    /// The checkpoints and log files that could not be used, each with the reason.
+    /// The checkpoints and log files that could not be used, with the reason for each.
     pub ignored: Vec<String>,
 }
 
-/// Reads all groups. Like a start, it may write to `disk`.
+/// Reads all groups from a data directory. Like a normal startup, this may write to `disk`.
 ///
 /// # Errors
 ///
-/// Fails if the disk does, if the keys do not fit, or if the files are of another node or a newer version. Damage is
-/// not an error.
+/// Fails if a disk operation fails, if the keys are wrong, or if the files belong to another node
+/// or a newer version. Damage is reported in the result, not as an error.
 pub fn read_groups(
     disk: &mut dyn Disk,
     owner: Owner,
@@ -50,7 +51,8 @@ pub fn read_groups(
     let mut states = restore_all(disk, &owner, &keys)?;
     let on_damage = OnDamage::Skip;
     let opener = LogOpener { keys: &keys, protocol, segment_bytes, must_exist: true, on_damage };
-    // This comes first, because opening the log erases what looks like a torn write.
+    // Read the fragments first, because opening the log erases anything that looks like a torn
+    // write.
     let (mut logs, mut ignored) = opener.readable_logs(disk, owner, &states)?;
     let damage = match opener.read(disk, owner, &mut states) {
         Ok(log) => {
@@ -59,7 +61,8 @@ pub fn read_groups(
         Err(why @ BootError::Recover(RecoverError::Forged { .. })) => Some(why.to_string()),
         Err(why) => {
             let loss = why.loss().ok_or(why)?;
-            // If the node stopped during a quarantine, the marker has the original cause.
+            // If the node stopped while quarantining its log, the marker describes the original
+            // damage.
             Some(journal::lost::marked(disk).map_err(BootError::Disk)?.unwrap_or(loss))
         }
     };

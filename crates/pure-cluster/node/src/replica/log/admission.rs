@@ -1,11 +1,14 @@
-//! Decides whether a follower that is short of disk space appends the entries that its leader sends.
+//! Decides whether a follower that is low on disk space accepts new entries from its leader.
 //!
-//! All groups of a node share one log, which writes its records in order. If a record waits for a segment that the disk has no space
-//! for, so does everything behind it: votes, the metadata, and the record that installs a smaller checkpoint. No local checkpoint can
-//! begin either, because the log is not durable. The node could then never free its disk.
+//! All groups on a node share one WAL, which writes records in order. If one record has to wait for
+//! a segment that does not fit on the disk, it blocks every record behind it. That includes votes,
+//! metadata entries, and the record that would install a smaller checkpoint. A local checkpoint
+//! cannot start either, because the log is not durable. The node would never be able to free any
+//! space.
 //!
-//! So a follower drops entries before that happens, as if the network had lost them, and reports the group in its heartbeats. It
-//! has acknowledged none of them, so this is safe. It catches up from the log when it has space again, or from a checkpoint that the
+//! To avoid this, a follower drops entries before the WAL fills up, as if the network had lost
+//! them, and reports the group in its heartbeats. This is safe because it has not acknowledged
+//! them. It later catches up from the log when space is available, or from a checkpoint that the
 //! leader offers once the data has shrunk.
 
 use super::ReplicatedLog;
@@ -16,7 +19,8 @@ use consensus::entry::{Entry, EntryKind};
 use placement::sizing::LogRoom;
 
 impl ReplicatedLog {
-    /// Returns whether to append these entries from the leader, and records a refusal.
+    /// Returns true if there is enough space to append these entries. Otherwise records that they
+    /// were rejected.
     pub(crate) fn admit_entries(
         &self,
         turn: &mut TurnContext<'_>,
@@ -24,7 +28,8 @@ impl ReplicatedLog {
         entries: &[Entry],
     ) -> bool {
         let group = self.sender.group;
-        // A node must follow the metadata to give up its shards. Without a measurement it has no reserve to protect.
+        // Always accept metadata entries, which the node needs in order to move its shards away. If
+        // the disk has not been measured, there is no reserve to protect.
         let is_exempt = group == GroupId::METADATA || turn.space.account.usage().is_none();
         let Some(last) = entries.last().filter(|_| !is_exempt) else { return true };
         let bytes = entries.iter().map(|it| journal::record::stored_bytes(it.body.len()) as u64);
@@ -47,20 +52,22 @@ impl ReplicatedLog {
     ) -> bool {
         let segment_bytes = turn.wal.segment_bytes();
         let room = assured_log_bytes(turn);
-        // The last half segment is kept for deletions, and only they may make the log take a segment from the reserve.
+        // The last half segment is set aside for deletions, and only deletions may take a new
+        // segment from the reserve.
         if bytes + segment_bytes / 2 <= room {
             return true;
         }
         let needed = entries.iter().map(|it| needed_room(machine, it)).max();
         let needed = needed.unwrap_or(LogRoom::Internal);
         if self.can_others_commit(turn) {
-            // Multi-Paxos stores entries after a gap, although it cannot apply them.
+            // Multi-Paxos would store entries after a gap, even though it cannot apply them.
             let next = self.protocol().status().last.next();
             let has_gap = entries.first().is_some_and(|it| it.index > next);
             let left = LogRoom::of(room.saturating_sub(bytes), segment_bytes);
             return !has_gap && needed.max(LogRoom::Compactions) <= left;
         }
-        // No deletion can commit until this replica has the writes before it, so it takes whatever its log can hold.
+        // The quorum depends on this replica. No deletion can commit until it has stored the
+        // preceding writes, so accept anything that fits.
         let has_last_segment = turn.space.account.admits_segment(segment_bytes, true);
         let room = room + if has_last_segment { segment_bytes } else { 0 };
         room.checked_sub(bytes).is_some_and(|left| {
@@ -68,7 +75,8 @@ impl ReplicatedLog {
         })
     }
 
-    /// Whether a quorum without this replica is reachable and stores entries.
+    /// Returns true if the other voters include a quorum that is reachable and able to store
+    /// entries.
     fn can_others_commit(&self, turn: &TurnContext<'_>) -> bool {
         self.members().are_enough(|id| {
             id != self.me
@@ -78,12 +86,12 @@ impl ReplicatedLog {
     }
 }
 
-/// The bytes that can be appended to the log without the reserve: what its files have left, and the segments that the free space
-/// pays for.
+/// Returns the number of bytes that can be appended without using the reserve. This is the space
+/// left in the existing segments, plus any new segments that fit on the disk.
 fn assured_log_bytes(turn: &TurnContext<'_>) -> u64 {
     let in_new_segments = turn.space.account.new_segment_bytes(turn.wal.segment_bytes());
     match turn.wal.free_bytes() {
-        // Some of the pending records already wait for a new segment.
+        // Some pending records are already waiting for a new segment.
         0 => in_new_segments.saturating_sub(turn.wal.pending_bytes() as u64),
         free => free + in_new_segments,
     }

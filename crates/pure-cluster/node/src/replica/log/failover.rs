@@ -1,4 +1,4 @@
-//! Measures a change of leader: why the old one was lost, and how long it took until the group committed again.
+//! Records why a group lost its leader, and how long it took to commit again.
 
 use super::ReplicatedLog;
 use crate::event::{Action, Failover, FailoverCause, Note};
@@ -6,23 +6,25 @@ use crate::replica::turn::TurnContext;
 use base::{Ballot, NodeId, Time};
 use consensus::contract::Lead;
 
-/// The loss of a leader, until a successor has committed an entry. Times are by the node's clock.
+/// The period from the loss of a leader until its successor commits an entry. All times are in node
+/// time.
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     leader: NodeId,
     ballot: Ballot,
     cause: FailoverCause,
-    /// The last moment at which the leader was known to be at work.
+    /// The last time at which the leader was known to be active.
     began: Time,
     detected: Time,
 }
 
-/// Reports [`Note::Failover`]. It only observes.
+/// Measures leader changes and emits [`Note::Failover`]. It has no effect on the protocol.
 #[derive(Debug, Default)]
 pub(crate) struct FailoverTimer(Option<Outage>);
 
 impl FailoverTimer {
-    /// Notes that `new` replaces the leadership that `log` still has.
+    /// Records a leader change to `new`. Must be called while `log` still holds the previous
+    /// leader.
     pub(in crate::replica) fn on_leader_change(
         &mut self,
         turn: &TurnContext<'_>,
@@ -43,14 +45,16 @@ impl FailoverTimer {
                     if is_closed { FailoverCause::Disconnected } else { FailoverCause::Silent };
                 (cause, if is_silent { heard } else { now })
             }
-            // Only a transfer skips the pre-vote, during which the ballot stays.
+            // The ballot does not change during a pre-vote, and only a leadership transfer skips
+            // the pre-vote.
             _ if new.ballot > ballot => (FailoverCause::Transfer, now),
             _ => (FailoverCause::SteppedDown, now),
         };
         self.0 = Some(Outage { leader, ballot, cause, began, detected: now });
     }
 
-    /// Ends the outage once an entry of the present leader is applied. `applied` is the ballot of the last such entry.
+    /// Ends the outage once an entry from the current leader has been applied. `applied` is the
+    /// ballot of the last applied entry.
     pub(in crate::replica) fn on_progress(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -60,7 +64,7 @@ impl FailoverTimer {
         let Some(Outage { leader: from, ballot, cause, began, detected }) = self.0 else { return };
         let Some(to) = log.leader().filter(|_| applied >= log.lead.ballot) else { return };
         self.0 = None;
-        // With the same ballot the suspicion was wrong.
+        // If the ballot is unchanged, the old leader never failed, so there is nothing to report.
         if log.lead.ballot > ballot {
             let [detected, elected, outage] =
                 [detected, log.lead_since, turn.now].map(|at| at.since(began));

@@ -1,9 +1,12 @@
-//! Decides when a replica campaigns, leaves an election to another one, or gives up its leadership.
+//! Decides when a replica should campaign, defer to another candidate, or transfer its leadership.
 //!
-//! Timeouts alone let replicas split the vote, and keep a leader in place whose heartbeats arrive although its disk
-//! hangs. So replicas defer to the candidate that the election coordinator suggests, and a leader that cannot commit on
-//! a stalled disk hands over if the other disks form a quorum. These are hints to the protocol: a wrong one can cost an
-//! election, but never safety.
+//! Election timeouts alone have two weaknesses: replicas can split the vote, and a leader with a
+//! hung disk stays in office as long as it sends heartbeats. Replicas therefore defer to the
+//! candidate that the election coordinator suggests. In addition, a leader that cannot commit
+//! because of a stalled disk transfers leadership, provided that the remaining disks form a quorum.
+//!
+//! These decisions are only hints to the protocol. A bad hint can cause an extra election, but
+//! cannot violate safety.
 
 use super::ReplicatedLog;
 use crate::disk::stall::STALL_ELECTIONS;
@@ -15,13 +18,15 @@ use consensus::contract::{Input, Setup};
 use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
 use model::{BadRequest, UnknownOutcome};
 
-/// The election policy of one replica. It returns inputs for the protocol and never steps it.
+/// The election policy of one replica. It returns inputs for the protocol instead of stepping the
+/// protocol directly.
 #[derive(Debug)]
 pub(crate) struct LeadershipPolicy {
     pub(crate) coordinator: ElectionCoordinator,
-    /// The commit index of a leader that has uncommitted entries, and since when it has not moved.
+    /// The leader's commit index and the time since which it has not advanced. Only set while there
+    /// are uncommitted entries.
     commit_since: Option<(Index, Time)>,
-    /// Requests that wait for a leadership transfer, with their targets.
+    /// The requests that are waiting for a leadership transfer, each with its transferee.
     pub(in crate::replica) transfers: Vec<(RequestId, NodeId)>,
 }
 
@@ -31,7 +36,7 @@ impl LeadershipPolicy {
         Self { coordinator, commit_since: None, transfers: Vec::new() }
     }
 
-    /// What the coordinator needs to know about this replica.
+    /// Returns this replica's status for the election coordinator.
     pub(in crate::replica) fn own(&self, group_time: Time, log: &ReplicatedLog) -> LocalStatus {
         let protocol = log.protocol();
         let status = protocol.status();
@@ -48,10 +53,11 @@ impl LeadershipPolicy {
         self.coordinator.heartbeat(group_time, &self.own(group_time, log))
     }
 
-    /// Whether this leader should hand over because it cannot commit.
+    /// Returns true if this leader cannot commit and should transfer leadership.
     ///
-    /// A leader whose disk has stalled commits with the disks of its followers. If it does not reach one, or cannot
-    /// read the checkpoint that one needs, they may still be able to commit among themselves.
+    /// A leader with a stalled disk can normally still commit using its followers' disks. That
+    /// fails if it cannot reach a follower, or cannot read the checkpoint that a follower needs.
+    /// The followers may then still be able to commit without it.
     pub(in crate::replica) fn check_commit_stuck(
         &mut self,
         turn: &TurnContext<'_>,
@@ -66,19 +72,20 @@ impl LeadershipPolicy {
         turn.stall.is_stalled() && late && turn.stall.blocking(log.me, log.members()).is_empty()
     }
 
-    /// The input for a replica that begins or ceases to defer to another candidate.
+    /// Returns a protocol input if this replica should start or stop deferring to another
+    /// candidate.
     pub(in crate::replica) fn update_deferral(
         &mut self,
         turn: &TurnContext<'_>,
         log: &ReplicatedLog,
         own: &LocalStatus,
     ) -> Option<Input> {
-        // Until the first sync is measured, the disk is assumed to be slow.
+        // Assume that the disk is slow until the first sync has been measured.
         let sync = turn.stall.latency(turn.now, log.election_timeout / 2);
         self.coordinator.update_deferral(turn.group_time, own, sync).map(Input::Defer)
     }
 
-    /// Whether it is this replica's turn to campaign.
+    /// Returns true if the election coordinator has selected this replica to campaign now.
     pub(in crate::replica) fn should_campaign(
         &mut self,
         group_time: Time,
@@ -88,7 +95,8 @@ impl LeadershipPolicy {
             && self.coordinator.claims(group_time, &self.own(group_time, log))
     }
 
-    /// Responds to `id` when the transfer to `to` ends, or at once if the protocol did not begin it.
+    /// Responds to request `id` when the leadership transfer to `to` finishes. Fails the request
+    /// immediately if the protocol did not start the transfer.
     pub(crate) fn await_transfer(
         &mut self,
         turn: &mut TurnContext<'_>,

@@ -1,9 +1,22 @@
-//! The replicated log of one group: its consensus protocol, connected to the write-ahead log and the network.
+//! Connects a group's consensus protocol to the WAL and the network.
 //!
-//! The protocol numbers its own writes, and each message names the write that must be durable before it leaves. All
-//! groups append to one log, so a record of another group in between would shift those numbers and release a message
-//! too early. The output of each step is therefore appended before the next step, and both sides must arrive at the
-//! same LSN (I74).
+//! The protocol assigns an LSN to each of its writes, and tags each message with the LSN that must
+//! be durable before the message is sent. All groups append to the same WAL, so the protocol counts
+//! from the WAL's last LSN at the start of each step:
+//!
+//! ```text
+//! LSN   group  record     waiting message
+//! 41    g1     entry 8    acknowledge entry 8 (after 41)
+//! 42    g5     vote       grant vote          (after 42)
+//! 43    g1     entry 9    acknowledge entry 9 (after 43)
+//! ```
+//!
+//! When the WAL is durable up to LSN 42, the first two messages are sent, and the third keeps
+//! waiting.
+//!
+//! If another group appended a record between a step and the append of its output, the LSNs would
+//! shift and a message could be sent too early. The output of each step is therefore appended
+//! before the next step, and the protocol and the WAL must then agree on the last LSN (I74).
 
 mod admission;
 mod backlog;
@@ -35,50 +48,53 @@ use journal::record::{Record, RecordKind};
 use journal::slot::{self, SlotRecord};
 use placement::sizing::LogRoom;
 
-/// A consensus protocol and its pending output.
+/// A consensus protocol instance and its pending output.
 ///
-/// Every step must be followed by [`ReplicatedLog::drain_outbox`] before the next one.
+/// Every step must be followed by a call to [`ReplicatedLog::drain_outbox`] before the next step.
 #[derive(Debug)]
 pub(crate) struct ReplicatedLog {
     pub(crate) sender: Sender,
     pub(crate) me: NodeId,
     pub(crate) election_timeout: Duration,
     protocol: Protocol,
-    /// The body of the entry that opens a leadership: random for each process (see [`crate::state::timeline`]).
+    /// The body of the first entry of each leadership. It is chosen randomly by each process (see
+    /// [`crate::state::timeline`]).
     pub(super) opening_body: Bytes,
     pub(super) outbox: Outbox,
     pub(super) unapplied: Unapplied,
-    /// The protocol was stepped, and its output is still in `outbox`.
+    /// True if the protocol has been stepped and `outbox` has not been drained yet.
     has_output: bool,
-    /// The state of this replica's log, and its newest vote.
+    /// The state of this replica's log, and its latest vote.
     pub(super) retained: RetainedVote,
-    /// The incarnation in this replica's log records. It never changes while the replica runs.
+    /// The incarnation written to this replica's log records. It never changes while the replica is
+    /// running.
     pub(super) record_incarnation: Incarnation,
     pub(super) lead: Lead,
-    /// When `lead` last changed, by the node's clock.
+    /// The node time at which `lead` last changed.
     pub(crate) lead_since: Time,
-    /// The newest write.
+    /// The LSN of this replica's latest write.
     written: Lsn,
-    /// The protocol knows that writes up to here are durable.
+    /// The durable LSN that was last reported to the protocol.
     reported: Lsn,
     proposals: u64,
-    /// Proposals are rejected while more bytes than this wait for the disk.
+    /// Proposals are rejected while more than this many bytes are queued for the WAL.
     pending_bytes_max: usize,
-    /// When a proposal was first rejected for that reason, and what was durable then.
+    /// The time at which a proposal was first rejected because the WAL queue was full, and the
+    /// durable LSN at that time.
     queue_full: Option<(Time, Lsn)>,
-    /// Where the logs of other members ended when they were last heard.
+    /// The last log index that each of the other members has reported.
     peer_ends: BTreeMap<NodeId, Index>,
-    /// The group has work to do at the end of the turn.
+    /// True if the replica has work to do at the end of the turn.
     pub(crate) dirty: bool,
 }
 
 impl ReplicatedLog {
-    /// An entry that is not applied yet.
+    /// Returns the unapplied entry at `index`, from either the apply queue or the protocol's log.
     pub(crate) fn unapplied_entry(&self, index: Index) -> Option<&consensus::entry::Entry> {
         self.unapplied.get(index).or_else(|| self.protocol().entry(index))
     }
 
-    /// The body of its last vote record.
+    /// Returns the body of the latest vote record.
     pub(crate) fn vote(&self) -> Option<&bytes::Bytes> {
         self.retained.promise.as_ref().map(|(_, body)| body)
     }
@@ -119,7 +135,7 @@ impl ReplicatedLog {
     }
 
     pub(super) fn step(&mut self, turn: &mut TurnContext<'_>, input: Input) {
-        base::invariant!(I74, !self.has_output, "the output of the last step is not persisted");
+        base::invariant!(I74, !self.has_output, "the output of the previous step was not drained");
         let sender =
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
         self.outbox.lsn = turn.wal.last_lsn();
@@ -131,7 +147,8 @@ impl ReplicatedLog {
         }
     }
 
-    /// Appends an entry if this replica leads. Returns its position.
+    /// Appends an entry and returns its position. Fails if this replica is not the leader or is
+    /// overloaded.
     pub(super) fn propose(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -139,7 +156,7 @@ impl ReplicatedLog {
         body: Bytes,
     ) -> Result<(Index, Ballot), Refusal> {
         if turn.wal.pending_bytes() > self.pending_bytes_max {
-            // The queue of a hung disk must not grow without bound.
+            // Apply backpressure, so that the queue cannot grow without bound if the disk hangs.
             base::sometimes!(DiskBehind);
             self.queue_full.get_or_insert((turn.group_time, turn.wal.durable()));
             return Err(Refusal::Busy);
@@ -147,7 +164,7 @@ impl ReplicatedLog {
         self.submit(turn, |id| Input::Propose { id, kind, body })
     }
 
-    /// Steps the protocol with an input that it accepts or rejects at once.
+    /// Steps the protocol with an input that it accepts or rejects synchronously.
     pub(super) fn submit(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -162,7 +179,7 @@ impl ReplicatedLog {
         }
     }
 
-    /// Keeps the entries after `applied` up to `commit` until their turn comes.
+    /// Queues the entries after `applied` and up to `commit`, to be applied in a later turn.
     pub(super) fn defer(&mut self, now: Time, applied: Index, commit: Index) {
         let first = self.unapplied.last_index().unwrap_or(applied).next();
         for entry in (first.0..=commit.0).map_while(|it| self.protocol.entry(Index(it))) {
@@ -174,8 +191,9 @@ impl ReplicatedLog {
         self.has_output
     }
 
-    /// Passes the writes of the last step to the write-ahead log, and its messages to the network, where each
-    /// waits for the write that it depends on. `on_entry` gets the body size of each entry.
+    /// Appends the writes from the last step to the WAL, and queues its messages. Each message is
+    /// held until the write that it depends on is durable. `on_entry` is called with the body size
+    /// of each entry.
     pub(super) fn drain_outbox(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -198,7 +216,8 @@ impl ReplicatedLog {
             self.written = turn.wal.append(Record { group, incarnation, era, kind, body });
             if let RecordKind::Restore { index, .. } = kind {
                 if self.protocol.kind().has_gaps() {
-                    // Later slots are valid without the record, and a full disk needs the space to write it.
+                    // Release the log immediately. Later slots are valid without the restore
+                    // record, and a full disk needs the space in order to write that record.
                     turn.wal.release(group, index);
                 } else {
                     turn.wal.release_behind(group, index);
@@ -206,15 +225,18 @@ impl ReplicatedLog {
             }
         }
         let in_step = turn.wal.last_lsn() == self.outbox.lsn;
-        base::invariant!(I74, in_step, "the log and the protocol number writes differently");
+        base::invariant!(I74, in_step, "the WAL and the protocol assigned different LSNs");
         for parcel in self.outbox.parcels.drain(..) {
             turn.outgoing.send_when_durable(self.sender, parcel, turn.durable);
         }
     }
 
-    /// Moves the entries after `released` to the end of the write-ahead log, if they hold back a segment. Without a leader or a
-    /// place in the group they may never be committed, and the log of all groups would grow without end. Nor may they be
-    /// dropped: a quorum can depend on them.
+    /// Rewrites the entries after `released` at the end of the WAL, if they are preventing an old
+    /// segment from being deleted.
+    ///
+    /// If the group has no leader or has removed this replica, these entries may never be
+    /// committed, and the shared WAL would grow forever. They cannot be dropped either, because a
+    /// quorum may depend on them.
     pub(crate) fn move_uncommitted(&self, turn: &mut TurnContext<'_>, released: Index) {
         let Sender { group, era, .. } = self.sender;
         if self.has_output
@@ -226,7 +248,7 @@ impl ReplicatedLog {
         let incarnation = self.record_incarnation;
         let writes = self.protocol.uncommitted();
         if !writes.is_empty() {
-            // The last space is for the writes that free some.
+            // Leave the remaining space for writes that free up space.
             if turn.wal.is_disk_full() {
                 return;
             }
@@ -239,7 +261,8 @@ impl ReplicatedLog {
         );
     }
 
-    /// Whether the disks take an entry. If too many are full, the logs of the leader and of a quorum must have the `needed` room.
+    /// Returns true if enough disks have space for an entry. If too many disks are full, the leader
+    /// and a quorum must have at least the `needed` amount of space left in their logs.
     pub(crate) fn has_space_for(
         &self,
         turn: &TurnContext<'_>,
@@ -260,7 +283,7 @@ impl ReplicatedLog {
             && turn.space.has_quorum_with(self.me, self.members(), has_room)
     }
 
-    /// Steps the protocol if some of its writes may have become durable.
+    /// Steps the protocol if any of its writes may have become durable.
     pub(super) fn on_durable(&mut self, turn: &mut TurnContext<'_>) {
         if self.waits_for_disk() && self.reported < turn.durable {
             self.reported = turn.durable;
@@ -272,8 +295,9 @@ impl ReplicatedLog {
         self.reported < self.written
     }
 
-    /// Whether the disk's queue has been full for long, with no write completed. A burst of writes fills it too,
-    /// but a leader that handed over for a burst would only pass it on to the next leader.
+    /// Returns true if the WAL queue has been full for a long time without any write completing. A
+    /// burst of writes can also fill the queue, but transferring leadership would only move that
+    /// burst to the next leader.
     pub(super) fn check_queue_stuck(&mut self, turn: &TurnContext<'_>) -> bool {
         let Some((since, durable)) = self.queue_full else { return false };
         let advanced = turn.wal.durable() > durable;
@@ -286,7 +310,8 @@ impl ReplicatedLog {
         self.retained.state
     }
 
-    /// Tells a replica with a repaired log which assignment it serves, so that its peers accept its messages again.
+    /// Sets the shard assignment of a replica that restarted without its log, so that its peers
+    /// accept its messages again.
     pub(crate) fn reassign(&mut self, assignment: Index) {
         base::invariant!(I243, self.retained.state == LogState::Repaired);
         self.retained.state = LogState::Reassigned(assignment);
@@ -299,7 +324,7 @@ impl ReplicatedLog {
         turn.outgoing.send(self.sender, to, message);
     }
 
-    /// The position of a response that shows the state at `index`.
+    /// Returns the position to report for a response that reflects the state at `index`.
     #[inline]
     pub(crate) fn served(&self, index: Index, freshness: Freshness) -> Served {
         let group = self.sender.group;
@@ -307,7 +332,8 @@ impl ReplicatedLog {
         Served { group, index, term, freshness, other_shards: Vec::new() }
     }
 
-    /// Responds to a pending request that took effect, or was read linearizably, at `index`.
+    /// Responds to a write that took effect at `index`, or to a linearizable read that was served
+    /// there.
     pub(super) fn respond(
         &self,
         turn: &mut TurnContext<'_>,
@@ -326,33 +352,37 @@ impl ReplicatedLog {
         self.lead.leader
     }
 
-    /// Whether this replica believes that it leads.
+    /// Returns true if this replica believes that it is the leader.
     pub(crate) fn leads(&self) -> bool {
         self.lead.leader == Some(self.me)
     }
 
-    /// Since when this replica leads, by the node's clock.
+    /// Returns the node time at which this replica became the leader, or `None` if it is not the
+    /// leader.
     pub(crate) fn leads_since(&self) -> Option<Time> {
         self.leads().then_some(self.lead_since)
     }
 
-    /// Whether this replica has known no leader for so long, by the node's clock.
+    /// Returns true if this replica has been without a known leader for at least `span`, in node
+    /// time.
     pub(crate) fn is_leaderless_for(&self, now: Time, span: Duration) -> bool {
         self.leader().is_none() && now.since(self.lead_since) >= span
     }
 
-    /// The term that clients see; never 0.
+    /// Returns the term to report to clients, which is never 0.
     pub(crate) fn term(&self) -> u64 {
         self.lead.ballot.round.max(1)
     }
 
-    /// The newest configuration that is in effect.
+    /// Returns the latest configuration that is in effect.
     pub(crate) fn members(&self) -> &Members {
         self.protocol.roster().newest()
     }
 
-    /// The configuration from which to report fault tolerance: a change lasts until its end is committed. Without a leader,
-    /// a replica may not know what is committed, and it campaigns with its newest configuration.
+    /// Returns the configuration to use when reporting fault tolerance. A membership change counts
+    /// as in progress until its final entry is committed. Without a leader, the replica may not
+    /// know the commit index, so this returns the latest configuration, with which it would
+    /// campaign.
     pub(crate) fn members_after_failover(&self) -> &Members {
         match self.leader() {
             Some(_) => self.protocol.roster().needed_after_failover(self.protocol.status().commit),
@@ -360,12 +390,13 @@ impl ReplicatedLog {
         }
     }
 
-    /// The members of the committed configuration and of all later ones.
+    /// Returns the members of the committed configuration and of all later configurations.
     pub(crate) fn participants(&self) -> Vec<NodeId> {
         self.protocol.roster().all_since(self.protocol.status().commit)
     }
 
-    /// How long to wait for a former leader's response, and before retrying at a leader that rejected a write.
+    /// Returns how long to wait for a former leader's response, or before retrying a write that the
+    /// current leader rejected.
     pub(super) fn unknown_timeout(&self) -> Duration {
         self.election_timeout / 4
     }

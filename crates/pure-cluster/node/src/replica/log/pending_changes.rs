@@ -1,10 +1,11 @@
-//! Finds the changes that are in the log of the metadata group but not applied yet, and checks a new change of members
-//! against them.
+//! Finds metadata changes that are in the log but not yet applied, and checks new membership
+//! changes against them.
 //!
-//! Two removals that are each safe in the applied state can together cost the quorum. So the leader holds back a
-//! promotion or a removal while another change of the voters is pending. It also refuses to remove a voter if those
-//! that remain and answer are no quorum. Only the proposer can check that: applying an entry must not depend on who is
-//! heard.
+//! Two removals that are each safe in the applied state can lose the quorum when combined. The
+//! leader therefore delays a promotion or removal while another voter change is pending. It also
+//! rejects the removal of a voter if the remaining responsive voters would not form a quorum. That
+//! check has to happen when the change is proposed, because applying an entry must be deterministic
+//! and cannot depend on which nodes are reachable.
 
 use super::ReplicatedLog;
 use crate::peer::wire::NotProposed;
@@ -17,12 +18,13 @@ use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 
-/// The changes after the applied index, oldest first.
+/// Returns the changes after the applied index, oldest first.
 pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Iterator<Item = Change> {
     pending_changes_and_gaps(log, applied).flatten()
 }
 
-/// Like [`pending_changes`], with `None` for each index at which the log has no entry. Only Multi-Paxos leaves such gaps.
+/// Like [`pending_changes`], but yields `None` for each index that has no entry. Only Multi-Paxos
+/// has such gaps.
 pub(crate) fn pending_changes_and_gaps(
     log: &ReplicatedLog,
     applied: Index,
@@ -39,8 +41,9 @@ pub(crate) fn pending_changes_and_gaps(
 }
 
 impl VoteProgress {
-    /// The nodes whose votes are moving; `None` if that is unknown, because the voters have changed since or are about
-    /// to. `log` is that of the metadata group.
+    /// Returns the nodes that are being promoted or demoted. Returns `None` if that is unknown,
+    /// because the voters have changed since the last comparison or are about to change. `log` must
+    /// be the metadata group's log.
     pub(crate) fn moving(&self, log: &ReplicatedLog, metadata: &Metadata) -> Option<&[NodeId]> {
         let is_known = self.compared >= metadata.members().roles_changed()
             && !pending_changes(log, metadata.applied()).any(|change| change.is_of_voters());
@@ -48,15 +51,17 @@ impl VoteProgress {
     }
 }
 
-/// Whether the votes that are `moving` cannot settle before this silent member has lost its own. It may have died while
-/// it got its vote, or the groups may keep a leaving voter only because they have no quorum with the silent one.
+/// Returns true if the voter changes in `moving` cannot finish until the unresponsive member has
+/// been demoted. Either the member died during its own promotion, or the groups are keeping a
+/// departing voter because they would have no quorum with the unresponsive one.
 pub(crate) fn holds_up_votes(metadata: &Metadata, moving: &[NodeId], silent: NodeId) -> bool {
     moving.contains(&silent)
         || moving.iter().all(|node| !metadata.members().has_role(*node, Role::Voter))
 }
 
-/// Why the leader must not propose this membership change now: a group could not carry it out. Votes move one at a
-/// time, except for that of a member that [`holds_up_votes`].
+/// Returns the reason to reject this membership change, if some group could not carry it out now.
+/// Voters change one at a time, except for a member that is blocking the current change (see
+/// [`holds_up_votes`]).
 pub(crate) fn reason_to_reject(
     turn: &TurnContext<'_>,
     log: &ReplicatedLog,
@@ -64,11 +69,12 @@ pub(crate) fn reason_to_reject(
     body: &Bytes,
 ) -> Option<NotProposed> {
     let (node, change) = match Change::decode(body).ok()? {
-        // A repeated request changes nothing, and waits for the first one.
+        // A repeated request is a no-op that waits for the original change.
         Change::Promote(node) if metadata.members().is_arriving(node) => return None,
         Change::Remove { node, .. } if metadata.members().is_departing(node) => return None,
         Change::Promote(node) => (node, members::Change::Promote(node)),
-        // The node that reports it dead may be the only one that is cut off from it.
+        // Confirm that the member is dead, because the node that reported it may be the only one
+        // that cannot reach it.
         Change::Remove { node, dead: true }
             if metadata.keyspaces().has_holder(node)
                 && base::mutant!(
@@ -95,7 +101,8 @@ pub(crate) fn reason_to_reject(
         return Some(NotProposed::NotLeader);
     }
     let is_promotion = matches!(change, members::Change::Promote(_));
-    // The group's own timers stand still while it is quiescent, so it notices a silent voter later than the node does.
+    // Use the node's view of connectivity. A quiescent group's timers are paused, so the group
+    // would notice an unresponsive voter later.
     if !is_promotion
         && log.members().votes(node)
         && let Ok(next) = log.members().changed(change)
@@ -104,7 +111,8 @@ pub(crate) fn reason_to_reject(
         return Some(NotProposed::AtRisk);
     }
     match log.protocol().would(turn.group_time, change).err()? {
-        // The learner was added a moment ago, and the group does not know it yet.
+        // The learner was added to the metadata so recently that it is not in the group's
+        // configuration yet.
         ChangeError::Unknown(node)
             if metadata.members().has_role(node, Role::Learner) && is_promotion =>
         {
@@ -113,7 +121,8 @@ pub(crate) fn reason_to_reject(
         ChangeError::UnderWay => Some(NotProposed::NotLeader),
         ChangeError::Quorum => Some(NotProposed::AtRisk),
         ChangeError::Behind(_) => Some(NotProposed::LearnerBehind),
-        // Applying the change reports these, or the group does not know the node yet.
+        // These errors are reported when the change is applied, or mean that the node is not in the
+        // group's configuration yet.
         ChangeError::Old
         | ChangeError::Known(_)
         | ChangeError::Unknown(_)

@@ -1,47 +1,55 @@
-//! Tracks which replica a group's log records belong to, and the vote that outlives that replica.
+//! Tracks which replica a group's log records belong to, and preserves votes across replicas.
 //!
-//! A shard can leave a node and return. The new replica must not reuse the old one's entries, but it must remember the
-//! old one's vote, or the node could vote twice in one term. Each log record therefore carries an incarnation, and a
-//! record with a new incarnation voids all earlier ones. [`LogState`] says what that number means, and this module is
-//! the only place that converts between the two.
+//! A shard can move away from a node and later move back. The new replica must not reuse the old
+//! replica's entries. It must remember the old replica's vote, however, or the node could vote
+//! twice in the same term. Each log record therefore carries an incarnation, and a record with a
+//! new incarnation invalidates all earlier entries. [`LogState`] represents the meaning of that
+//! number, and all conversions between the two are in this module.
 
 use base::{Ballot, GroupId, Incarnation, Index};
 use bytes::Bytes;
 
-/// The stored form of [`LogState::Removed`]. No disk has this incarnation, and no shard is assigned at index 0.
+/// The stored form of [`LogState::Removed`]. It is unambiguous because no disk has incarnation 0
+/// and no shard is assigned at index 0.
 const TOMBSTONE: Incarnation = Incarnation(0);
 
-/// How a group's log relates to the shard assignments in the metadata.
+/// The relationship between a group's log and the shard assignments in the metadata.
 ///
 /// ```text
-///   new replica --> Assigned --log is quarantined--> Repaired --metadata is current--> Reassigned
-///                                                     |   ^                             |   |
-///                                                     |   `----------restart------------'   |
-///                                                     `--removal--> Removed <--removal------'
+/// new replica --> Assigned
+///                    | log is quarantined
+///                    v
+///                 Repaired --metadata catches up--> Reassigned
+///                    |  ^                             |  |
+///                    |  +-----------restart-----------+  |
+///                    +--removal--> Removed <--removal----+
 /// ```
 ///
-/// An `Assigned` log needs no tombstone when its replica is removed, because the metadata alone shows that its
-/// assignment has ended.
+/// An `Assigned` log needs no tombstone when its replica is removed, because the metadata already
+/// shows that the assignment has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LogState {
-    /// The log of the metadata group or of `default`. Their replicas last as long as the data directory.
+    /// The log of the metadata group or of `default`. These replicas exist for as long as the data
+    /// directory does.
     Permanent,
     /// The log of a shard replica that was created for the assignment at this metadata index.
     Assigned(Index),
-    /// The log of a shard replica that resumed from its checkpoint alone, after the previous log was quarantined or the
-    /// directory was restored. Checkpoints do not record the assignment, so the replica does not know it, and its peers
-    /// ignore its messages.
+    /// The log of a shard replica that restarted from a checkpoint alone, because the previous log
+    /// was quarantined or the directory was restored from a backup. Checkpoints do not record the
+    /// assignment, so the replica does not know it, and its peers ignore its messages.
     Repaired,
-    /// A repaired log whose assignment the metadata has since supplied. On disk it stays `Repaired`, because a record
-    /// with another incarnation would void the entries written so far.
+    /// A `Repaired` log whose assignment has since been read from the metadata. It is still stored
+    /// as `Repaired`, because a record with a different incarnation would invalidate the entries
+    /// written so far.
     Reassigned(Index),
-    /// A tombstone: the replica of a repaired log was removed, or a replica was discarded for lack of space, and only its
-    /// vote remains. Any checkpoints are leftovers.
+    /// A tombstone that retains only the vote. It is written when a replica with a `Repaired` log
+    /// is removed, or when a replica is discarded to free disk space. Any remaining checkpoints are
+    /// obsolete.
     Removed,
 }
 
 impl LogState {
-    /// The state of a group that has no records in the log yet.
+    /// Returns the state of a group that has no records in the WAL yet.
     pub(crate) fn without_records(group: GroupId) -> Self {
         if group > GroupId::DEFAULT { Self::Repaired } else { Self::Permanent }
     }
@@ -57,7 +65,7 @@ impl LogState {
         }
     }
 
-    /// The incarnation to write in log records.
+    /// Returns the incarnation to write in log records.
     pub(crate) const fn in_records(self, disk: Incarnation) -> Incarnation {
         match self {
             Self::Assigned(index) => Incarnation(index.0),
@@ -66,7 +74,7 @@ impl LogState {
         }
     }
 
-    /// The incarnation by which peers identify the replica.
+    /// Returns the incarnation that identifies the replica to its peers.
     pub(crate) const fn in_messages(self, disk: Incarnation) -> Incarnation {
         match self {
             Self::Assigned(index) | Self::Reassigned(index) => Incarnation(index.0),
@@ -74,8 +82,8 @@ impl LogState {
         }
     }
 
-    /// Whether the replica's removal must be logged. Otherwise a restart could mistake these records for those of a later
-    /// replica of the same shard.
+    /// Returns true if removing the replica requires a tombstone. Without one, a restart could
+    /// attribute these records to a later replica of the same shard.
     pub(crate) const fn needs_tombstone(self) -> bool {
         match self {
             Self::Repaired | Self::Reassigned(_) => true,
@@ -84,17 +92,18 @@ impl LogState {
     }
 }
 
-/// What the log keeps across successive replicas of one group.
+/// The state that the WAL retains across successive replicas of the same group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RetainedVote {
     /// The state of the newest replica's log. Its records supersede those of older replicas.
     pub(crate) state: LogState,
-    /// The newest promise. It binds all replicas: a node that holds a shard again must remember its earlier vote.
+    /// The latest vote. It is binding on all later replicas, in case the shard moves back to this
+    /// node.
     pub(crate) promise: Option<(Ballot, Bytes)>,
 }
 
 impl RetainedVote {
-    /// The value for a group that has no records in the log yet.
+    /// Returns the initial value for a group that has no records in the WAL yet.
     pub(crate) fn without_records(group: GroupId) -> Self {
         Self { state: LogState::without_records(group), promise: None }
     }
@@ -104,7 +113,8 @@ impl RetainedVote {
 mod tests {
     use super::*;
 
-    /// These numbers are in released data directories.
+    /// These values are stored in the data directories of released versions, so they must not
+    /// change.
     #[test]
     fn each_state_keeps_its_stored_form() {
         let shard = GroupId::DEFAULT.next();

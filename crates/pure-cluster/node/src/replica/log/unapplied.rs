@@ -1,8 +1,11 @@
-//! Keeps the committed entries that wait for their keyspace's turn. The log may evict them meanwhile.
+//! Queues committed entries until they can be applied.
 //!
-//! A keyspace applies only a budget of work in each turn, so commits can run ahead of the state, and no entry may be
-//! lost in between (I75). The queue is bounded: a leader refuses new commands when it is half full, and entries are
-//! applied whatever the budget when it is full.
+//! Each keyspace has a limited work budget per turn, so the commit index can run ahead of the
+//! applied index. The protocol may evict committed entries from its log in the meantime, so this
+//! queue keeps its own copies (I75).
+//!
+//! The queue is bounded. When it is half full, a leader rejects new commands. When it is full,
+//! entries are applied regardless of the budget.
 
 use alloc::collections::VecDeque;
 use base::limits::UNAPPLIED_BYTES_MAX;
@@ -10,18 +13,19 @@ use base::{Ballot, Index, Time};
 use consensus::entry::Entry;
 use core::time::Duration;
 
-/// Consecutive entries, from the one after the applied index on.
+/// A queue of consecutive committed entries, starting right after the applied index.
 #[derive(Default, Debug)]
 pub(crate) struct Unapplied {
-    /// Each with the node's time at which it began to wait.
+    /// The entries, each with the node time at which it was queued.
     entries: VecDeque<(Entry, Time)>,
     bytes: usize,
-    /// When the first entry that was taken in this turn began to wait.
+    /// The time at which the first entry that was dequeued in this turn had been queued.
     taken_since: Option<Time>,
 }
 
 impl Unapplied {
     pub(crate) fn push(&mut self, entry: Entry, now: Time) {
+        base::invariant!(I75, self.last_index().is_none_or(|last| entry.index == last.next()));
         self.bytes += entry.cost();
         self.entries.push_back((entry, now));
     }
@@ -46,32 +50,35 @@ impl Unapplied {
         self.entries.back().map(|(entry, _)| entry.index)
     }
 
-    /// Whether entries must be applied whatever the budget, because they take too much memory.
+    /// Returns true if the queue uses so much memory that entries must be applied regardless of the
+    /// budget.
     pub(crate) const fn is_full(&self) -> bool {
         self.bytes > UNAPPLIED_BYTES_MAX
     }
 
-    /// Whether a leader must add no further entries, so that those in flight cannot fill it.
+    /// Returns true if a leader must stop proposing, so that the entries already in flight cannot
+    /// fill the queue.
     pub(crate) const fn is_half_full(&self) -> bool {
         self.bytes >= UNAPPLIED_BYTES_MAX / 2
     }
 
-    /// Whether they take too much memory to yield to other keyspaces.
+    /// Returns true if the queue is too large for this keyspace to yield to other keyspaces.
     pub(crate) const fn is_quarter_full(&self) -> bool {
         self.bytes >= UNAPPLIED_BYTES_MAX / 4
     }
 
-    /// How long the oldest one has waited.
+    /// Returns how long the oldest entry has been waiting.
     pub(crate) fn delay(&self, now: Time) -> Duration {
         self.entries.front().map_or(Duration::ZERO, |(_, since)| now.since(*since))
     }
 
-    /// The [`Self::delay`] that the reads of this turn have had. Call it once in each turn.
+    /// Returns the [`Self::delay`] that reads experienced in this turn. Must be called once per
+    /// turn.
     pub(crate) fn take_delay_of_turn(&mut self, now: Time) -> Duration {
         self.taken_since.take().map_or(self.delay(now), |since| now.since(since))
     }
 
-    /// Whether one of them was proposed before this ballot.
+    /// Returns true if any queued entry was proposed under a ballot lower than `ballot`.
     pub(crate) fn has_older(&self, ballot: Ballot) -> bool {
         self.entries.iter().any(|(entry, _)| entry.ballot < ballot)
     }

@@ -1,5 +1,5 @@
-//! Tracks client queries that are forwarded to the leader because they need its in-memory state. They are safe to
-//! repeat.
+//! Tracks client queries that are forwarded to the leader because they depend on its in-memory
+//! state, such as session timers. These queries are safe to retry.
 
 use crate::peer::wire::CallId;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -7,12 +7,12 @@ use alloc::vec::Vec;
 use any_model::Query;
 use base::{NodeId, RequestId};
 
-/// The queries of one group.
+/// The pending leader queries of one group.
 #[derive(Debug)]
 pub(crate) struct LeaderQueries {
-    /// Sent to a leader that has not answered yet.
+    /// Queries that were sent to a leader and are waiting for its response.
     sent: BTreeMap<CallId, Sent>,
-    /// No leader is known.
+    /// Queries that are waiting for a leader to be known.
     parked: Vec<(RequestId, Query)>,
     last: CallId,
 }
@@ -27,12 +27,13 @@ struct Sent {
 }
 
 impl LeaderQueries {
-    /// `process` is the random id of this process.
+    /// Creates an empty tracker. `process` is the random ID of this process.
     pub(crate) const fn new(process: u64) -> Self {
         Self { sent: BTreeMap::new(), parked: Vec::new(), last: CallId { process, number: 0 } }
     }
 
-    /// Notes a query that is sent to the leader; its answer has this id.
+    /// Records a query that is being sent to the leader, and returns the call ID that its response
+    /// will carry.
     pub(crate) fn send(
         &mut self,
         id: RequestId,
@@ -45,23 +46,23 @@ impl LeaderQueries {
         self.last
     }
 
-    /// The queries that a node has not answered.
+    /// Returns the outstanding queries that were sent to `node`.
     pub(crate) fn sent_to(&self, node: NodeId) -> Vec<(CallId, u64, Query)> {
         let sent = self.sent.iter().filter(|(_, sent)| sent.to == node);
         sent.map(|(call_id, sent)| (*call_id, sent.auth_revision, sent.query.clone())).collect()
     }
 
-    /// Takes the answered query, if it is still pending.
+    /// Removes and returns the query that a response belongs to, if it is still pending.
     pub(crate) fn on_response(&mut self, call_id: CallId) -> Option<(RequestId, Query)> {
         self.sent.remove(&call_id).map(|sent| (sent.id, sent.query))
     }
 
-    /// Keeps a query until a leader is known.
+    /// Parks a query until a leader is known.
     pub(crate) fn park(&mut self, id: RequestId, query: Query) {
         self.parked.push((id, query));
     }
 
-    /// The queries that can be sent again.
+    /// Removes and returns all parked queries, so that they can be retried.
     pub(crate) fn unpark(&mut self) -> Vec<(RequestId, Query)> {
         core::mem::take(&mut self.parked)
     }
@@ -70,12 +71,13 @@ impl LeaderQueries {
         !self.sent.is_empty()
     }
 
-    /// Whether any waits for a leader.
+    /// Returns true if any query is waiting for a leader.
     pub(crate) const fn any_parked(&self) -> bool {
         !self.parked.is_empty()
     }
 
-    /// Parks the queries sent to other nodes, so that they go to the new `leader`.
+    /// Parks the queries that were sent to other nodes, so that they are retried with the new
+    /// `leader`.
     pub(crate) fn on_lead(&mut self, leader: NodeId) {
         let Self { sent, parked, .. } = self;
         sent.retain(|_, query| {
@@ -87,7 +89,7 @@ impl LeaderQueries {
         });
     }
 
-    /// Drops the queries of these requests.
+    /// Drops the queries that belong to the given requests.
     pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) {
         self.sent.retain(|_, sent| !requests.contains(&sent.id));
         self.parked.retain(|(id, _)| !requests.contains(id));

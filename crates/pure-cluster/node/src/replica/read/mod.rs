@@ -1,10 +1,19 @@
-//! The read path of a replica: linearizable reads, reads of weaker levels, and queries that only the
-//! leader can answer.
+//! The read path of a replica. It serves linearizable reads, reads at weaker consistency levels,
+//! and queries that need the leader's in-memory state.
 //!
-//! A follower may lag, and a leader may have been deposed without knowing it, so the local state alone proves nothing.
-//! A linearizable read waits until the replica has applied a read index that was requested after the read arrived. The
-//! leader does the same before it renews a session, or a deposed one could promise time that its successor does not
-//! grant. Rights are checked again when a read is served, because they may have been revoked while it waited.
+//! The local state may be stale: a follower can lag, and a leader can be deposed without knowing
+//! it. Linearizable reads therefore use the read index protocol (Ongaro's dissertation, section
+//! 6.4):
+//!
+//! 1. After the read arrives, the replica requests a read index from the leader.
+//! 2. The leader confirms with a quorum that it is still the leader, and returns its commit index.
+//! 3. The replica waits until it has applied that index, and then serves the read locally.
+//!
+//! The leader follows the same steps before it renews a session. Otherwise a deposed leader could
+//! grant an extension that its successor would not honor.
+//!
+//! Permissions are checked again when a read is served, because they may have been revoked while it
+//! was waiting.
 
 pub(crate) mod leader_queries;
 pub(crate) mod pending;
@@ -35,19 +44,20 @@ use model::contract::Query as _;
 use model::machine::rebuild::ShardPhase;
 use model::session::{SessionOutcome, SessionStatus};
 
-/// The reads of one group.
+/// The pending reads of one group.
 #[derive(Debug)]
 pub(crate) struct ReadPath {
-    /// Reads that wait for a read index, or for the state to reach it.
+    /// Reads that are waiting for a read index, or for that index to be applied.
     pub(crate) pending: Reads,
     weak: WeakReads,
     leader_queries: LeaderQueries,
     guard: RestartGuard,
-    /// Reads that wait for their keyspace's turn. Each is an admitted request.
+    /// Admitted reads that are ready, but were postponed because their keyspace used up its budget
+    /// for the turn.
     deferred: VecDeque<ReadyRead>,
 }
 
-/// A read whose level is met. A later state meets it too.
+/// A read whose consistency level is met by the current state, and therefore by any later state.
 #[derive(Debug)]
 struct ReadyRead {
     id: RequestId,
@@ -58,7 +68,7 @@ struct ReadyRead {
 impl ReadPath {
     pub(super) fn new(process: u64, now: Time, election_timeout: Duration) -> Self {
         let mut pending = Reads::default();
-        // One round after each start finds out how far the log is committed.
+        // Request a read index at startup, to learn how far the log is committed.
         pending.refresh();
         Self {
             pending,
@@ -69,20 +79,21 @@ impl ReadPath {
         }
     }
 
-    /// Queues a read. All reads of a turn share one read index.
+    /// Queues a linearizable read. All reads in the same turn share one read index.
     #[inline]
     pub(crate) fn read(&mut self, log: &mut ReplicatedLog, origin: ReadOrigin, query: StateQuery) {
         log.dirty = true;
         self.pending.gather(PendingRead { origin, query });
     }
 
-    /// Confirms the state with a round, without a read.
+    /// Requests a read index even if no read is waiting, to confirm that the state is fresh.
     pub(crate) const fn refresh(&mut self, log: &mut ReplicatedLog) {
         log.dirty = true;
         self.pending.refresh();
     }
 
-    /// What decides whether a weak read can be served. The revision that clients see at a node must not go back.
+    /// Returns the progress that determines whether a weak read can be served. The revision that
+    /// clients observe at a node must never decrease.
     pub(crate) fn progress(&self, state: &AppliedState) -> Progress {
         let applied = state.machine.applied();
         Progress {
@@ -92,7 +103,8 @@ impl ReadPath {
         }
     }
 
-    /// Serves a read at the first of its remaining levels that is met, or lets it wait for one, or fails it.
+    /// Serves a weak read at the first of its remaining consistency levels that is met. If none is
+    /// met, the read either waits or fails.
     pub(crate) fn read_weakly(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -113,7 +125,7 @@ impl ReadPath {
                 self.refresh(log);
                 return self.weak.wait(turn.group_time, id, read);
             }
-            // One round at a time shows when the level is within reach again.
+            // Keep one round in flight, to detect when this level becomes achievable again.
             if !self.pending.any() {
                 self.refresh(log);
             }
@@ -128,7 +140,7 @@ impl ReadPath {
         }
     }
 
-    /// Answers an authorized read, now or in a later turn.
+    /// Serves an authorized read, or postpones it if the turn's budget is used up.
     fn answer(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -145,7 +157,7 @@ impl ReadPath {
         }
     }
 
-    /// Answers the reads that have waited for their turn, as far as its budget allows.
+    /// Serves postponed reads until the turn's budget is used up.
     pub(super) fn serve_deferred(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -166,17 +178,20 @@ impl ReadPath {
         }
     }
 
-    /// Whether the wait after a restart is over, because the replica has caught up or for want of a leader.
+    /// Returns true if weak reads are no longer blocked after a restart, because the replica has
+    /// caught up or has timed out waiting for a leader.
     pub(crate) const fn serves_weak_reads(&self) -> bool {
         !matches!(self.guard, RestartGuard::Waiting { .. })
     }
 
-    /// Whether the state holds everything that this node may have shown to clients before its restart.
+    /// Returns true if the state includes everything that this node may have served before it
+    /// restarted.
     pub(crate) fn has_recovered(&self) -> bool {
         self.guard == RestartGuard::CaughtUp
     }
 
-    /// Retries the queries that waited for a leader, and requests a read index for the queued reads.
+    /// Retries the queries that were waiting for a leader, and requests a read index for the queued
+    /// reads.
     pub(super) fn flush(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -202,7 +217,7 @@ impl ReadPath {
         if !state.machine.is_loaded() {
             return;
         }
-        // Deferred reads may have waited while the state was not loaded.
+        // Postponed reads may have been blocked while the state was unloaded.
         self.serve_deferred(turn, log, state);
         for read in self.pending.ready(turn.now, state.machine.applied()) {
             self.serve(turn, log, state, read);
@@ -230,7 +245,7 @@ impl ReadPath {
             return turn.requests.fail(id, why);
         }
         match (read.origin, &read.query) {
-            // The other node retries, and rejects the query itself once it has applied the fence.
+            // The peer retries the query, and rejects it locally once it has applied the fence.
             (ReadOrigin::Peer(from, call_id, auth_revision), _)
                 if auth_revision < state.fence() =>
             {
@@ -253,10 +268,11 @@ impl ReadPath {
         }
     }
 
-    /// Lets the weak reads whose limit has passed go on to their next level.
+    /// Moves weak reads whose time limit has passed on to their next consistency level.
     ///
-    /// Also ends their wait after a restart if no leader has appeared. With a leader they go on waiting, because the
-    /// missing entries are on their way. They also do if the replica `lacks_state`.
+    /// Also unblocks weak reads after a restart if no leader has been elected in time. They stay
+    /// blocked if there is a leader, because the missing entries will arrive soon, or if
+    /// `lacks_state` is true.
     pub(super) fn on_timeout(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -283,8 +299,9 @@ impl ReadPath {
         earliest(self.guard.deadline(), self.weak.deadline())
     }
 
-    /// Answers expired snapshot requests if there is no leader. One that accepts a partial snapshot gets the local
-    /// state, which may be all that is left, unless the replica `lacks_state`.
+    /// Responds to snapshot requests that expired while there was no leader. A request that accepts
+    /// a partial snapshot gets the local state, which may be the only surviving copy, unless
+    /// `lacks_state` is true.
     pub(super) fn expire_snapshots(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -316,7 +333,7 @@ impl ReadPath {
         }
     }
 
-    /// Starts a client's query that only the leader can answer.
+    /// Starts a client query that must be served by the leader.
     pub(crate) fn query_leader(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -348,7 +365,7 @@ impl ReadPath {
         }
     }
 
-    /// Sends the unanswered leader queries again.
+    /// Resends the outstanding leader queries to `peer`.
     pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
         for (call_id, auth_revision, query) in self.leader_queries.sent_to(peer) {
             let query = Box::new(query);
@@ -356,7 +373,7 @@ impl ReadPath {
         }
     }
 
-    /// Handles the query of a node that takes this replica for the leader.
+    /// Handles a query from a peer that believes this replica to be the leader.
     pub(super) fn on_leader_query(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -371,7 +388,8 @@ impl ReadPath {
         }
     }
 
-    /// Handles the leader's response. `None` means that the query must be retried.
+    /// Handles the leader's response to a query. A `status` of `None` means that the query must be
+    /// retried.
     pub(super) fn on_leader_response(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -389,7 +407,7 @@ impl ReadPath {
         }
     }
 
-    /// Answers a query for which a quorum has confirmed the leadership.
+    /// Serves a session query after a quorum has confirmed this replica's leadership.
     fn serve_as_leader(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -403,7 +421,7 @@ impl ReadPath {
         };
         let outcome = match (state.machine.rebuild_state().phase, origin) {
             (ShardPhase::Open, _) => state.sessions.answer(request, table, turn.group_time),
-            // No time passes for the sessions until they start again, here or in a new shard.
+            // Session timers are frozen until the shard is reopened or replaced.
             (ShardPhase::Sealed, _) => {
                 let ttl_ms = table.time(request.id).map_or(0, |it| it.ttl_ms);
                 SessionOutcome::Status(SessionStatus { ttl_ms, remaining_ms: ttl_ms })
@@ -425,7 +443,7 @@ impl ReadPath {
         }
     }
 
-    /// Has a leader query retried that cannot be answered here and now.
+    /// Arranges a retry for a leader query that this replica cannot serve right now.
     pub(super) fn postpone(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -441,7 +459,8 @@ impl ReadPath {
         }
     }
 
-    /// Responds with the leader's response, after a linearizable read if the query also needs replicated state.
+    /// Completes a query with the leader's response. If the query also needs replicated state, a
+    /// linearizable read is performed first.
     fn complete(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -459,7 +478,7 @@ impl ReadPath {
         }
     }
 
-    /// Answers the queries that waited for a command of the service itself.
+    /// Serves the queries that were waiting for a session command to be applied.
     pub(super) fn on_service_command_applied(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -479,7 +498,7 @@ impl ReadPath {
         self.leader_queries.on_lead(leader);
     }
 
-    /// Whether [`ReadPath::flush`] has work to do.
+    /// Returns true if [`ReadPath::flush`] has work to do.
     pub(super) const fn needs_flush(&self) -> bool {
         self.pending.any_gathered() || self.leader_queries.any_parked()
     }

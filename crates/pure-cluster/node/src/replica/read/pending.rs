@@ -1,8 +1,16 @@
-//! Batches the linearizable reads of one group. The reads of a turn share one read index request, then wait until
-//! that index is applied. Each such round also confirms the state for the weak reads.
+//! Batches the linearizable reads of one group.
 //!
-//! A round to a quorum for each read would be too costly. But a read never joins a round that has begun: that index
-//! could lack a write that was acknowledged before the read arrived.
+//! A quorum round trip for every read would be too expensive, so all reads in a turn share one read
+//! index request, called a *round*. A read never joins a round that has already started, because
+//! that round's index might not include a write that was acknowledged before the read arrived.
+//!
+//! ```text
+//! gathering --start_batch--> asked --on_read_at--> waiting --ready--> served
+//!     ^                        |
+//!     +-------on_refused-------+
+//! ```
+//!
+//! Each completed round also bounds the staleness of the local state, which weak reads rely on.
 
 use crate::peer::wire::CallId;
 use crate::request::StateQuery;
@@ -12,13 +20,15 @@ use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 use core::time::Duration;
 
-/// The most read indexes that a replica which is behind remembers without a read that waits for them.
+/// The maximum number of read indexes that a lagging replica tracks when no read is waiting for
+/// them.
 const REFRESHES_MAX: usize = 1024;
 
-/// For how long the duration of the last round predicts that of the next.
+/// The period for which the duration of the last round is used as an estimate for the next round.
 const ROUND_MEMORY: Duration = Duration::from_secs(1);
 
-/// A read index that takes longer counts as slow. etcd asks again after this time.
+/// The duration after which a read index request counts as slow. This matches etcd's retry
+/// interval.
 const SLOW_AFTER: Duration = Duration::from_millis(500);
 
 /// The origin of a read.
@@ -26,7 +36,7 @@ const SLOW_AFTER: Duration = Duration::from_millis(500);
 pub(crate) enum ReadOrigin {
     /// A client of this node.
     Client(RequestId),
-    /// A peer's client, authorized at this auth revision.
+    /// A client of a peer, with the auth revision at which it was authorized.
     Peer(NodeId, CallId, u64),
 }
 
@@ -37,12 +47,13 @@ pub(crate) struct PendingRead {
     pub(crate) query: StateQuery,
 }
 
-/// A read index request. Once its index is applied, the state has everything that was committed before it.
+/// A read index request. Once its index is applied, the state includes everything that was
+/// committed before the round started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Round {
-    /// Rounds are numbered from 1. The number is the id of the request.
+    /// The round number, starting at 1. It also serves as the request ID.
     pub(crate) number: u64,
-    /// When the index was requested, by the node's clock.
+    /// The node time at which the index was requested.
     pub(crate) requested: Time,
 }
 
@@ -50,19 +61,20 @@ pub(crate) struct Round {
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     gathering: Vec<PendingRead>,
-    /// The next round is needed even if no read is gathered.
+    /// True if another round is needed even if no reads are queued.
     refresh: bool,
-    /// Batches that wait for a read index, by request id. The protocol eventually answers or rejects each. Ids are
-    /// never reused, so a stale response cannot match a new request (etcd issue 20418).
+    /// The batches that are waiting for a read index, by request ID. The protocol eventually
+    /// completes or rejects each request. IDs are never reused, so a stale response cannot match a
+    /// new request (etcd issue 20418).
     asked: BTreeMap<RequestId, ReadBatch>,
-    /// Reads that may be served once the state has applied an index.
+    /// The batches that are waiting for their read index to be applied.
     waiting: BTreeMap<Index, ReadBatch>,
     last: Round,
-    /// The number of the newest round that [`Self::count_slow`] has found slow.
+    /// The number of the latest round that [`Self::count_slow`] has counted.
     last_slow: u64,
-    /// Since when it has seen gathered reads that cannot be sent, for lack of a leader.
+    /// The time since which queued reads could not be sent because there is no leader.
     unsent_since: Option<Time>,
-    /// The newest round whose index is applied, and when that was.
+    /// The latest round whose index has been applied, and the time at which it was applied.
     confirmed: Option<(Round, Time)>,
 }
 
@@ -70,7 +82,7 @@ pub(crate) struct Reads {
 #[derive(Debug)]
 struct ReadBatch {
     round: Round,
-    /// It is needed even without reads.
+    /// True if the round is needed even if it has no reads.
     refresh: bool,
     reads: Vec<PendingRead>,
 }
@@ -81,32 +93,33 @@ impl Reads {
         self.gathering.push(read);
     }
 
-    /// Asks for a round that begins after this call. It is repeated until it succeeds.
+    /// Requests a round that starts after this call. The round is retried until it succeeds.
     pub(crate) const fn refresh(&mut self) {
         self.refresh = true;
     }
 
-    /// Whether a read index request is needed.
+    /// Returns true if a read index request needs to be sent.
     pub(crate) const fn any_gathered(&self) -> bool {
         self.refresh || !self.gathering.is_empty()
     }
 
-    /// Whether any read or round is pending.
+    /// Returns true if any read or round is pending.
     pub(crate) fn any(&self) -> bool {
         self.any_gathered() || !(self.asked.is_empty() && self.waiting.is_empty())
     }
 
-    /// The newest round that has begun; number 0 before the first.
+    /// Returns the most recently started round. Its number is 0 if no round has started yet.
     pub(crate) const fn last(&self) -> Round {
         self.last
     }
 
-    /// The newest round whose index is applied.
+    /// Returns the latest round whose index has been applied.
     pub(crate) fn confirmed(&self) -> Option<Round> {
         self.confirmed.map(|(round, _)| round)
     }
 
-    /// How long a round that begins now is likely to take: as long as the last one, or as the oldest running one has.
+    /// Estimates the duration of a new round, using the duration of the last round or the age of
+    /// the oldest pending round, whichever is longer.
     pub(crate) fn expected_round(&self, now: Time) -> Duration {
         let last = self.confirmed.filter(|(_, ended)| now.since(*ended) <= ROUND_MEMORY);
         let last = last.map(|(round, ended)| ended.since(round.requested));
@@ -114,12 +127,12 @@ impl Reads {
         last.max(oldest.map(|batch| now.since(batch.round.requested))).unwrap_or_default()
     }
 
-    /// Closes the current batch and returns the id of its read index request.
+    /// Closes the current batch and returns the ID of its read index request.
     pub(crate) fn start_batch(&mut self, now: Time) -> RequestId {
         self.last = Round { number: self.last.number + 1, requested: now };
         self.unsent_since = None;
         let id = RequestId(self.last.number);
-        // The next turn will have about as many reads.
+        // Expect a similar number of reads in the next turn.
         let next = Vec::with_capacity(self.gathering.len());
         let reads = core::mem::replace(&mut self.gathering, next);
         let refresh = core::mem::take(&mut self.refresh);
@@ -127,7 +140,7 @@ impl Reads {
         id
     }
 
-    /// The protocol answered: serve these when `index` is applied.
+    /// Records the read index for a batch. Its reads are served once `index` is applied.
     pub(crate) fn on_read_at(&mut self, id: RequestId, index: Index) {
         let Some(mut batch) = self.asked.remove(&id) else { return };
         batch.refresh &= self.waiting.len() < REFRESHES_MAX;
@@ -143,7 +156,8 @@ impl Reads {
         }
     }
 
-    /// Queues the reads of a rejected request again. Reads are safe to retry. Returns whether it had any.
+    /// Requeues the reads of a rejected request, which is always safe. Returns true if the batch
+    /// contained any reads.
     pub(crate) fn on_refused(&mut self, id: RequestId) -> bool {
         let Some(batch) = self.asked.remove(&id) else { return false };
         let had_reads = !batch.reads.is_empty();
@@ -152,8 +166,8 @@ impl Reads {
         had_reads
     }
 
-    /// How many unanswered requests with reads have become slow since the last call. Reads that wait for a leader count as
-    /// one request in each such period.
+    /// Returns the number of non-empty batches that have become slow since the last call. Reads
+    /// that are waiting for a leader count as one slow batch per [`SLOW_AFTER`] period.
     pub(crate) fn count_slow(&mut self, now: Time) -> u64 {
         let newer = self.asked.range(RequestId(self.last_slow + 1)..).map(|(_, batch)| batch);
         let mut count = 0;
@@ -170,7 +184,7 @@ impl Reads {
         count
     }
 
-    /// The reads that a state at `applied` may serve.
+    /// Removes and returns the reads whose read index is at or below `applied`.
     pub(crate) fn ready(&mut self, now: Time, applied: Index) -> Vec<PendingRead> {
         if self.waiting.first_key_value().is_none_or(|(index, _)| *index > applied) {
             return Vec::new();
@@ -198,7 +212,7 @@ impl Reads {
         taken
     }
 
-    /// Drops the reads of these requests.
+    /// Drops the reads that belong to the given requests.
     pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) {
         self.take(|read| matches!(read.origin, ReadOrigin::Client(id) if requests.contains(&id)));
     }
@@ -227,7 +241,7 @@ mod tests {
         assert!(!reads.any_gathered());
         reads.on_read_at(question, Index(5));
         assert_eq!(reads.ready(Time(9), Index(4)), []);
-        assert_eq!(reads.confirmed(), None, "the index is known, and not applied");
+        assert_eq!(reads.confirmed(), None, "the index is known but not yet applied");
         assert_eq!(reads.ready(Time(9), Index(5)), [read(1), read(2)]);
         assert_eq!(reads.confirmed(), Some(Round { number: 1, requested: Time(7) }));
     }
@@ -244,7 +258,7 @@ mod tests {
         assert_eq!(
             reads.ready(Time(9), Index(9)),
             [],
-            "the late answer is to a question of the past"
+            "a late response to the old request is ignored"
         );
         reads.on_read_at(again, Index(2));
         assert_eq!(reads.ready(Time(9), Index(9)), [read(1)]);
@@ -287,7 +301,7 @@ mod tests {
         assert_eq!(counts, [0, 1, 0]);
         reads.gather(read(2));
         let counts = [4, 5, 6, 7].map(|factor| reads.count_slow(Time::ZERO + SLOW_AFTER * factor));
-        assert_eq!(counts, [0, 0, 1, 0], "without a leader nothing is sent");
+        assert_eq!(counts, [0, 0, 1, 0], "reads that wait for a leader also count");
     }
 
     #[test]

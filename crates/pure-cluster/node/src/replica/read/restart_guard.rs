@@ -1,25 +1,31 @@
-//! Keeps weak reads from going back in time after a restart.
+//! Prevents weak reads from going back in time after a restart.
 //!
-//! A node restarts from its checkpoint and applies its log up to the commit index recorded there. That index lags
-//! behind, and an applied entry need not be on the node's own disk, so the node may have applied less than before it
-//! stopped. A local read could then return an older revision than the node has already served. So such reads wait until
-//! a leader has reported the commit index and that index is applied; no node can have served anything newer. etcd
-//! similarly serves no client until a member has applied an entry of its own. The wait is bounded, because these reads
-//! matter most when there is no leader. It is not bounded while a damaged log is being repaired, or while a node on a
-//! new disk has applied nothing: such a replica may have lost everything, and would report that no key exists.
+//! A node restarts from its checkpoint and replays its log up to the recorded commit index. That
+//! index can lag, and an applied entry is not necessarily on the node's own disk. The restarted
+//! node may therefore have an older state than the one that it served before.
+//!
+//! To hide this, weak reads wait until the node has obtained the commit index from a leader and
+//! applied it. No node can have served anything newer. etcd similarly serves no clients until the
+//! member has applied an entry of its own.
+//!
+//! The wait normally has a timeout, because weak reads are most useful when there is no leader.
+//! There is no timeout while a damaged log is under repair, or while a node with a new disk has not
+//! applied anything. Such a replica may have lost all of its data, and would report that no keys
+//! exist.
 
 use base::Time;
 use core::time::Duration;
 
-/// Election timeouts after startup until a node serves its local state anyway.
+/// The number of election timeouts after startup before a node serves its local state without
+/// catching up.
 const WAIT_ELECTIONS: u32 = 3;
 
-/// Whether a replica has caught up with what it may have served before the restart.
+/// Tracks whether a replica has caught up with the state that it may have served before restarting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RestartGuard {
-    /// Not yet: local reads wait.
+    /// The replica has not caught up, so weak reads must wait.
     Waiting {
-        /// The end of the wait.
+        /// The group time at which the wait times out.
         until: Time,
     },
     /// The wait timed out.

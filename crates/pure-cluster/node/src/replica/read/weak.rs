@@ -1,14 +1,16 @@
-//! Reads that accept a weak consistency level, or that limit how long they wait for one (docs/reference/consistency.md).
+//! Handles reads that accept a weak consistency level, or that limit how long they wait for a
+//! level. See docs/reference/consistency.md.
 //!
-//! A replica proves each level from what it knows locally:
+//! A replica verifies each level using only local information:
 //!
-//! | level | proof |
+//! | Level | Met when the replica has applied |
 //! |---|---|
-//! | linearizable | it has applied the index of a round that began after the read arrived |
-//! | session | it has applied the index that the session's token names |
-//! | bounded | it has applied the index of a round that began less than the bound before the read arrived |
+//! | linearizable | the index of a round that started after the read arrived |
+//! | session | the index in the session token |
+//! | bounded | the index of a round that started within the staleness bound before the read arrived |
 //!
-//! A read waits for one level of its list at a time, and is served as soon as that one or an earlier one is proven.
+//! A read lists its acceptable levels in order of preference, and waits for one at a time. It is
+//! served as soon as the current level or an earlier one is met.
 
 use super::pending::{Reads, Round};
 use crate::request::StateQuery;
@@ -18,61 +20,67 @@ use base::consistency::{Choice, Consistency, Freshness, Level};
 use base::{Index, RequestId, Time, mutant};
 use core::time::Duration;
 
-/// A node's clock may run this many percent slower than real time. Ages are stretched to allow for that.
+/// The percentage by which a node's clock may run slow. Staleness estimates are increased to
+/// compensate.
 const CLOCK_DRIFT_PERCENT: u128 = 10;
 
-/// Reads with a bound renew the confirmation this many times within it, and at least once in [`REFRESH_INTERVAL_MAX`].
+/// The number of rounds that bounded reads trigger within their staleness bound. They also trigger
+/// at least one round per [`REFRESH_INTERVAL_MAX`].
 const REFRESHES_PER_BOUND: u32 = 4;
 const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// What a replica notes when a read arrives.
+/// The state that a replica records when a read arrives.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadStart {
-    /// By the node's clock.
+    /// The arrival time, in node time.
     arrived: Time,
-    /// The number of the first round that begins later.
+    /// The number of the first round that starts after the read arrived.
     round: u64,
-    /// The index that its session has seen; `None` if that is unknown.
+    /// The highest index that the client's session has observed, or `None` if unknown.
     floor: Option<Index>,
-    /// The index that the node of its client has shown to any client. No level may go back before it.
+    /// The highest index that the client's node has served to any client. No consistency level may
+    /// return an older state.
     shown: Index,
 }
 
-/// How far a replica has come, as far as its reads depend on it.
+/// The parts of a replica's progress that determine which consistency levels it can meet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Progress {
-    /// `None` while the state is not loaded.
+    /// The applied index, or `None` while the state is unloaded.
     pub(super) applied: Option<Index>,
     pub(super) confirmed: Option<Round>,
-    /// The state is no older than one that this replica has served before the node restarted.
+    /// True if the state is at least as new as any state that this replica served before the node
+    /// restarted.
     pub(super) is_monotonic: bool,
 }
 
-/// A read that waits for one of its levels.
+/// A read that is waiting for one of its consistency levels to be met.
 #[derive(Debug)]
 pub(crate) struct WeakRead {
     pub(super) query: StateQuery,
     consistency: Consistency,
     pub(super) start: ReadStart,
-    /// How many levels it has given up.
+    /// The number of levels that the read has stopped waiting for.
     given_up: usize,
-    /// When it gives up the current level and when all of them, by the group's clock.
+    /// The group time at which to stop waiting for the current level. `end` is the deadline for all
+    /// levels.
     until: Time,
     end: Time,
 }
 
-/// The waiting reads of one group. Each is an admitted request.
+/// The admitted weak reads of one group that are waiting for their consistency level.
 #[derive(Debug, Default)]
 pub(super) struct WeakReads {
     waiting: BTreeMap<RequestId, WeakRead>,
-    /// The `until` of each.
+    /// The waiting reads, ordered by their `until` time.
     timers: BTreeSet<(Time, RequestId)>,
-    /// No read is ready at this progress.
+    /// The progress at the last check. No waiting read can be served until it changes.
     checked: Progress,
 }
 
-/// Whether a read with these levels should begin a round, so that later ones find the state confirmed. Only reads
-/// with a bound do: a group that nobody reads in this way stays quiescent.
+/// Returns true if a read should start a round in the background, so that later reads find a
+/// recently confirmed state. Only bounded reads do this, so that other weak reads do not wake a
+/// quiescent group.
 pub(crate) fn is_refresh_due(reads: &Reads, now: Time, consistency: Consistency) -> bool {
     let is_due = |ms: u32| {
         let interval = Duration::from_millis(ms.into()) / REFRESHES_PER_BOUND;
@@ -92,7 +100,8 @@ impl ReadStart {
 }
 
 impl Progress {
-    /// What the state is known to have for this read; `None` if it must not be shown.
+    /// Returns the freshness that the state guarantees for this read, or `None` if the state must
+    /// not be served.
     pub(crate) fn freshness(self, start: ReadStart) -> Option<Freshness> {
         let applied = self.applied?;
         let first = mutant!(EarlierReadIndexCounts, start.round, start.round - 1);
@@ -106,20 +115,23 @@ impl Progress {
         is_monotonic.then_some(Freshness { linearizable: false, session, age_ms })
     }
 
-    /// Whether the read's session claims to have seen more than was committed when the read arrived.
+    /// Returns true if the read's session token claims an index that was not yet committed when the
+    /// read arrived.
     pub(super) fn contradicts(self, start: ReadStart) -> bool {
         self.confirmed.is_some_and(|round| round.number >= start.round)
             && self.applied < start.floor
     }
 }
 
-/// The most real milliseconds that can pass while a node's clock advances by `span`.
+/// Returns an upper bound on the real time that passes while a node's clock advances by `span`, in
+/// milliseconds.
 fn real_ms(span: Duration) -> Option<u32> {
     u32::try_from((span.as_nanos() * 100).div_ceil((100 - CLOCK_DRIFT_PERCENT) * 1_000_000)).ok()
 }
 
 impl WeakRead {
-    /// The caller waits for `left`. The read ends a little earlier, so that a fallback or the error still reaches it.
+    /// Creates a read whose caller will wait for `left`. The read times out slightly earlier, so
+    /// that the fallback result or the error still reaches the caller.
     pub(crate) fn new(
         query: StateQuery,
         consistency: Consistency,
@@ -131,23 +143,26 @@ impl WeakRead {
         Self { query, consistency, start, given_up: 0, until: end, end }
     }
 
-    /// The level that it waits for; `None` once it has given up all.
+    /// Returns the level that the read is waiting for, or `None` if no levels remain.
     pub(super) fn choice(&self) -> Option<Choice> {
         self.consistency.choices().get(self.given_up).copied()
     }
 
-    /// The freshness with which it can be served now, if it can.
+    /// Returns the freshness at which the read can be served now, or `None` if it must keep
+    /// waiting.
     pub(super) fn served_at(&self, progress: Progress) -> Option<Freshness> {
         let mut tried = self.consistency.choices().iter().take(self.given_up + 1);
         progress.freshness(self.start).filter(|it| tried.any(|choice| it.meets(choice.level)))
     }
 
-    /// Whether to wait for the current level. It is skipped if there is a fallback and the wait is unlikely to help.
-    /// `round` is how long a round is expected to take; `None` without a leader.
+    /// Returns true if the read should wait for its current level. The level is skipped if there is
+    /// a fallback and waiting is unlikely to help. `round` is the expected duration of a round, or
+    /// `None` if there is no leader.
     pub(super) fn should_wait(&self, round: Option<Duration>) -> bool {
         let is_last = self.given_up + 1 == self.consistency.choices().len();
         let may_succeed = |(choice, round): (Choice, Duration)| {
-            // The entries that a session needs are on their way, whatever a round takes.
+            // A session read waits for entries that are already being replicated, so the duration
+            // of a round is irrelevant.
             choice.level == Level::Session && self.start.floor.is_some()
                 || choice.limit().is_none_or(|limit| round <= limit)
         };
@@ -161,7 +176,7 @@ impl WeakRead {
 }
 
 impl WeakReads {
-    /// Keeps a read until its current level is met or its limit has passed.
+    /// Holds a read until its current level is met or its time limit passes.
     pub(super) fn wait(&mut self, group_time: Time, id: RequestId, mut read: WeakRead) {
         base::sometimes!(WeakReadWaited);
         let limit = read.choice().and_then(Choice::limit);
@@ -170,7 +185,7 @@ impl WeakReads {
         self.waiting.insert(id, read);
     }
 
-    /// Takes the reads that can be served.
+    /// Removes and returns the reads that can now be served.
     pub(super) fn take_ready(&mut self, progress: Progress) -> Vec<(RequestId, WeakRead)> {
         if core::mem::replace(&mut self.checked, progress) == progress {
             return Vec::new();
@@ -180,7 +195,7 @@ impl WeakReads {
         ready.into_iter().filter_map(|id| Some((id, self.take(id)?))).collect()
     }
 
-    /// Takes a read whose current limit has passed.
+    /// Removes and returns a read whose time limit for its current level has passed.
     pub(super) fn take_late(&mut self, group_time: Time) -> Option<(RequestId, WeakRead)> {
         let (_, id) = *self.timers.first().filter(|(until, _)| *until <= group_time)?;
         Some((id, self.take(id)?))

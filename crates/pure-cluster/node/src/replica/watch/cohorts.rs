@@ -1,9 +1,11 @@
-//! Groups watches with the same filter and revision into cohorts that share history reads, and schedules the cohorts
+//! Groups watches into cohorts that share their history reads, and schedules the cohorts
 //! round-robin.
 //!
-//! Thousands of clients may watch the same keys, and reading the changes for each would multiply the cost of a write.
-//! So every watch with credit is in exactly one cohort (I110), and cohorts that reach the same position merge (I111). A
-//! watch without credit is in none, so a slow client holds up no other.
+//! Thousands of clients may watch the same keys, and reading the changes separately for each of
+//! them would multiply the cost of a write. A *cohort* is the set of watches with the same filter
+//! and the same next revision. Every watch with credit belongs to exactly one cohort (I110), and
+//! cohorts merge when they reach the same revision (I111). A watch without credit leaves its
+//! cohort, so a slow client does not delay the others.
 
 use super::feeds::{Cursors, FeedId, Feeds};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,10 +13,11 @@ use alloc::vec::Vec;
 use any_model::Events;
 use base::{Revision, WatchKey};
 
-/// Names a cohort; never used twice.
+/// The ID of a cohort. IDs are never reused.
 pub(super) type CohortId = u64;
 
-/// A cached batch is read again once this many newer revisions exist.
+/// A cached batch that is not full is discarded and read again once this many newer revisions
+/// exist.
 const REREAD_REVISIONS: u64 = 64;
 
 /// A feed and the next revision to deliver.
@@ -26,19 +29,22 @@ pub(super) struct CohortBatch {
     pub(super) changes: Events,
     /// The members' next revision after this batch.
     pub(super) next: Revision,
-    /// The batch is at its size limit, so reading again would give the same result.
+    /// True if the batch has reached its size limit, so reading it again would give the same
+    /// result.
     pub(super) full: bool,
 }
 
-/// A cohort, which is never empty.
+/// A non-empty set of watches with the same cursor.
 #[derive(Debug)]
 struct Cohort {
     feed: FeedId,
-    /// I72: every earlier revision was delivered to all members or does not match the filter.
+    /// The next revision to deliver. Every earlier revision has either been delivered to all
+    /// members or does not match the filter (I72).
     next: Revision,
     members: BTreeSet<WatchKey>,
-    /// The batch from `next` on that some watches already received. The rest get the same one, so it is built once
-    /// and all end up in one cohort again.
+    /// The batch starting at `next`, if some members have already received it. The remaining
+    /// members receive the same batch, so it is only built once and they all end up in the same
+    /// cohort again.
     page: Option<CohortBatch>,
 }
 
@@ -48,11 +54,12 @@ pub(super) struct Cohorts {
     all: BTreeMap<CohortId, Cohort>,
     /// I111: each cursor has at most one cohort, and each cohort is indexed under its cursor.
     cursors: BTreeMap<WatchCursor, CohortId>,
-    /// The cursors of the cohorts that wait for new changes.
+    /// The cursors of the cohorts that are waiting for new changes.
     parked: BTreeSet<WatchCursor>,
-    /// How many watches without credit stand at each cursor.
+    /// The number of watches without credit at each cursor.
     stalled: BTreeMap<WatchCursor, usize>,
-    /// The cohorts with pending history, in service order. Removed cohorts are skipped lazily.
+    /// The cohorts that have changes to deliver, in the order in which they are served. Removed
+    /// cohorts are skipped lazily.
     queue: VecDeque<CohortId>,
     last: CohortId,
 }
@@ -82,8 +89,8 @@ impl Cohorts {
         self.stalled.extend(left.filter(|left| *left > 0).map(|left| (cursor, left)));
     }
 
-    /// A cohort's cached batch, unless many newer revisions exist. Lagging watches would never catch up if they
-    /// always reused short batches.
+    /// Returns a cohort's cached batch, unless it is short and many newer revisions exist. Lagging
+    /// watches would never catch up if they always reused short batches.
     pub(super) fn page(&self, id: CohortId, newest: Revision) -> Option<CohortBatch> {
         let cohort = self.all.get(&id)?;
         let page = cohort.page.as_ref()?;
@@ -98,7 +105,8 @@ impl Cohorts {
         }
     }
 
-    /// Adds a watch to the cohort at a cursor and returns that cohort.
+    /// Adds a watch to the cohort at `cursor`, creating the cohort if necessary, and returns its
+    /// ID.
     pub(super) fn join(&mut self, cursor: WatchCursor, key: WatchKey, feeds: &Feeds) -> CohortId {
         let id = match self.cursors.get(&cursor) {
             Some(id) => *id,
@@ -108,7 +116,7 @@ impl Cohorts {
         id
     }
 
-    /// Adds a watch to a cohort that has members.
+    /// Adds a watch to an existing cohort.
     pub(super) fn add(&mut self, id: CohortId, key: WatchKey) {
         if let Some(cohort) = self.all.get_mut(&id) {
             cohort.members.insert(key);
@@ -125,7 +133,8 @@ impl Cohorts {
         id
     }
 
-    /// Queues a cohort that is neither queued nor parked if it has something to read, and parks it otherwise.
+    /// Queues a cohort if it has changes to read, and parks it otherwise. The cohort must not
+    /// already be queued or parked.
     pub(super) fn schedule(&mut self, id: CohortId, feeds: &Feeds) {
         let Some((feed, next)) = self.cursor(id) else { return };
         if feeds.has_news(feed, next) {
@@ -135,14 +144,15 @@ impl Cohorts {
         }
     }
 
-    /// Takes a watch out of its cohort.
+    /// Removes a watch from its cohort.
     pub(super) fn leave(&mut self, id: CohortId, key: WatchKey) {
         let Some(cohort) = self.all.get_mut(&id) else { return };
         base::invariant!(I110, cohort.members.remove(&key));
         self.drop_if_empty(id);
     }
 
-    /// Takes the first watch out of a cohort; the cohort goes with the last one.
+    /// Removes and returns the first watch in a cohort. The cohort is deleted when it becomes
+    /// empty.
     pub(super) fn pop(&mut self, id: CohortId) -> Option<WatchKey> {
         let key = self.all.get_mut(&id)?.members.pop_first();
         self.drop_if_empty(id);
@@ -167,25 +177,25 @@ impl Cohorts {
         }
     }
 
-    /// Schedules all parked cohorts again.
+    /// Reschedules all parked cohorts.
     pub(super) fn wake_all(&mut self, feeds: &Feeds) {
         let parked = core::mem::take(&mut self.parked);
         let ids: Vec<_> = parked.iter().filter_map(|it| self.cursors.get(it).copied()).collect();
         ids.into_iter().for_each(|id| self.schedule(id, feeds));
     }
 
-    /// Whether any cohort is queued.
+    /// Returns true if any cohort is queued.
     pub(super) fn any_due(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    /// Dequeues the next cohort. The caller must advance it or schedule it again.
+    /// Dequeues the next cohort. The caller must either advance it or reschedule it.
     pub(super) fn turn(&mut self) -> Option<CohortId> {
         core::iter::from_fn(|| self.queue.pop_front()).find(|id| self.all.contains_key(id))
     }
 
-    /// Advances a dequeued cohort to `next`. If another cohort is there, the smaller merges into the larger; returns
-    /// the moved watches and their new cohort.
+    /// Advances a dequeued cohort to `next`. If another cohort is already at that revision, merges
+    /// the smaller one into the larger one, and returns the moved watches and their new cohort.
     pub(super) fn advance(
         &mut self,
         id: CohortId,

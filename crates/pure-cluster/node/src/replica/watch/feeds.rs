@@ -1,11 +1,14 @@
-//! Matches each new change with the filters of the watches that are caught up, and keeps it until they have read it.
+//! Matches each new change against the filters of up-to-date watches, and buffers it until those
+//! watches have received it.
 //!
-//! All watches with the same filter share a *feed*. While one of them is caught up the feed is *live*: its keys are in
-//! the index, and its backlog has every change to them. A write therefore costs nothing for the watches of other keys,
-//! and discarding history takes nothing from a watch that keeps up.
+//! All watches with the same filter share a *feed*. A feed is *live* while at least one of its
+//! watches is up to date. The key range of a live feed is stored in an interval tree, and its
+//! backlog receives every matching change. A write therefore costs nothing for watches on other
+//! keys, and compaction cannot cancel a watch that keeps up.
 //!
-//! The backlogs of a group are bounded together. When they are too large the oldest changes are dropped, and the
-//! watches that lack them read the service's history, like a watch that starts in the past.
+//! The backlogs of a group share one size limit. When they exceed it, the oldest changes are
+//! dropped. Watches that still need those changes read them from the state machine's history, as if
+//! they had started at an old revision.
 
 use super::index::RangeIndex;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,16 +21,17 @@ use core::borrow::Borrow;
 use core::ops::Range;
 use model::contract::{Change as _, Filter as _, Page};
 
-/// Names a feed; never used twice.
+/// The ID of a feed. IDs are never reused.
 pub(super) type FeedId = u64;
 
-/// The accounted bytes of a change in any backlog, beside its keys and values; and of each backlog's reference to it.
+/// The accounting overhead of a buffered change, in bytes, excluding its keys and values.
+/// `REFERENCE_COST` is added for each backlog that contains the change.
 pub(super) const CHANGE_COST: u64 = 128;
 const REFERENCE_COST: u64 = 16;
 
-/// Where the watches stand.
+/// Provides the current positions of the watches.
 pub(super) trait Cursors {
-    /// The lowest next revision of a watch of `feed` that is not below `from`.
+    /// Returns the lowest cursor at or after `from` among the watches of `feed`.
     fn first(&self, feed: FeedId, from: Revision) -> Option<Revision>;
 }
 
@@ -35,20 +39,22 @@ pub(super) trait Cursors {
 struct Feed {
     filter: Arc<Filter>,
     state: FeedState,
-    /// Changes to its keys that some watch has not read, in order. Empty unless the feed is live.
+    /// The matching changes that at least one watch has not received yet, in order. Empty unless
+    /// the feed is live.
     backlog: VecDeque<Arc<Change>>,
-    /// Revisions without a change to its keys, which came before the changes that were dropped last. The cursor of an
-    /// idle watch does not move, so it may stand in discarded history although it has missed nothing there.
+    /// A range of revisions without matching changes, directly before the most recently dropped
+    /// changes. The cursor of an idle watch does not advance, so it can point into compacted
+    /// history even though the watch has missed nothing.
     quiet: Range<Revision>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum FeedState {
-    /// All its watches read history.
+    /// All of the feed's watches are reading from history.
     Behind,
-    /// It becomes live at this revision, where one of its watches starts.
+    /// The feed becomes live at this future revision, at which one of its watches starts.
     Starts(Revision),
-    /// The backlog has every change to its keys from this revision on.
+    /// The backlog contains every matching change from this revision onwards.
     Live(Revision),
 }
 
@@ -57,24 +63,26 @@ enum FeedState {
 pub(super) struct Feeds {
     all: BTreeMap<FeedId, Feed>,
     ids: BTreeMap<Arc<Filter>, FeedId>,
-    /// The live feeds.
+    /// The live feeds, indexed by key range.
     index: RangeIndex<FeedId>,
-    /// The feeds that wait for a future revision.
+    /// The feeds that are waiting for a future revision.
     starts: BTreeSet<(Revision, FeedId)>,
-    /// The feeds with a backlog, by its first revision.
+    /// The feeds that have a backlog, ordered by the first revision in it.
     oldest: BTreeSet<(Revision, FeedId)>,
-    /// I112: the accounted bytes of all backlogs.
+    /// The total accounted size of all backlogs, in bytes (I112).
     bytes: u64,
     /// The newest revision whose changes have been matched.
     pub(super) seen: Revision,
-    /// The history is on other nodes. A feed then keeps its backlog for watches that are behind: by the time a page has
-    /// come there are newer changes, so without the backlog they would never catch up.
+    /// True if the history is stored on other nodes. Feeds then also keep their backlog for watches
+    /// that are behind. Otherwise those watches would never catch up, because newer changes arrive
+    /// while each page of history is being fetched.
     pub(super) is_relayed: bool,
     last: FeedId,
 }
 
 impl Feeds {
-    /// The feed of a filter. It exists until [`Feeds::update`] finds it without watches.
+    /// Returns the feed for a filter, creating it if necessary. [`Feeds::update`] deletes the feed
+    /// once it has no watches.
     pub(super) fn of(&mut self, filter: Filter) -> FeedId {
         if let Some(id) = self.ids.get(&filter) {
             return *id;
@@ -94,17 +102,17 @@ impl Feeds {
         self.last
     }
 
-    /// The accounted bytes of all backlogs.
+    /// Returns the total accounted size of all backlogs, in bytes.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether any feed needs to see new changes.
+    /// Returns true if any feed needs to receive new changes.
     pub(super) fn any_waits(&self) -> bool {
         !self.index.is_empty() || !self.starts.is_empty()
     }
 
-    /// Whether a watch with this next revision may have something to read.
+    /// Returns true if a watch whose next revision is `next` may have changes to read.
     pub(super) fn has_news(&self, id: FeedId, next: Revision) -> bool {
         match self.live(id, next) {
             Some(feed) => feed.backlog.back().is_some_and(|last| last.revision() >= next),
@@ -112,7 +120,7 @@ impl Feeds {
         }
     }
 
-    /// The feed, if its backlog has everything from `next` on.
+    /// Returns the feed if its backlog contains every matching change from `next` onwards.
     fn live(&self, id: FeedId, next: Revision) -> Option<&Feed> {
         let covers = |feed: &&Feed| matches!(feed.state, FeedState::Live(from) if from <= next);
         self.all.get(&id).filter(covers)
@@ -126,7 +134,8 @@ impl Feeds {
         }
     }
 
-    /// Adds the next change to the backlogs of the feeds that match it, and puts these into `matched`.
+    /// Appends the next change to the backlog of every matching feed, and returns those feeds in
+    /// `matched`.
     pub(super) fn on_change(&mut self, change: Change, matched: &mut Vec<FeedId>) {
         let revision = change.revision();
         self.advance(revision);
@@ -146,7 +155,7 @@ impl Feeds {
         }
     }
 
-    /// Drops the oldest changes until the backlogs have at most `bytes_max`.
+    /// Drops the oldest changes until the backlogs use at most `bytes_max`.
     pub(super) fn shrink_to(&mut self, bytes_max: u64, cursors: &impl Cursors) {
         while self.bytes > bytes_max
             && let Some((revision, id)) = self.oldest.first().copied()
@@ -161,7 +170,8 @@ impl Feeds {
         }
     }
 
-    /// Skips to `revision` without the changes up to it. Every watch that lacks them must ask the history.
+    /// Skips ahead to `revision` without matching the changes in between. Watches that need those
+    /// changes must read them from history.
     pub(super) fn skip_to(&mut self, revision: Revision, cursors: &impl Cursors) {
         self.seen = revision;
         for id in self.all.keys().copied().collect::<Vec<_>>() {
@@ -170,7 +180,8 @@ impl Feeds {
         }
     }
 
-    /// Adapts a feed to its watches. Must be called after one of them has opened, moved or closed.
+    /// Updates the state of a feed to reflect its watches. Must be called whenever one of them is
+    /// opened, advanced or closed.
     pub(super) fn update(&mut self, id: FeedId, cursors: &impl Cursors) {
         let Some(feed) = self.all.get(&id) else { return };
         let present = self.seen.next();
@@ -212,7 +223,7 @@ impl Feeds {
         }
     }
 
-    /// Drops the changes below `end` from a backlog.
+    /// Drops the changes before `end` from a feed's backlog.
     fn drop_before(&mut self, id: FeedId, end: Revision) {
         let Some(feed) = self.all.get_mut(&id) else { return };
         let first = |feed: &Feed| feed.backlog.front().map(|change| (change.revision(), id));
@@ -229,19 +240,20 @@ impl Feeds {
         base::invariant!(I112, !self.oldest.is_empty() || self.bytes == 0, "{}", self.bytes);
     }
 
-    /// The filters of all feeds.
+    /// Returns the filters of all feeds.
     pub(super) fn filters(&self) -> impl Iterator<Item = &Filter> {
         self.ids.keys().map(|filter| &**filter)
     }
 
-    /// The next batch for a watch whose next revision is `from`, if the backlog has it.
+    /// Returns the next batch for a watch whose next revision is `from`, if the backlog contains
+    /// it.
     pub(super) fn read(&self, id: FeedId, from: Revision) -> Option<Page<Events>> {
         let feed = base::mutant!(CompactionOvertakesWatch, self.live(id, from), None)?;
         Some(page(&feed.backlog, &feed.filter, from..self.seen.next(), WATCH_BATCH_REVISIONS_MAX))
     }
 
-    /// What a watch whose next revision is `next` needs of the history: its filter, and the first revision that may
-    /// have a change for it.
+    /// Returns the filter and the start revision of the history read for a watch whose next
+    /// revision is `next`. Revisions that are known to have no matching changes are skipped.
     pub(super) fn unread(&self, id: FeedId, next: Revision) -> Option<(&Filter, Revision)> {
         let feed = self.all.get(&id)?;
         let from = match base::mutant!(CompactionOvertakesWatch, self.live(id, next), None) {
@@ -256,7 +268,8 @@ impl Feeds {
     }
 }
 
-/// Filters the first whole `revisions` of a backlog that has all changes in them, at most `revisions_max`.
+/// Builds a page from the start of `revisions`, containing at most `revisions_max` complete
+/// revisions. `backlog` must contain every change in that range.
 pub(super) fn page(
     backlog: &VecDeque<impl Borrow<Change>>,
     filter: &Filter,

@@ -1,14 +1,15 @@
-//! Finds the key ranges that contain a key, in time proportional to their number.
+//! Finds all key ranges that contain a given key, without scanning the others.
 //!
-//! It is an interval tree (Cormen et al., "Introduction to Algorithms", 3rd edition, section 14.3): an AVL tree ordered
-//! by the start of a range, in which each node also knows the greatest end below it.
+//! This is an interval tree (Cormen et al., "Introduction to Algorithms", 3rd edition, section
+//! 14.3). It is an AVL tree ordered by the start of each range, in which every node also stores the
+//! maximum range end in its subtree.
 
 use alloc::boxed::Box;
 use bytes::Bytes;
 use core::cmp::Ordering;
 use model::KeyRange;
 
-/// Key ranges, each under a unique id.
+/// A set of key ranges, each with a unique ID.
 #[derive(Debug)]
 pub(super) struct RangeIndex<Id> {
     root: Link<Id>,
@@ -21,14 +22,14 @@ struct IndexNode<Id> {
     start: Bytes,
     id: Id,
     end: RangeEnd,
-    /// The greatest end in this subtree.
+    /// The maximum range end in this subtree.
     end_max: RangeEnd,
     height: u8,
     left: Link<Id>,
     right: Link<Id>,
 }
 
-/// The upper bound of a range. A greater one admits more keys.
+/// The upper bound of a range. A greater bound includes more keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum RangeEnd {
     Key { key: Bytes, inclusive: bool },
@@ -75,7 +76,8 @@ impl<Id: Copy + Ord> RangeIndex<Id> {
         remove(&mut self.root, (range.start(), id));
     }
 
-    /// Calls `found` with the id of each range that contains `key`. Returns how many nodes it visited.
+    /// Calls `found` with the ID of each range that contains `key`. Returns the number of tree
+    /// nodes visited.
     pub(super) fn find(&self, key: &[u8], found: &mut impl FnMut(Id)) -> usize {
         find(&self.root, key, found)
     }
@@ -133,7 +135,8 @@ impl<Id: Copy + Ord> IndexNode<Id> {
         (&self.start, self.id)
     }
 
-    /// How much higher the left subtree is than the right one.
+    /// Returns the balance factor: the height of the left subtree minus the height of the right
+    /// subtree.
     fn tilt(&self) -> i16 {
         i16::from(height(&self.left)) - i16::from(height(&self.right))
     }

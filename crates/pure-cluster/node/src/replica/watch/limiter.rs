@@ -1,13 +1,17 @@
-//! A token bucket that limits the lane time spent on watches, so that they do not slow down writes. The burst
-//! allowance lets an idle node notify many watches of one write at once, and work that has delayed no write is refunded.
+//! A token bucket that limits the time that a lane spends on watches, so that they do not slow down
+//! writes.
+//!
+//! The burst allowance lets an idle node notify many watches about a single write at once. Work
+//! that did not delay any write is refunded.
 
 use base::{Revision, Time};
 
-/// The work limit per turn, which bounds the delay for a write. One unit is a notification or an equally expensive
-/// history read.
+/// The maximum work per turn, which bounds how long a write can be delayed. One unit is one
+/// notification, or a history read of similar cost.
 pub(super) const WORK_PER_TURN: usize = 256;
 
-/// The refill interval for one work unit. A unit takes about a tenth of this time.
+/// The time to refill one unit of work, in nanoseconds. Performing one unit takes about a tenth of
+/// this time.
 const NANOS_PER_WORK: u64 = 16_000;
 
 /// The bucket's capacity in work units.
@@ -15,14 +19,15 @@ const BURST_MAX: u64 = 16_384;
 
 #[derive(Debug, Default)]
 pub(super) struct RateLimiter {
-    /// When the bucket was or will be full. Work moves this time forward.
+    /// The time at which the bucket was or will be full. Doing work moves this time forward.
     full: Time,
-    /// The revision at which a turn first left work for the next one.
+    /// The revision at which work first had to be carried over to another turn.
     behind_since: Option<Revision>,
 }
 
 impl RateLimiter {
-    /// The budget for this turn. It is all or nothing, because a partial turn would still cost a wake-up.
+    /// Returns the budget for this turn. The budget is all or nothing, because a partial turn would
+    /// still cost a full wakeup.
     pub(super) fn budget(&self, now: Time) -> usize {
         if now < self.ready() { 0 } else { WORK_PER_TURN }
     }
@@ -33,7 +38,8 @@ impl RateLimiter {
         self.full = Time(self.full.max(now).0.saturating_add(nanos));
     }
 
-    /// Fills the bucket when work of several turns ends at the revision at which it began: the lane had time for it.
+    /// Refills the bucket if work that spanned several turns finished without any write arriving,
+    /// since that work delayed nothing.
     pub(super) fn end_turn(&mut self, revision: Revision, has_work_left: bool) {
         if has_work_left {
             self.behind_since.get_or_insert(revision);
@@ -42,7 +48,7 @@ impl RateLimiter {
         }
     }
 
-    /// When the budget for a full turn is available.
+    /// Returns the time at which the budget for a full turn becomes available.
     pub(super) const fn ready(&self) -> Time {
         let saved = (BURST_MAX - WORK_PER_TURN as u64) * NANOS_PER_WORK;
         Time(self.full.0.saturating_sub(saved))
@@ -53,7 +59,7 @@ impl RateLimiter {
 mod tests {
     use super::*;
 
-    /// The work done in this period by a caller that always uses its full budget.
+    /// Returns the work done in this period by a caller that always uses its full budget.
     fn done(limiter: &mut RateLimiter, from: u64, nanos: u64) -> usize {
         let mut now = from;
         let mut done = 0;
@@ -72,11 +78,11 @@ mod tests {
         let second = 1_000_000_000;
         let saved = usize::try_from(BURST_MAX).unwrap();
         let first = done(&mut limiter, 10 * second, 0);
-        assert_eq!(first, saved, "whatever time had passed before");
+        assert_eq!(first, saved, "the burst is capped after any idle time");
         let then = done(&mut limiter, 10 * second + 1, second);
         let income = usize::try_from(second / NANOS_PER_WORK).unwrap();
         assert!(then.abs_diff(income) <= WORK_PER_TURN, "{then} of {income}");
-        assert_eq!(done(&mut limiter, 20 * second, 0), saved, "it fills again");
+        assert_eq!(done(&mut limiter, 20 * second, 0), saved, "the bucket refills");
     }
 
     #[test]
@@ -89,7 +95,7 @@ mod tests {
             limiter.end_turn(Revision(last), true);
             assert_eq!(limiter.budget(now), 0);
             limiter.end_turn(Revision(last), false);
-            assert_eq!(limiter.budget(now), budget, "it ends at revision {last}");
+            assert_eq!(limiter.budget(now), budget, "last revision {last}");
         }
     }
 

@@ -1,12 +1,20 @@
-//! Serves the watches of one group. A watch is a cursor into the group's changes that advances only while it has
-//! credit, so no queue can overflow.
+//! Serves the watches of one group.
 //!
-//! Each new change wakes only the watches of its key ([`feeds`]). Watches with the same filter and revision form a
-//! cohort, whose events are read once and shared, even across turns. Notifications have the lowest priority, and are
-//! bounded per turn and rate-limited. Cohorts are served round-robin, and one that had to wait gets a larger batch. So
-//! a put never waits for ten thousand watchers.
+//! A watch is a cursor into the group's sequence of changes. It only advances while the client has
+//! granted it *credit* for more batches, so there is no per-client queue that could overflow.
 //!
-//! The changes come from the local replica, or through a [`relay`] from the [`polls`] of a replica on another node.
+//! ```text
+//! change --> feeds (one per filter) --> cohorts (one per revision) --> watches
+//! ```
+//!
+//! Each change wakes only the watches whose filter matches its key (see [`feeds`]). Watches with
+//! the same filter and revision form a cohort, whose events are read once and shared, even across
+//! turns. Notifications have the lowest priority in the lane, and are both bounded per turn and
+//! rate limited, so a put never has to wait for ten thousand watchers. Cohorts are served
+//! round-robin, and a cohort that had to wait receives a larger batch.
+//!
+//! Changes come either from the local replica, or from a [`relay`] that [`polls`] a replica on
+//! another node.
 
 mod cohorts;
 mod feeds;
@@ -33,38 +41,40 @@ use model::contract::{Change as _, Filter as _, NotRetained, Page};
 use model::value::ValueNeeds;
 use polls::{Answer, Polls};
 
-/// Visiting this many changes costs as much as notifying one watch.
+/// The number of changes that can be scanned for the cost of notifying one watch.
 const VISITS_PER_WORK: usize = 16;
 
 #[derive(Debug)]
 struct Watch {
     credit: u32,
     position: WatchPosition,
-    /// The revision after that of the last progress notification. The cursor of an idle watch does not move, so that
-    /// its cohort stays whole; but the watch needs no history before this revision.
+    /// The first revision after the last progress notification. The watch needs no history before
+    /// this revision. It is stored separately because the cursor of an idle watch stays in place,
+    /// to keep its cohort together.
     after_progress: Revision,
 }
 
-/// I110: a watch is either in exactly one cohort or out of credit.
+/// The position of a watch. A watch is either in exactly one cohort or out of credit (I110).
 #[derive(Clone, Copy, Debug)]
 enum WatchPosition {
-    /// A member of this cohort.
+    /// The watch is a member of this cohort.
     InCohort(CohortId),
-    /// Out of credit.
+    /// The watch has run out of credit at this cursor.
     Stalled(WatchCursor),
 }
 
-/// A page of history, or why there is none.
+/// A page of history, or an error if the history has been compacted.
 type HistoryPage = Result<Page<Events>, NotRetained>;
 
-/// Reads a page of history for a cohort; `None` if it comes later, through [`Watches::on_page`].
+/// Reads a page of history for a cohort. Returns `None` if the page will be delivered later through
+/// [`Watches::on_page`].
 type ReadHistory<'a> = &'a mut dyn FnMut(CohortId, &Filter, Revision) -> Option<HistoryPage>;
 
-/// What a watch wants: enough to open it, or to continue it from another source.
+/// The parameters needed to open a watch, or to resume it from a different source.
 #[derive(Debug)]
 pub(crate) struct WatchStart {
     filter: Filter,
-    /// `None` starts after the newest revision.
+    /// The first revision to deliver. `None` starts after the current revision.
     from: Option<Revision>,
     credit: u32,
 }
@@ -75,7 +85,8 @@ impl From<WatchOpen> for WatchStart {
     }
 }
 
-/// A page whose large values are not in memory. Its cohort stays dequeued meanwhile.
+/// A page that is waiting for its large values to be loaded. Its cohort is not scheduled in the
+/// meantime.
 #[derive(Debug)]
 struct WaitingPage<T> {
     cohort: CohortId,
@@ -83,7 +94,7 @@ struct WaitingPage<T> {
     values: T,
 }
 
-/// Where notifications go, and how many more may follow in this turn.
+/// The destination for notifications, and the work budget that remains in this turn.
 struct Notifier<'a> {
     /// The newest revision of the history.
     revision: Revision,
@@ -105,26 +116,29 @@ impl<'a> Notifier<'a> {
 /// The watches of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    /// The polls for the watches of other nodes.
+    /// The polls from other nodes that relay this group's changes to their own watches.
     pub(crate) polls: Polls,
     open: BTreeMap<WatchKey, Watch>,
     cohorts: Cohorts,
     feeds: Feeds,
-    /// Each has the watch to notify and the watches that must be up to date.
+    /// The pending progress requests. Each consists of the watch to notify and the watches that
+    /// must be up to date.
     progress_requests: Vec<(WatchKey, Vec<WatchKey>)>,
-    /// The watches that ended since the last `fill`.
+    /// The watches that have ended since the last call to `fill`.
     ended: Vec<WatchKey>,
-    /// The pages whose values are not requested yet, and those whose values are being read.
+    /// The pages whose large values have not been requested yet. They move to `loading` once the
+    /// read starts.
     unrequested: Vec<WaitingPage<ValueNeeds>>,
     loading: Vec<WaitingPage<ValueLoad>>,
     limiter: RateLimiter,
-    /// The number of watches without credit. `stalls` counts how often one ran out.
+    /// The number of watches that currently have no credit. `stalls` counts how often any watch has
+    /// run out.
     stalled: usize,
     stalls: u64,
 }
 
 impl Watches {
-    /// Opens a watch, unless it starts at a discarded revision.
+    /// Opens a watch. Fails if its start revision has been compacted.
     pub(crate) fn open(
         &mut self,
         key: WatchKey,
@@ -140,8 +154,9 @@ impl Watches {
         Ok(())
     }
 
-    /// Opens a watch of a state at `revision`, whose data may be unloaded. If the watch starts at a discarded revision,
-    /// it ends when its history is read.
+    /// Opens a watch without checking its start revision, for a state at `revision` that may be
+    /// unloaded. If the start revision has been compacted, the watch ends when it first reads
+    /// history.
     pub(crate) fn open_unchecked(&mut self, key: WatchKey, open: WatchStart, revision: Revision) {
         self.feeds.seen = self.feeds.seen.max(revision);
         let WatchStart { filter, from, credit } = open;
@@ -188,7 +203,7 @@ impl Watches {
         self.open.is_empty()
     }
 
-    /// Closes all watches, and returns where each is to continue.
+    /// Closes all watches, and returns the parameters needed to resume each of them elsewhere.
     fn take_all(&mut self) -> Vec<(WatchKey, WatchStart)> {
         let start = |(key, watch): (&WatchKey, &Watch)| {
             let (feed, next) = self.cursor(*key)?;
@@ -203,7 +218,8 @@ impl Watches {
         all
     }
 
-    /// Lets the poll of another node wait for changes. Returns the response to the poll that it replaces.
+    /// Registers a poll from another node. If it replaces an earlier poll from that node, returns
+    /// the response to the earlier poll.
     pub(crate) fn add_poll(
         &mut self,
         now: Time,
@@ -215,7 +231,7 @@ impl Watches {
         self.polls.add(now, id, poll, state)
     }
 
-    /// Counts the open and the stalled watches.
+    /// Returns statistics about the open and stalled watches.
     pub(crate) fn queues(&self) -> Queues {
         Queues {
             watches: self.open.len(),
@@ -226,7 +242,8 @@ impl Watches {
         }
     }
 
-    /// Takes the new changes of the state for the watches of their keys. Must be called after each applied entry.
+    /// Passes new changes in the state to the matching watches. Must be called after each applied
+    /// entry.
     pub(crate) fn on_changed(&mut self, state: &State) {
         let from = self.feeds.seen.next();
         let newest = state.revision();
@@ -243,7 +260,8 @@ impl Watches {
         self.feeds.seen = self.feeds.seen.max(newest);
     }
 
-    /// Wakes the watches of the next change, and keeps it for them in backlogs of at most `bytes_max`.
+    /// Wakes the watches that match a change, and buffers the change for them. The backlogs are
+    /// limited to `bytes_max`.
     fn on_change(&mut self, change: Change, bytes_max: u64, matched: &mut Vec<FeedId>) {
         let Self { cohorts, feeds, .. } = self;
         let revision = change.revision();
@@ -252,30 +270,33 @@ impl Watches {
         feeds.shrink_to(bytes_max, cohorts);
     }
 
-    /// The changes up to `revision` are not to be had. The watches that lack them must ask the history.
+    /// Skips the changes up to `revision`, which are unavailable. Watches that need them must read
+    /// from history.
     fn skip_to(&mut self, revision: Revision) {
         self.polls.skip_to(revision.next());
         self.feeds.skip_to(revision, &self.cohorts);
         self.cohorts.wake_all(&self.feeds);
     }
 
-    /// The state was replaced by a checkpoint. The watches continue if its history reaches back far enough.
+    /// Handles the installation of a checkpoint. Watches continue if its history goes back far
+    /// enough.
     pub(crate) fn on_installed(&mut self, state: &State) {
         self.feeds.seen = base::mutant!(WatchSkipsInstall, self.feeds.seen, state.revision());
         self.on_changed(state);
     }
 
-    /// Asks, at the end of the turn, whether all of these are up to date.
+    /// Requests a progress notification for `key` at the end of the turn, provided that the watches
+    /// in `all` are up to date.
     pub(crate) fn progress(&mut self, key: WatchKey, all: Vec<WatchKey>) {
         self.progress_requests.push((key, all));
     }
 
-    /// When pending events can be delivered.
+    /// Returns the time at which pending events can be delivered.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.cohorts.any_due().then(|| self.limiter.ready())
     }
 
-    /// Notifies as many watches as the turn's budget allows. Returns those that ended.
+    /// Notifies as many watches as the turn's budget allows, and returns the watches that ended.
     pub(crate) fn fill(
         &mut self,
         state: &State,
@@ -284,7 +305,8 @@ impl Watches {
         turn: &mut TurnContext<'_>,
     ) -> Vec<WatchKey> {
         self.loading.retain(|it| self.cohorts.cursor(it.cohort).is_some());
-        // A cohort whose last watch was closed stays due until it is taken, and would keep the timer running.
+        // A cohort whose last watch was closed stays queued until it is dequeued below. Returning
+        // early would keep the timer running.
         if self.open.is_empty() && self.progress_requests.is_empty() && !self.cohorts.any_due() {
             return core::mem::take(&mut self.ended);
         }
@@ -307,7 +329,8 @@ impl Watches {
         ended
     }
 
-    /// Delivers the pages whose values have come, and ends the watches whose values cannot be read.
+    /// Delivers the pages whose values have been loaded, and fails the watches whose values are
+    /// unreadable.
     fn resume_pages(&mut self, state: &State, term: u64, turn: &mut TurnContext<'_>) {
         let notifier = &mut Notifier::new(state.revision(), term, turn.out);
         for waiting in core::mem::take(&mut self.loading) {
@@ -320,7 +343,7 @@ impl Watches {
         }
     }
 
-    /// Ends all watches of a dequeued cohort.
+    /// Fails all watches in a dequeued cohort.
     fn fail(&mut self, cohort: CohortId, why: RequestError, term: u64, out: &mut Vec<Action>) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
         while let Some(key) = self.cohorts.pop(cohort) {
@@ -332,7 +355,8 @@ impl Watches {
         self.feeds.update(feed, &self.cohorts);
     }
 
-    /// [`Watches::fill`] with any history, whose newest revision is `revision`.
+    /// Like [`Watches::fill`], but reads from the given history, whose newest revision is
+    /// `revision`.
     fn fill_from(
         &mut self,
         now: Time,
@@ -367,13 +391,15 @@ impl Watches {
         core::mem::take(&mut self.ended)
     }
 
-    /// Delivers a dequeued cohort's next batch, or advances its cursor.
+    /// Delivers the next batch to a dequeued cohort, or just advances its cursor if the page has no
+    /// events.
     fn on_page(&mut self, cohort: CohortId, page: HistoryPage, notifier: &mut Notifier<'_>) {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
         let mut needs = ValueNeeds::default();
         page.iter().for_each(|it| Filter::need_values(&it.events, &mut needs));
         match page {
-            // One revision, which the watch can learn of only by reading the state again.
+            // A single revision is too large to deliver. Report it as compacted, so that the client
+            // reads the state again.
             Ok(Page { next: oldest, .. }) if needs.is_too_large() => {
                 self.on_not_retained(cohort, oldest, notifier)
             }
@@ -405,10 +431,12 @@ impl Watches {
         self.feeds.update(feed, &self.cohorts);
     }
 
-    /// Delivers a batch to a cohort. Members left over when the budget runs out get it in a later turn.
+    /// Delivers a batch to a cohort. If the budget runs out, the remaining members receive the
+    /// batch in a later turn.
     fn notify(&mut self, cohort: CohortId, page: &CohortBatch, notifier: &mut Notifier<'_>) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
-        // History from another node may be ahead of the changes that have come from it.
+        // History fetched from another node can be ahead of the changes that have been relayed from
+        // it.
         let cursor = (feed, page.next);
         let revision = self.feeds.seen.max(page.next.prev());
         while let Some(key) = (notifier.work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
@@ -436,7 +464,8 @@ impl Watches {
         }
     }
 
-    /// Ends the watches of a cohort whose history begins only at `oldest`, except those that need none before it.
+    /// Cancels the watches in a cohort that need history from before `oldest`, which has been
+    /// compacted. The other watches continue.
     fn on_not_retained(&mut self, cohort: CohortId, oldest: Revision, notifier: &mut Notifier<'_>) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
         while let Some(key) = (notifier.work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
@@ -477,7 +506,7 @@ impl Watches {
         }
     }
 
-    /// The cursor of an open watch.
+    /// Returns the cursor of an open watch.
     fn cursor(&self, key: WatchKey) -> Option<WatchCursor> {
         match self.open.get(&key)?.position {
             WatchPosition::InCohort(cohort) => self.cohorts.cursor(cohort),
@@ -493,7 +522,8 @@ mod tests {
 
     const KEY: WatchKey = WatchKey(1);
 
-    /// Runs one turn with a history that begins at `oldest` and has no change for the watch. Returns what it is told.
+    /// Runs one turn against a history that starts at `oldest` and has no matching changes. Returns
+    /// the events that the watch receives.
     fn turn(watches: &mut Watches, oldest: Revision) -> Vec<WatchEvent> {
         let newest = watches.feeds.seen;
         let history = &mut |_, filter: &Filter, from| {
@@ -509,7 +539,8 @@ mod tests {
         out.into_iter().map(event).collect()
     }
 
-    /// An idle watch from revision 3 that was told of its progress to revision 3, and has then missed two revisions.
+    /// Returns an idle watch that starts at revision 3, received a progress notification for
+    /// revision 3, and then missed two revisions.
     fn notified_and_behind() -> Watches {
         let range = KeyRange::One("idle".into());
         let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: false };

@@ -1,7 +1,8 @@
-//! Answers the polls of other nodes that relay this group's changes to their watches.
+//! Serves long polls from other nodes that relay this group's changes to their own watches.
 //!
-//! Each such node has one poll here, which waits for the next change. The changes since each node's last poll are kept,
-//! so a compaction takes nothing from a node that keeps up. A poll does not wake a quiescent group.
+//! Each relaying node has at most one poll, which waits for the next change. The changes since each
+//! node's last poll are buffered, so compaction does not affect a node that keeps up. Polls do not
+//! wake a quiescent group.
 
 use super::feeds::{CHANGE_COST, page};
 use crate::request::poll::{HistoryGap, Poll, PollMode, PollResponse};
@@ -13,51 +14,54 @@ use base::{NodeId, RequestId, Revision, Time};
 use core::time::Duration;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
 
-/// Revisions in one response to a node that follows the changes. It gets one response per round trip.
+/// The maximum number of revisions in a poll response. It is large because a relay only receives
+/// one response per round trip.
 const POLL_REVISIONS_MAX: usize = 16 * WATCH_BATCH_REVISIONS_MAX;
 
-/// A poll that has passed over changes of other keys is answered after this time, so that its node could continue at
-/// another replica without old history.
+/// The time after which a poll returns if it has only seen changes to other keys. This advances the
+/// relay's position, so that it can switch to another replica without needing old history.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The response to a poll; `None` sends the poll to another replica.
+/// The response to a poll. `None` tells the relay to try another replica.
 pub(crate) type Answer = (RequestId, Option<PollResponse>);
 
-/// What decides how long a poll waits.
+/// The conditions that determine how long a poll waits.
 #[derive(Clone, Copy)]
 pub(crate) struct PollConditions {
-    /// More entries can be expected. Otherwise a poll that the replica cannot answer does not wait.
+    /// True if the replica expects to receive more entries. If false, a poll that cannot be served
+    /// returns immediately.
     pub(crate) is_fed: bool,
     pub(crate) wait_max: Duration,
 }
 
-/// The nodes that follow the changes of one group.
+/// The nodes that are relaying the changes of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Polls {
-    /// At most one for each member.
+    /// The subscribed nodes. There is at most one entry per member.
     nodes: BTreeMap<NodeId, Subscriber>,
-    /// All changes from `complete_from` on, while there are nodes.
+    /// All changes from `complete_from` onwards. Changes are only buffered while there are
+    /// subscribers.
     recent: VecDeque<Change>,
     complete_from: Revision,
-    /// The accounted bytes of `recent`, at most [`WATCH_BACKLOG_BYTES_MAX`].
+    /// The accounted size of `recent` in bytes, which is at most [`WATCH_BACKLOG_BYTES_MAX`].
     bytes: u64,
 }
 
 #[derive(Debug)]
 struct Subscriber {
-    /// The first revision of its last poll, and when that came.
+    /// The start revision of the node's last poll, which arrived at `since`.
     from: Revision,
     since: Time,
     waiting: Option<WaitingPoll>,
 }
 
-/// An admitted request.
+/// An admitted poll that is waiting for changes.
 #[derive(Debug)]
 struct WaitingPoll {
     id: RequestId,
     filter: Filter,
     mode: PollMode,
-    /// No earlier revision has a change for it.
+    /// The first revision that may contain a matching change.
     next: Revision,
 }
 
@@ -70,7 +74,8 @@ impl Polls {
         self.bytes
     }
 
-    /// Lets a poll wait for [`Polls::answer`]. Returns the response to the earlier poll of its node, if that waits.
+    /// Registers a poll, to be completed by [`Polls::answer`]. If the same node already has a
+    /// waiting poll, returns the response to that earlier poll.
     pub(super) fn add(
         &mut self,
         now: Time,
@@ -91,7 +96,7 @@ impl Polls {
         answer.map(|(id, page)| (id, page.map(|page| response(state, page))))
     }
 
-    /// Keeps a new change.
+    /// Buffers a new change.
     pub(super) fn on_change(&mut self, change: &Change) {
         if !self.nodes.is_empty() {
             self.bytes += CHANGE_COST + change.bytes();
@@ -100,18 +105,19 @@ impl Polls {
         }
     }
 
-    /// The state has skipped the changes before `next`.
+    /// Records that the state has skipped the changes before `next`.
     pub(super) fn skip_to(&mut self, next: Revision) {
         self.drop_before(next);
         self.complete_from = next;
     }
 
-    /// Drops the changes that no node will ask for again.
+    /// Drops the changes that no subscriber will request again.
     fn trim(&mut self) {
         self.drop_before(self.nodes.values().map(|it| it.from).min().unwrap_or(Revision(u64::MAX)));
     }
 
-    /// Drops the changes before `end`, and further ones while there are too many.
+    /// Drops the changes before `end`, and then the oldest remaining changes until the buffer is
+    /// within its limit.
     fn drop_before(&mut self, end: Revision) {
         while let Some(first) = self.recent.front()
             && (first.revision() < end || self.bytes > WATCH_BACKLOG_BYTES_MAX)
@@ -122,7 +128,8 @@ impl Polls {
         }
     }
 
-    /// Takes the polls that need not wait any longer, at the end of a turn.
+    /// Completes the polls that no longer need to wait, and returns their responses. Called at the
+    /// end of a turn.
     pub(crate) fn answer(
         &mut self,
         now: Time,
@@ -156,7 +163,7 @@ impl Polls {
         answers
     }
 
-    /// Forgets the nodes that have not polled for `timeout`.
+    /// Removes the subscribers that have not polled within `timeout`.
     pub(crate) fn expire(&mut self, now: Time, timeout: Duration) {
         self.nodes.retain(|_, it| it.waiting.is_some() || now.since(it.since) < timeout);
         self.trim();
@@ -172,14 +179,14 @@ impl Polls {
 }
 
 impl WaitingPoll {
-    /// Whether this state has all that the poll's node has seen.
+    /// Returns true if this state includes everything that the polling node has already seen.
     fn is_due(&self, state: &State) -> bool {
         self.next <= state.revision().next()
             && !matches!(self.mode, PollMode::Current(index) if state.applied() < index)
     }
 }
 
-/// Answers a poll for history; `None` if the state has not reached its revision.
+/// Serves a poll for history. Returns `None` if the state has not reached the requested revision.
 pub(crate) fn read_history(poll: &Poll, state: &State) -> Option<PollResponse> {
     let from = poll.from.filter(|from| *from <= state.revision())?;
     Some(response(state, state.changes(&poll.filter, from, WATCH_BATCH_REVISIONS_MAX)))

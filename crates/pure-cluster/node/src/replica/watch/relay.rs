@@ -1,13 +1,17 @@
-//! Serves the watches of a shard that is on other nodes (docs/decisions/0055-relayed-watches.md).
+//! Serves watches on a shard that has no replica on this node, by polling a node that has one (a
+//! *holder*).
 //!
 //! ```text
-//!   holder <-- one poll, for the keys of all watches -------- relay --> feeds --> cohorts --> watches
-//!          <-- a few reads of history, for those behind ----
+//! holder <-- one long poll for all watches -- relay --> feeds --> cohorts
+//!        <-- history reads for lagging ones -
 //! ```
 //!
-//! Each poll names the revision at which the last response ended, so any replica can answer it, and a poll that is lost
-//! or repeated causes no gap and no repetition. A watch opens, and a progress request is answered, with the response to
-//! a poll that was sent after it came and does not wait.
+//! Each poll specifies the revision at which the previous response ended. Any replica can therefore
+//! serve it, and a lost or repeated poll cannot cause missing or duplicate events.
+//!
+//! Opening a watch and reporting progress both require the shard's current revision. The relay
+//! obtains it with a non-blocking poll that is sent after the request arrives. See
+//! docs/decisions/0055-relayed-watches.md.
 
 use super::cohorts::CohortId;
 use super::{Notifier, WatchStart, Watches};
@@ -20,32 +24,35 @@ use base::{Index, NodeId, Revision, Time, WatchKey};
 use model::Unavailable;
 use model::contract::{Change as _, Filter as _, NotRetained, Page};
 
-/// Reads of history that the relay of one shard has in flight.
+/// The maximum number of history reads that one relay may have in flight.
 const HISTORY_READS_MAX: usize = 16;
 
 /// The relayed watches of one shard.
 #[derive(Debug)]
 pub(crate) struct Relay {
     watches: Watches,
-    /// Whether `watches` knows a revision of the shard.
+    /// True once `watches` has been initialized with a revision of the shard.
     has_begun: bool,
     term: u64,
-    /// Covers the filters of all watches. It is computed anew when more have closed since then than are left.
+    /// A filter that covers the filters of all watches. It is recomputed when more watches have
+    /// been closed since the last computation than remain open.
     filter: Filter,
     closed: usize,
-    /// The number of the poll for the next changes, and whether it may wait for them.
+    /// The number of the outstanding poll for new changes, and whether that poll may block.
     poll: Option<(u64, bool)>,
-    /// The number of the last such poll. A request that came after it waits for a later one.
+    /// The number of the most recent poll for new changes. A request that arrives after it must
+    /// wait for a later poll.
     last_poll: u64,
-    /// The watches that are not in `watches` yet.
+    /// The watches that are still being opened, and are not in `watches` yet.
     joining: BTreeMap<WatchKey, Joining>,
-    /// The newest progress request for each watch, with `last_poll` as it was then.
+    /// The latest progress request for each watch, with the value of `last_poll` when it arrived.
     progress: BTreeMap<WatchKey, (u64, Vec<WatchKey>)>,
-    /// The cohorts that need history: not requested yet, requested by the poll of that number, and ready.
+    /// The cohorts that need history. They move to `reading`, keyed by poll number, when it is
+    /// requested, and to `pages` when it arrives.
     behind: VecDeque<CohortId>,
     reading: BTreeMap<u64, (CohortId, Revision)>,
     pages: Vec<(CohortId, Result<Page<Events>, HistoryGap>)>,
-    /// A poll has failed. No other is sent before the next tick.
+    /// True if a poll has failed. No further polls are sent until the next tick.
     pub(crate) is_paused: bool,
 }
 
@@ -53,24 +60,25 @@ pub(crate) struct Relay {
 struct Joining {
     start: WatchStart,
     after_poll: u64,
-    /// Until when its client waits to hear that it is open; `None` if it has heard.
+    /// The deadline for confirming to the client that the watch is open, or `None` if that has
+    /// already been confirmed.
     deadline: Option<Time>,
 }
 
-/// What the polls of a relay need from their node.
+/// The node-wide state that a relay needs in order to send polls.
 #[derive(Debug)]
 pub(crate) struct PollContext<'a> {
     pub(crate) me: NodeId,
-    /// The index that the node's clients may have seen.
+    /// The highest index that this node's clients may have observed.
     pub(crate) served: Index,
-    /// The number of the node's last poll. None is used twice.
+    /// The number of this node's last poll. Numbers are never reused.
     pub(crate) last_number: &'a mut u64,
-    /// How many more reads of history the node may start.
+    /// The number of additional history reads that this node may start.
     pub(crate) reads_left: &'a mut usize,
 }
 
 impl Relay {
-    /// A relay without watches, whose first will have this filter.
+    /// Creates an empty relay with the filter of its first watch.
     pub(crate) fn new(start: &WatchStart) -> Self {
         let mut watches = Watches::default();
         watches.feeds.is_relayed = true;
@@ -91,13 +99,15 @@ impl Relay {
         }
     }
 
-    /// Continues the watches of a local replica in `relay`, which is created if need be. Returns their keys.
+    /// Moves the watches of a local replica to `relay`, creating the relay if necessary. Returns
+    /// the keys of the moved watches.
     pub(crate) fn take_over(relay: &mut Option<Self>, local: &mut Watches) -> Vec<WatchKey> {
         let mut keys = Vec::new();
         for (key, start) in local.take_all() {
             let relay = relay.get_or_insert_with(|| Self::new(&start));
             if !relay.has_begun {
-                // The watches that were up to date then need no history.
+                // Start at the local revision, so that up-to-date watches do not need to read
+                // history.
                 relay.has_begun = true;
                 relay.poll = None;
                 relay.watches.feeds.seen = local.feeds.seen;
@@ -108,7 +118,7 @@ impl Relay {
         keys
     }
 
-    /// Begins to open a watch. If it has a `deadline`, its client is told when it is open.
+    /// Starts opening a watch. If `deadline` is set, the client is notified once the watch is open.
     pub(crate) fn open(&mut self, key: WatchKey, start: WatchStart, deadline: Option<Time>) {
         self.filter = self.filter.cover(&start.filter);
         self.joining.insert(key, Joining { start, after_poll: self.last_poll, deadline });
@@ -128,9 +138,11 @@ impl Relay {
         }
     }
 
-    /// Asks whether all of these watches are up to date, once the shard's newest revision is known.
+    /// Requests a progress notification, which is sent if all of these watches are up to date once
+    /// the shard's current revision is known.
     pub(crate) fn progress(&mut self, key: WatchKey, all: Vec<WatchKey>) {
-        // A periodic notification for one watch must not displace the request of its whole stream.
+        // A periodic notification for a single watch must not replace a request for its entire
+        // stream.
         if self.progress.get(&key).is_none_or(|(_, earlier)| all.len() > 1 || earlier.len() == 1) {
             self.progress.insert(key, (self.last_poll, all));
         }
@@ -148,23 +160,24 @@ impl Relay {
         Queues { watches: self.len(), ..self.watches.queues() }
     }
 
-    /// How many reads of history are in flight or not delivered.
+    /// Returns the number of history reads that are in flight or not yet delivered.
     pub(crate) fn reads(&self) -> usize {
         self.reading.len() + self.pages.len()
     }
 
-    /// Whether it needs history that it has not requested yet.
+    /// Returns true if any cohort needs history that has not been requested yet.
     pub(crate) fn is_behind(&self) -> bool {
         !self.behind.is_empty()
     }
 
-    /// When pending events can be delivered.
+    /// Returns the time at which pending events can be delivered.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.watches.deadline()
     }
 
-    /// Stops waiting to open the watches for which no holder has answered. One with a start revision needs nothing from
-    /// a holder to be open, and goes on waiting for its events. Returns those that are refused.
+    /// Handles watches whose open deadline has passed without a response from a holder. A watch
+    /// with an explicit start revision is confirmed anyway, and keeps waiting for events. The
+    /// others are rejected, and their keys are returned.
     pub(crate) fn expire(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
         let mut refused = Vec::new();
         let revision = self.watches.feeds.seen;
@@ -183,7 +196,7 @@ impl Relay {
         refused
     }
 
-    /// The polls to send now, each with its number.
+    /// Returns the polls to send now, each with its number.
     pub(crate) fn polls(&mut self, context: &mut PollContext<'_>) -> Vec<(u64, Poll)> {
         let mut polls = Vec::new();
         if self.is_paused || self.len() == 0 {
@@ -197,7 +210,8 @@ impl Relay {
             *last_number
         };
         let may_wait = self.joining.is_empty() && self.progress.is_empty();
-        // A poll that does not wait is never replaced, so new watches cannot starve the old ones.
+        // Never replace a non-blocking poll, so that a stream of new watches cannot starve the
+        // existing ones.
         if self.poll.is_none_or(|(_, waits)| waits && !may_wait) {
             self.narrow_filter();
             let mode = if may_wait { PollMode::Wait } else { PollMode::Current(context.served) };
@@ -228,13 +242,13 @@ impl Relay {
         }
     }
 
-    /// Whether the poll of this number is still awaited.
+    /// Returns true if the relay is still waiting for the poll with this number.
     pub(crate) fn awaits(&self, number: u64) -> bool {
         self.poll.is_some_and(|it| it.0 == number) || self.reading.contains_key(&number)
     }
 
-    /// Handles the response to an awaited poll, with its term; `None` if the poll has failed. The backlogs may then
-    /// have `bytes_max`.
+    /// Handles the result of an outstanding poll: the response and its term, or `None` if the poll
+    /// failed. The backlogs are limited to `bytes_max`.
     pub(crate) fn on_response(
         &mut self,
         number: u64,
@@ -256,7 +270,8 @@ impl Relay {
         }
         match response.filter(|it| continues(it, self.watches.feeds.seen.next())) {
             None => self.is_paused = true,
-            // Each cohort then reads that history with its own filter, so only the watches that need the missing changes end.
+            // Each cohort will read the skipped history with its own filter, so only the watches
+            // that need the unavailable changes are cancelled.
             Some(PollResponse { changes: Err(gap), .. }) => self.watches.skip_to(gap.next().prev()),
             Some(PollResponse { changes: Ok((changes, next)), revision, .. }) => {
                 self.on_current(number, revision, out);
@@ -272,7 +287,8 @@ impl Relay {
         }
     }
 
-    /// Serves the requests that came before the poll of this number, which has found the shard at `revision`.
+    /// Completes the open and progress requests that arrived before poll `number` was sent. That
+    /// poll found the shard at `revision`.
     fn on_current(&mut self, number: u64, revision: Revision, out: &mut Vec<Action>) {
         let Self { watches, term, .. } = self;
         for (key, joining) in core::mem::take(&mut self.joining) {
@@ -314,7 +330,7 @@ impl Relay {
         self.pages.push((cohort, changes.map(select)));
     }
 
-    /// Notifies as many watches as the turn's budget allows. Returns those that ended.
+    /// Notifies as many watches as the turn's budget allows, and returns the watches that ended.
     pub(crate) fn fill(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
         let Self { watches, behind, pages, .. } = self;
         let revision = watches.feeds.seen;
@@ -334,7 +350,8 @@ impl Relay {
             None
         };
         let ended = watches.fill_from(now, history, revision, self.term, out);
-        // Watches that open and close while no holder answers leave their cohorts here.
+        // Watches that are opened and closed while no holder responds leave stale cohort IDs in
+        // this queue.
         if behind.len() > 2 * watches.open.len() {
             behind.retain(|cohort| watches.cohorts.cursor(*cohort).is_some());
         }
@@ -343,7 +360,8 @@ impl Relay {
     }
 }
 
-/// Whether a response can be that to a poll from this revision. It comes from another node, and is input.
+/// Returns true if `response` is valid for a poll that started at `from`. It comes from another
+/// node, so it must be validated rather than asserted.
 fn continues(response: &PollResponse, from: Revision) -> bool {
     match &response.changes {
         Err(gap) => gap.next() > from,

@@ -1,9 +1,13 @@
-//! The write path of a replica: proposes commands or forwards them to the leader, and responds with their outcomes.
+//! The write path of a replica. It proposes commands or forwards them to the leader, and responds
+//! with their outcomes.
 //!
-//! A forwarded command can be repeated, or meet a change of leader, and must not be applied twice. So it names the
-//! ballot that it is meant for, and the leader proposes it at most once, and never after it has answered "not proposed"
-//! (I73). A leader also refuses commands while it is far behind with applying, so that overload does not grow into an
-//! unbounded queue.
+//! A forwarded command must not be applied twice, even if the message is resent or the leader
+//! changes. Each forwarded command therefore specifies the ballot that it is intended for. The
+//! leader of that ballot proposes it at most once, and never after responding that it was not
+//! proposed (I73). The [`pending`] module decides when it is safe to retry.
+//!
+//! A leader also rejects commands while it is far behind in applying entries, so that overload
+//! cannot build up an unbounded queue.
 
 pub(crate) mod numbered;
 pub(crate) mod pending;
@@ -27,27 +31,29 @@ use consensus::contract::Refusal;
 use consensus::entry::{Entry, EntryKind};
 use model::{BadRequest, Version};
 
-/// A housekeeping command whose outcome is unknown is proposed again after this many election timeouts.
+/// The number of election timeouts after which a housekeeping command with an unknown outcome is
+/// proposed again.
 const HOUSEKEEPING_TIMEOUTS: u32 = 8;
 
-/// The writes of one group. Each method proposes at most one entry.
+/// The writes of one group. Each method proposes at most one entry, so that the caller can drain
+/// the protocol's output in between.
 #[derive(Debug, Default)]
 pub(crate) struct WritePath {
-    /// This node's writes that have no outcome yet.
+    /// The writes from this node whose outcome is not known yet.
     pub(super) pending: Writes,
     /// The writes whose outcome has just become known.
     pub(super) outcomes: Vec<WriteOutcome>,
     duplicates: Duplicates,
     numbered: Numbered,
-    /// No housekeeping command is proposed before this time.
+    /// The earliest time at which the next housekeeping command may be proposed.
     housekeeping_after: Time,
-    /// Writes whose clients wait until the memory is freed.
+    /// The writes whose response is delayed until compacted history has been freed.
     wait_for_sweep: BTreeSet<RequestId>,
-    /// Those of them that are applied, with their responses.
+    /// The writes from `wait_for_sweep` that have been applied, with their responses.
     unswept: Vec<(RequestId, Index, Response)>,
-    /// How many discarded changes one turn frees.
+    /// The number of compacted changes to free in each turn.
     sweep_per_turn: usize,
-    /// Before this time, a turn frees only enough to keep up with its writes.
+    /// Until this time, each turn only frees enough history to keep up with its own writes.
     sweep_after: Time,
 }
 
@@ -56,7 +62,8 @@ impl WritePath {
         Self { pending: Writes::new(process), sweep_per_turn, ..Self::default() }
     }
 
-    /// Proposes a command, forwards it to the leader, or keeps it until there is one.
+    /// Proposes a command if this replica is the leader. Otherwise forwards it to the leader, or
+    /// parks it until there is one.
     pub(super) fn write(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -65,7 +72,7 @@ impl WritePath {
         owner: WriteOrigin,
         body: Bytes,
     ) {
-        // The pipeline has checked a client's command for a service, before it was encoded.
+        // The pipeline has already validated client commands for shards before encoding them.
         let is_checked = matches!(owner, WriteOrigin::Client(_)) && machine.metadata().is_none();
         if !is_checked && let Err(why) = check_readable(machine, &body, turn.version) {
             return self.outcomes.push(WriteOutcome { owner, result: Err(why.into()) });
@@ -86,7 +93,8 @@ impl WritePath {
         }
     }
 
-    /// Proposes a command. If the log already holds a write with its number, returns the position of that one.
+    /// Proposes a command. If the log already contains an idempotent write with the same client ID
+    /// and sequence number, returns that entry's position instead.
     fn propose(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -98,7 +106,7 @@ impl WritePath {
             base::sometimes!(WriteInLog);
             return Ok(place);
         }
-        // Entries are committed faster than costly ones are applied.
+        // Apply backpressure if entries are being committed faster than they can be applied.
         if log.unapplied.delay(turn.now) > log.election_timeout || log.unapplied.is_half_full() {
             return Err(NotProposed::Busy);
         }
@@ -126,8 +134,9 @@ impl WritePath {
         self.numbered.find(number, log.lead.ballot, machine.applied(), entry, number_of)
     }
 
-    /// Handles a command that another node forwards. A repeated message gets the first response again, as long as
-    /// that is remembered. The sender retries elsewhere after "not proposed", so that response must be certain.
+    /// Handles a command forwarded by a peer. A duplicate message receives the original response,
+    /// as long as that is still cached. The sender retries after a "not proposed" response, so that
+    /// response must only be sent if it is certain.
     pub(super) fn on_forward(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -154,7 +163,8 @@ impl WritePath {
         log.send(turn, from, message);
     }
 
-    /// Proposes a forwarded command if this replica leads under the ballot that the sender named.
+    /// Proposes a forwarded command, provided that this replica is the leader of the ballot that
+    /// the sender specified.
     fn propose_forwarded(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -174,7 +184,7 @@ impl WritePath {
         self.propose(turn, log, machine, body)
     }
 
-    /// The leader reports the log position of a forwarded command.
+    /// Handles the leader's report of the log position of a forwarded command.
     pub(super) fn on_forwarded(
         &mut self,
         log: &mut ReplicatedLog,
@@ -187,7 +197,8 @@ impl WritePath {
         log.dirty |= self.pending.any_parked();
     }
 
-    /// The leader did not propose a forwarded command, so it may be retried.
+    /// Handles the leader's report that it did not propose a forwarded command, which makes the
+    /// command safe to retry.
     pub(super) fn on_not_proposed(
         &mut self,
         group_time: Time,
@@ -205,7 +216,7 @@ impl WritePath {
         log.dirty = true;
     }
 
-    /// Forwards commands again under their old ids. The leader filters duplicates.
+    /// Resends forwarded commands with their original call IDs. The leader filters out duplicates.
     pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
         for (call_id, ballot, body) in self.pending.forwarded_to(peer) {
             log.send(turn, peer, PeerMessage::Forward { call_id, ballot, body });
@@ -219,14 +230,16 @@ impl WritePath {
         self.pending.on_lead();
     }
 
-    /// Decides the writes that were sent to former leaders, once an entry of the current one is applied.
+    /// Resolves the writes that were forwarded to earlier leaders, once an entry from the current
+    /// leader has been applied.
     pub(super) fn resolve_old_writes(
         &mut self,
         group_time: Time,
         log: &ReplicatedLog,
         state: &AppliedState,
     ) {
-        // An entry of a former leader decides nothing: Multi-Paxos may still commit an older one after it.
+        // An entry from an earlier leader is not enough, because Multi-Paxos may still commit an
+        // even older entry after it.
         let ballot = state.place.ballot;
         if ballot == log.lead.ballot {
             let applied = state.machine.applied();
@@ -242,7 +255,8 @@ impl WritePath {
         self.pending.on_timeout(turn.group_time, again, is_heard, &mut self.outcomes);
     }
 
-    /// Writes the next command that the node itself needs in the log. Only one is in flight at a time.
+    /// Proposes the next *housekeeping* command, which is a command that the node issues on its own
+    /// behalf, such as an automatic compaction. Only one is in flight at a time.
     pub(super) fn housekeeping(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -268,7 +282,8 @@ impl WritePath {
         }
     }
 
-    /// After a failure the next command waits: the leader would reject it too.
+    /// Schedules the next housekeeping command. After a failure it is delayed, because the leader
+    /// would probably reject it too.
     pub(super) fn on_housekeeping_done(
         &mut self,
         group_time: Time,
@@ -279,7 +294,7 @@ impl WritePath {
             if applied { group_time } else { group_time + log.unknown_timeout() };
     }
 
-    /// Delays the response to this request until discarded history has been freed.
+    /// Delays the response to this request until compacted history has been freed.
     pub(crate) fn wait_for_sweep(&mut self, id: RequestId) {
         self.wait_for_sweep.insert(id);
     }
@@ -305,12 +320,13 @@ impl WritePath {
         turn.requests.fail(id, why);
     }
 
-    /// When the next slice of discarded history is due, if there is any.
+    /// Returns the time at which the next batch of compacted history should be freed, if there is
+    /// any.
     pub(super) const fn next_sweep(&self) -> Time {
         if self.unswept.is_empty() { self.sweep_after } else { Time::ZERO }
     }
 
-    /// Frees a bounded part of the discarded history.
+    /// Frees a bounded amount of compacted history.
     pub(super) fn sweep(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -335,7 +351,7 @@ impl WritePath {
         self.pending.waiting() == (0, 0, 0) && self.wait_for_sweep.is_empty()
     }
 
-    /// Drops expired requests. Returns those that were never proposed.
+    /// Drops expired requests, and returns those that were never proposed.
     pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
         self.wait_for_sweep.retain(|id| !expired.contains(id));
         self.unswept.retain(|(id, ..)| !expired.contains(id));
@@ -343,7 +359,8 @@ impl WritePath {
     }
 }
 
-/// Refuses a command that some replica could not decode: every replica that reaches such an entry stops for good.
+/// Rejects a command that some replica might be unable to decode. Every replica that reached such
+/// an entry would halt permanently.
 fn check_readable(
     machine: &GroupMachine,
     body: &Bytes,

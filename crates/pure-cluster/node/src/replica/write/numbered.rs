@@ -1,15 +1,16 @@
-//! Numbered writes that are in the leader's log and not applied yet.
+//! Tracks the idempotent writes that are in the leader's log but not yet applied.
 //!
-//! A client that has no answer sends its write again under the same number. The state machine
-//! does it once, but every copy in the log is written, synced and sent to each member. So a
-//! leader whose log holds the write proposes no second copy: the client waits for the first.
+//! A client that gets no response retries its write with the same client ID and sequence number.
+//! The state machine applies the write only once, but every duplicate in the log would still be
+//! synced and replicated. If the leader's log already contains the write, the leader therefore does
+//! not propose it again, and the retry waits for the original entry.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use base::{Ballot, Index};
 use consensus::entry::Entry;
 use model::{ClientId, WriteNumber};
 
-/// The newest numbered write of each client in the part of the log that is not applied.
+/// An index of each client's latest idempotent write in the unapplied part of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Numbered {
     /// The ballot under which the log was scanned.
@@ -17,7 +18,7 @@ pub(crate) struct Numbered {
     /// The last scanned index.
     read: Index,
     clients: BTreeMap<ClientId, InLog>,
-    /// The clients in the order of the log, to forget what is applied.
+    /// The indexed writes in log order, used to evict them once they are applied.
     order: VecDeque<(Index, ClientId)>,
 }
 
@@ -29,8 +30,9 @@ struct InLog {
 }
 
 impl Numbered {
-    /// Finds this write after `applied` in the log of the leader with ballot `led`. `entry` reads that log, and
-    /// `number` extracts an entry's client and sequence number.
+    /// Returns the position of this write in the log after `applied`, if it is there. `led` is the
+    /// leader's ballot, `entry` reads the log, and `number` extracts the client ID and sequence
+    /// number from an entry.
     pub(crate) fn find<'a>(
         &mut self,
         WriteNumber { client, sequence }: WriteNumber,
@@ -40,7 +42,7 @@ impl Numbered {
         number: impl Fn(&Entry) -> Option<WriteNumber>,
     ) -> Option<(Index, Ballot)> {
         if self.led != led {
-            // Another leader may have replaced what was read.
+            // Another leader may have overwritten the entries that were scanned.
             *self = Self { led, ..Self::default() };
         }
         self.forget(applied);
@@ -78,7 +80,7 @@ mod tests {
     const LED: Ballot = Ballot::new(3, NodeId(1));
     const BEFORE: Ballot = Ballot::new(2, NodeId(2));
 
-    /// A log of entries from 1 on, each of which names its client and sequence number.
+    /// Returns a log that starts at index 1, with one entry for each client ID and sequence number.
     fn log(numbers: &[(u8, u8)]) -> Vec<Entry> {
         let entry = |(index, (client, sequence)): (u64, &(u8, u8))| Entry {
             index: Index(index),

@@ -1,8 +1,27 @@
-//! Tracks the pending writes of one group: parked, forwarded, or placed in the log.
+//! Tracks the pending writes of one group until their outcome is known.
 //!
-//! A write is proposed again only if it certainly was not and never will be committed: the leader reports that it did
-//! not propose it, another entry is committed at its index, or the log has reached the next ballot without it. In all
-//! other cases the client gets an unknown outcome.
+//! ```text
+//!            +--this node leads---------------------------+
+//!            |                                            v
+//! parked ----+--sent to leader--> forwarded --position--> placed --> done
+//!  ^  ^                             |                     |
+//!  |  +--------not proposed---------+                     |
+//!  +-----------another entry was committed at its index---+
+//! ```
+//!
+//! A write is only retried if its previous attempt can never commit. That is certain in three
+//! cases:
+//!
+//! - The leader reports that it did not propose the write.
+//! - A different entry is committed at the write's index.
+//! - The applied log reaches a later ballot without containing the write.
+//!
+//! In all other cases, the client gets an unknown outcome.
+//!
+//! An index and a ballot together identify an entry. For example, suppose that a write is placed at
+//! index 8 under ballot 3, and the leader then fails. If entry 8 is applied with ballot 3, the
+//! write succeeded. If it is applied with ballot 4, the new leader has overwritten the write, and
+//! it is safe to propose it again.
 
 use crate::event::{RequestError, Response};
 use crate::peer::wire::{CallId, NotProposed};
@@ -15,17 +34,17 @@ use consensus::contract::Lead;
 use consensus::entry::Entry;
 use model::UnknownOutcome;
 
-/// The limit on results cached for forwarded writes whose log position is not known yet.
+/// The maximum number of results to cache for forwarded writes whose log position is not known yet.
 const RECENT_MAX: usize = 8192;
 
 /// The origin of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WriteOrigin {
-    /// A client.
+    /// A client request.
     Client(RequestId),
-    /// This node itself.
+    /// A housekeeping command from this node.
     Housekeeping,
-    /// The service of the group, for its proposal with this number.
+    /// A command from the group's session timers, identified by its proposal number.
     Service(u64),
 }
 
@@ -33,7 +52,7 @@ pub(crate) enum WriteOrigin {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WriteOutcome {
     pub(crate) owner: WriteOrigin,
-    /// The index of its entry and the state machine's response, or why there is none.
+    /// The index of the entry and the state machine's response, or the error.
     pub(crate) result: Result<(Index, Option<Response>), RequestError>,
 }
 
@@ -48,71 +67,74 @@ impl WriteOutcome {
 struct Forwarded {
     owner: WriteOrigin,
     to: NodeId,
-    /// The target ballot.
+    /// The ballot under which the write must be proposed.
     ballot: Ballot,
-    /// Kept for a retry with another leader.
+    /// The command, kept in case it must be retried with another leader.
     body: Bytes,
-    /// The applied index when it was sent. It can only be committed after that index.
+    /// The applied index when the write was sent. The write can only be committed after this index.
     since: Index,
-    /// Set when the ballot has ended and the log may hold this write. Only the former leader knows, and this is the
-    /// deadline for its response.
+    /// The deadline for the former leader's response. Set when the ballot has ended and the log may
+    /// contain this write, in which case only that leader knows the outcome.
     until: Option<Time>,
 }
 
-/// A write that has an index in a log.
+/// A write whose log position is known.
 #[derive(Debug)]
 struct PlacedWrite {
     owner: WriteOrigin,
     ballot: Ballot,
-    /// Kept for a retry, in case another entry is committed at its index.
+    /// The command, kept for a retry in case a different entry is committed at its index.
     body: Bytes,
 }
 
 /// The pending writes of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
-    /// Never proposed: no leader is known. These can be proposed later.
+    /// Writes that are not in any log, and are waiting for a leader.
     parked: VecDeque<(WriteOrigin, Bytes)>,
-    /// Rejected by the known leader. Retried after a leader change, or at the given time.
+    /// Writes that the presumed leader rejected. They are retried after a leader change or at the
+    /// given time.
     rejected: VecDeque<(Time, WriteOrigin, Bytes)>,
-    /// Sent to a leader that has not reported their log position yet.
+    /// Writes that were sent to a leader that has not reported their log position yet.
     forwarded: BTreeMap<CallId, Forwarded>,
     /// A lower bound on the earliest `until` in `forwarded`.
     unknown_until: Option<Time>,
-    /// Appended writes by index. At most one entry per index is committed.
+    /// Writes that have been appended to a log, by index. At most one of the writes at each index
+    /// is committed.
     placed: BTreeMap<Index, Vec<PlacedWrite>>,
-    /// The results applied while writes were in `forwarded`. The leader's response may arrive after the entry itself.
+    /// The results of the entries applied while `forwarded` was not empty. They are needed because
+    /// the leader's report of a write's position can arrive after the entry has been applied.
     recent: VecDeque<(Index, Ballot, Option<Response>)>,
-    /// The newest ballot of which an entry was applied while that ballot was current.
+    /// The latest ballot for which an entry was applied while that ballot was current.
     begun: Ballot,
     last: CallId,
 }
 
 impl Writes {
-    /// `process` is the random id of this process.
+    /// Creates an empty tracker. `process` is the random ID of this process.
     pub(crate) fn new(process: u64) -> Self {
         Self { last: CallId { process, number: 0 }, ..Self::default() }
     }
 
-    /// The numbers of parked, forwarded and placed writes.
+    /// Returns the numbers of parked, forwarded and placed writes.
     pub(crate) fn waiting(&self) -> (usize, usize, usize) {
         let placed = self.placed.values().map(Vec::len).sum();
         (self.parked.len() + self.rejected.len(), self.forwarded.len(), placed)
     }
 
-    /// Keeps a write until a leader is known.
+    /// Parks a write until a leader is known.
     pub(crate) fn park(&mut self, owner: WriteOrigin, body: Bytes) {
         sometimes!(RequestAwaitedLeader);
         self.parked.push_back((owner, body));
     }
 
-    /// Everything that waits for a leader, to be tried again.
+    /// Removes and returns all parked writes, so that they can be retried.
     pub(crate) fn unpark(&mut self) -> VecDeque<(WriteOrigin, Bytes)> {
         core::mem::take(&mut self.parked)
     }
 
-    /// Records a write forwarded to the leader `to` under `ballot`, and returns its call id. `since` is the local
-    /// applied index.
+    /// Records a write that is forwarded to the leader `to` under `ballot`, and returns its call
+    /// ID. `since` is the local applied index.
     pub(crate) fn forward(
         &mut self,
         owner: WriteOrigin,
@@ -128,14 +150,15 @@ impl Writes {
         self.last
     }
 
-    /// The unanswered writes forwarded to `node`.
+    /// Returns the outstanding writes that were forwarded to `node`.
     pub(crate) fn forwarded_to(&self, node: NodeId) -> Vec<(CallId, Ballot, Bytes)> {
         let sent = self.forwarded.iter().filter(|(_, it)| it.to == node);
         sent.map(|(call_id, it)| (*call_id, it.ballot, it.body.clone())).collect()
     }
 
-    /// Handles the leader's report of a forwarded write's position, which may be unknown. Returns the outcome if it
-    /// is already decided. `lead` is the locally known leader.
+    /// Handles the leader's report of a forwarded write's position, which is `None` if the leader
+    /// no longer knows whether it proposed the write. Returns the outcome if it is already decided.
+    /// `lead` is the leader known to this replica.
     pub(crate) fn on_forwarded(
         &mut self,
         from: NodeId,
@@ -151,7 +174,7 @@ impl Writes {
                 Some(WriteOutcome::unknown(it.owner, UnknownOutcome::OutcomeLost))
             }
             None => {
-                // The log will show the outcome once it reaches the next ballot.
+                // The log will reveal the outcome once it reaches the next ballot.
                 self.forwarded.insert(call_id, it);
                 None
             }
@@ -167,8 +190,9 @@ impl Writes {
         outcome
     }
 
-    /// Handles the definite rejection of a forwarded write. A client's write that reached a non-leader is retried at
-    /// `after` or with the next leader. Otherwise returns the outcome; the node regenerates its own writes anyway.
+    /// Handles a definite rejection of a forwarded write. A client write that reached a non-leader
+    /// is retried at `after`, or when the leader changes. Any other write fails, and its outcome is
+    /// returned. The node reissues its own writes if it still needs them.
     pub(crate) fn on_not_proposed(
         &mut self,
         from: NodeId,
@@ -193,7 +217,7 @@ impl Writes {
         waits.then(|| self.forwarded.remove(&call_id)).flatten()
     }
 
-    /// Cached results are only needed while a forwarded write has no known position.
+    /// Clears the cached results once no forwarded write is waiting for its position.
     fn forget_recent(&mut self) {
         if self.forwarded.is_empty() {
             self.recent.clear();
@@ -217,8 +241,8 @@ impl Writes {
         Some(WriteOutcome { owner, result })
     }
 
-    /// Handles a write that will never be committed. A client's write goes to the next leader; the node regenerates
-    /// its own if it still needs them.
+    /// Handles a write that can never be committed. A client write is retried with the next leader.
+    /// The node's own writes fail, and are reissued if they are still needed.
     fn retry_or_fail(&mut self, owner: WriteOrigin, body: Bytes) -> Option<WriteOutcome> {
         if let WriteOrigin::Client(_) = owner {
             sometimes!(WriteRetried);
@@ -233,13 +257,13 @@ impl Writes {
         self.placed.entry(index).or_default().push(PlacedWrite { owner, ballot, body });
     }
 
-    /// Whether this entry may be one of these writes.
+    /// Returns true if this entry may belong to one of the pending writes.
     pub(crate) fn awaits(&self, entry: &Entry) -> bool {
         self.placed.contains_key(&entry.index)
             || self.forwarded.values().any(|it| it.body == entry.body)
     }
 
-    /// Resolves the writes that waited for this index.
+    /// Resolves the writes that were waiting for this index to be applied.
     pub(crate) fn on_applied(
         &mut self,
         index: Index,
@@ -264,11 +288,13 @@ impl Writes {
         }
     }
 
-    /// Resolves writes forwarded to earlier leaders, once an entry of the current `ballot` is applied.
+    /// Resolves the writes that were forwarded to earlier leaders, once an entry from the current
+    /// `ballot` has been applied.
     ///
-    /// Everything committed under earlier ballots precedes the first entry of a later one, so the log up to `applied`
-    /// has every such write that succeeded. But entries do not name their client: an entry with the same body may be
-    /// another client's, and only the earlier leader knows.
+    /// Everything committed under earlier ballots precedes the first entry of a later ballot. A
+    /// write that is not in the log up to `applied` has therefore failed, and can be retried. The
+    /// reverse does not hold, because entries do not identify their client. An entry with the same
+    /// body may belong to another client, and only the earlier leader can tell.
     pub(crate) fn on_begun<'a>(
         &mut self,
         ballot: Ballot,
@@ -313,7 +339,8 @@ impl Writes {
         self.forget_recent();
     }
 
-    /// Handles a checkpoint installed at `index`. The outcomes of writes placed up to there are lost.
+    /// Handles the installation of a checkpoint at `index`. Writes that were placed at or before
+    /// that index get an unknown outcome.
     pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<WriteOutcome>) {
         let behind = self.placed.split_off(&index.next());
         for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
@@ -327,15 +354,16 @@ impl Writes {
         self.retry_rejected(|_| true);
     }
 
-    /// Handles possible message loss to or from `peer`. Writes that the log could not resolve get an unknown outcome.
+    /// Handles possible message loss to or from `peer`. Writes that only that peer could have
+    /// resolved get an unknown outcome.
     pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<WriteOutcome>) {
         if self.unknown_until.is_some() {
             self.give_up(|it| it.to == peer && it.until.is_some(), outcomes);
         }
     }
 
-    /// Expires unresolved writes and retries rejected ones. The deadline moves to `again` while the former leader is
-    /// still heard.
+    /// Expires unresolved writes and retries rejected ones. As long as the former leader is still
+    /// sending heartbeats, the deadline for its writes is extended to `again`.
     pub(crate) fn on_timeout(
         &mut self,
         group_time: Time,
@@ -352,7 +380,7 @@ impl Writes {
         self.retry_rejected(|after| after <= group_time);
     }
 
-    /// When [`Writes::on_timeout`] has something to do.
+    /// Returns the time at which [`Writes::on_timeout`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Time> {
         earliest(self.unknown_until, self.rejected.iter().map(|(after, ..)| *after).min())
     }
@@ -384,7 +412,8 @@ impl Writes {
         }
     }
 
-    /// Drops the writes of these requests. Returns those that were never proposed.
+    /// Drops the writes that belong to the given requests, and returns those that were never
+    /// proposed.
     pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
         let gone =
             |owner: &WriteOrigin| matches!(owner, WriteOrigin::Client(id) if requests.contains(id));
@@ -403,7 +432,7 @@ impl Writes {
         never
     }
 
-    /// Whether anything waits for a leader.
+    /// Returns true if any write is waiting for a leader.
     pub(crate) fn any_parked(&self) -> bool {
         !self.parked.is_empty()
     }
@@ -425,7 +454,7 @@ mod tests {
     }
 
     const BODY: Bytes = Bytes::from_static(b"put");
-    /// The leader and its successor.
+    /// The original leader. `NEXT` is the ballot of its successor.
     const LEAD: Lead = Lead { ballot: BALLOT, leader: Some(LEADER) };
     const NEXT: Ballot = Ballot::new(4, NodeId(2));
 
@@ -454,7 +483,7 @@ mod tests {
         writes.place(CLIENT, Index(5), BALLOT, BODY);
         assert_eq!(applied(&mut writes, 5, NEXT), []);
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
-        // Likewise if the leader reports the position afterwards.
+        // The same applies if the position is reported after the index was applied.
         let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(5));
         assert_eq!(applied(&mut writes, 6, NEXT), []);
         let place = Some((Index(6), BALLOT));
@@ -472,7 +501,8 @@ mod tests {
         assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Ok((Index(4), None)) }));
     }
 
-    /// A fully applied log with these bodies, starting after `base`.
+    /// Starts the next ballot with a fully applied log that contains these bodies after index
+    /// `base`.
     fn begin(writes: &mut Writes, base: u64, bodies: &[&'static [u8]]) -> Vec<WriteOutcome> {
         let entry = |(index, body): (u64, &&'static [u8])| Entry {
             index: Index(index),
@@ -496,10 +526,10 @@ mod tests {
         writes.forward(WriteOrigin::Housekeeping, LEADER, BALLOT, BODY, Index(3));
         let mut outcomes = Vec::new();
         writes.on_lost(LEADER, &mut outcomes);
-        assert_eq!((outcomes, writes.deadline()), (Vec::new(), None), "it is not known yet");
+        assert_eq!((outcomes, writes.deadline()), (Vec::new(), None), "the outcome is still open");
         let next = Lead { ballot: NEXT, leader: None };
-        assert_eq!(writes.on_forwarded(LEADER, id, None, Index(3), next), None, "nor by that");
-        // An entry applied before the write was sent belongs to another write.
+        assert_eq!(writes.on_forwarded(LEADER, id, None, Index(3), next), None, "still open");
+        // An entry that was applied before the write was sent belongs to a different write.
         let outcomes = begin(&mut writes, 2, &[b"put", b"else", b""]);
         assert_eq!(
             outcomes,
@@ -557,7 +587,7 @@ mod tests {
             writes.on_timeout(Time(9), Time(13), |node| node == LEADER, outcomes);
             assert_eq!(writes.deadline(), Some(Time(13)));
         });
-        assert_eq!(late, [], "its node is heard");
+        assert_eq!(late, [], "the former leader is still alive");
         assert_eq!(outcomes(3, same, |writes, outcomes| writes.on_lost(NodeId(2), outcomes)), []);
         assert_eq!(
             outcomes(4, forgotten, |writes, outcomes| writes.on_lost(LEADER, outcomes)),
@@ -570,7 +600,7 @@ mod tests {
         let mut writes = Writes::new(1);
         let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
         let why = NotProposed::NotLeader;
-        assert_eq!(writes.on_not_proposed(NodeId(3), id, why, Time(5)), None, "was not asked");
+        assert_eq!(writes.on_not_proposed(NodeId(3), id, why, Time(5)), None, "wrong sender");
         assert_eq!(writes.deadline(), None);
         assert_eq!(writes.on_not_proposed(LEADER, id, why, Time(5)), None);
         assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
@@ -581,7 +611,7 @@ mod tests {
         let id = writes.forward(CLIENT, LEADER, BALLOT, BODY, Index(3));
         assert_eq!(writes.on_not_proposed(LEADER, id, why, Time(9)), None);
         writes.on_lead();
-        assert_eq!(writes.unpark(), [(CLIENT, BODY)], "the next leader is asked at once");
+        assert_eq!(writes.unpark(), [(CLIENT, BODY)], "the write is retried immediately");
     }
 
     #[test]

@@ -176,7 +176,7 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     ctl(&format!("--user root:secret member add c --peer-urls {}", url(third)));
     let impostor = refused("b", joining("b", second, spare, "other-cluster"));
     assert!(
-        impostor.code == Some(1) && impostor.err.contains("does not match any known peer URL"),
+        impostor.code == Some(1) && impostor.err.contains("is not valid for any host"),
         "{impostor:?}"
     );
     let members = [("b", second), ("c", third)]

@@ -137,7 +137,7 @@ fn servers_with_one_configuration_form_one_cluster_that_a_further_one_joins() {
     let flags = "-server -bootstrap-expect 3 -retry-join 127.56.3.1 -retry-join 127.56.3.2:8301 -retry-join 127.56.3.3";
     let start = |number: u8| Host::start(&dir, &format!("127.56.3.{number}"), flags);
     let further = start(4);
-    logged(&further.log, "is not among the 3");
+    logged(&further.log, "is not one of the 3");
     let [first, second, third] = [1, 2, 3].map(start);
     first.wait_for_status("PUT /v1/kv/k", 200);
     further.wait_for_status("GET /v1/kv/k", 200);
@@ -174,7 +174,7 @@ fn servers_that_all_name_one_of_them_form_a_cluster_and_are_replaced_by_leaving(
         &dir,
         "agent -server -bootstrap -data-dir 127.56.9.1 -bind 127.56.9.5 -client 127.56.9.5",
     );
-    assert!(again.err.contains("do not take this server back"), "{again:?}");
+    assert!(again.err.contains("have not readmitted it"), "{again:?}");
 
     leave(&second).ok();
     assert_eq!(second.process.wait(), Some(0));
@@ -384,7 +384,7 @@ fn what_cannot_be_made_safe_is_refused_with_a_remedy() {
     for (line, part) in [
         (
             format!("{server} -bootstrap-expect 1 -join 127.56.7.1 -join 127.56.7.2"),
-            "they name 2, not the 1",
+            "they list 2 servers including this one, but bootstrap_expect is 1",
         ),
         (format!("{server} -bootstrap -data-dir old"), "has the data of a Consul server"),
         (

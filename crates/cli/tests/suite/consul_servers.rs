@@ -132,7 +132,7 @@ fn an_operator_removes_servers_which_under_acls_stay_out_until_they_are_added() 
     consul(&agent, &operator, &force_leave).ok();
     wait_for_voters(&first, 2);
     let add = |host: &Host| {
-        logged(&host.log, "cannot come back yet");
+        logged(&host.log, "cannot rejoin the cluster yet");
         assert!(!peers(&first).contains(&host.ip));
         let line = format!(
             "--endpoints {}:8301 member add {1} --peer-urls http://{1}:8300",

@@ -237,7 +237,7 @@ fn a_broken_file_admits_nobody() {
         ensemble.edit(1, &lines);
         logged(&ensemble.dir(1).join("log"), why);
         ensemble.start(2, &all);
-        logged(&ensemble.dir(2).join("log"), "waits to be admitted");
+        logged(&ensemble.dir(2).join("log"), "is waiting to be admitted");
         ensemble.wait_for(1, "/zookeeper/config", &first);
     }
     ensemble.edit(1, &all);
@@ -320,7 +320,7 @@ fn reconfig_adds_and_removes_servers_with_its_version_check_and_its_rights() {
     ensemble.wait_for(1, "/zookeeper/config", &first);
     let all = ensemble.lines(&[1, 2, 3]);
     ensemble.start(3, &format!("{RECONFIG}{all}"));
-    logged(&ensemble.dir(3).join("log"), "waits to be admitted");
+    logged(&ensemble.dir(3).join("log"), "is waiting to be admitted");
     ensemble.client(1).set("/kept", "old").expect("a write");
     let third = ensemble.line(3);
     let add = [Some(third.as_str()), None, None];
@@ -582,7 +582,7 @@ fn status_and_doctor_at_a_waiting_server_say_what_admits_it() {
     ensemble.start(1, &ensemble.line(1));
     ensemble.wait_for_mode(1, "standalone");
     ensemble.start(2, &ensemble.lines(&[1, 2]));
-    logged(&ensemble.dir(2).join("log"), "waits to be admitted");
+    logged(&ensemble.dir(2).join("log"), "is waiting to be admitted");
     for verb in ["status", "doctor"] {
         let report = run(&["--endpoints", &ensemble.endpoint(2), verb]);
         assert!(report.err.contains("waits for admission"), "{report:?}");

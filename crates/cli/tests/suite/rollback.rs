@@ -153,7 +153,7 @@ fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
         servers.start(other);
         wait_until("it has started", || servers.log(victim).contains("opened the data directory"));
         assert!(
-            servers.log(victim).contains("were durable and cannot be read"),
+            servers.log(victim).contains("were synced to disk but can no longer be read"),
             "{}",
             servers.log(victim)
         );

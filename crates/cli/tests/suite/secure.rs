@@ -350,7 +350,7 @@ fn large_reads_and_failed_writes_are_audited() {
         ["DeleteUser", "nobody", "user name not found"],
         ["RemoveMember", "1234", "member not found"],
         ["Compact", "result", "future revision"],
-        ["CreateKeyspace", "twice", "there is a keyspace"],
+        ["CreateKeyspace", "twice", "with this name already exists"],
     ] {
         wait_until("the request is audited", || {
             let lines = fs::read_to_string(&audit).unwrap_or_default();

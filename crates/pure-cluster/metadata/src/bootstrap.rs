@@ -1,10 +1,15 @@
-//! The bootstrap record: the members and ids of a new cluster, which every initial member computes independently and
-//! identically.
+//! The bootstrap record, which defines the members and IDs of a new cluster.
 //!
-//! The first members need ids before there is a log in which they could agree on them. So a member's id is a hash of
-//! the token, its name and its peer URLs, and the cluster id is a hash of the token, those ids and the
-//! protocol. Nodes that differ in any of these get different cluster ids and refuse each other, instead of counting
-//! different quorums in one group.
+//! The initial members need IDs before there is a log through which they could agree on them. Each
+//! of them therefore derives the same IDs from its configuration:
+//!
+//! ```text
+//! member ID  = hash(token, name, peer URLs)
+//! cluster ID = hash(token, all member IDs, protocol)
+//! ```
+//!
+//! Nodes whose configurations differ in any of these inputs get different cluster IDs and reject
+//! each other. Otherwise, they would run the same group with different ideas of what a quorum is.
 
 use crate::member::Member;
 use alloc::string::String;
@@ -18,14 +23,14 @@ use consensus::quorum::Voters;
 /// A member as listed in the initial cluster configuration.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MemberSpec {
-    /// Its name, unique in the cluster.
+    /// The member's name, which must be unique in the cluster.
     pub name: String,
-    /// Where other nodes reach it.
+    /// The URLs at which other nodes connect to the member.
     pub peer_urls: Vec<String>,
 }
 
 impl MemberSpec {
-    /// Fails if the metadata could not hold this member.
+    /// Returns an error if the name or the URLs exceed the limits of the metadata.
     pub fn check(&self) -> Result<(), BootstrapError> {
         let fits = self.name.len() <= NAME_BYTES_MAX
             && self.peer_urls.len() <= URLS_MAX
@@ -34,49 +39,51 @@ impl MemberSpec {
     }
 }
 
-/// Token, sorted members and their ids; identical on all nodes with the same configuration.
+/// The initial configuration of a cluster. It is identical on all nodes that were started with the
+/// same settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bootstrap {
-    /// Distinguishes clusters that have the same members.
+    /// The cluster token, which distinguishes clusters that have the same members.
     pub token: String,
-    /// The protocol of its groups.
+    /// The cluster's consensus protocol.
     pub protocol: ProtocolKind,
-    /// The members, ascending by id, without client addresses.
+    /// The members, sorted by ID. Their client URLs are empty.
     pub members: Vec<Member>,
-    /// The initial voters; none if this node joined later.
+    /// The initial voters. Empty if this node joined an existing cluster.
     pub voters: Voters,
-    /// The cluster id, if this node joined an existing cluster. Then `members` are the members at that time, and the
-    /// node learns the voters from its peers.
+    /// The cluster ID, if this node joined an existing cluster. In that case, `members` lists the
+    /// members at the time it joined, and the node learns the voters from its peers.
     pub joined: Option<ClusterId>,
 }
 
-/// Why an initial cluster configuration is invalid. Nothing was changed.
+/// An error in the initial cluster configuration.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// No member is named.
+    /// The member list is empty.
     #[error("the initial cluster has no members")]
     Empty,
-    /// More members than may vote.
+    /// There are more initial members than the maximum number of voters.
     #[error(
-        "{0} members were given, at most {VOTERS_MAX} can begin a cluster; start the others with --join"
+        "the initial cluster has {0} members, but at most {VOTERS_MAX} are allowed; start the \
+         others with --join"
     )]
     TooMany(usize),
     /// The token, a name or a peer URL is too long, or a member has too many URLs.
     #[error(
-        "a name and the cluster's token have at most {NAME_BYTES_MAX} bytes, and a member has at most \
-         {URLS_MAX} peer URLs of {URL_BYTES_MAX} bytes"
+        "member names and the cluster token are limited to {NAME_BYTES_MAX} bytes, and each \
+         member to {URLS_MAX} peer URLs of up to {URL_BYTES_MAX} bytes"
     )]
     TooLong,
-    /// Two members have this name.
-    #[error("two members are called {0:?}")]
+    /// Two members have the same name.
+    #[error("duplicate member name {0:?}")]
     NameTwice(String),
-    /// The node's own name is not among the members.
-    #[error("this node's name {0:?} is not in the initial cluster")]
+    /// The node's own name is not in the member list.
+    #[error("this server's name {0:?} is not in the initial cluster")]
     NotAMember(String),
 }
 
 impl Bootstrap {
-    /// The record for these members.
+    /// Validates the initial members and derives their IDs. The order of `specs` does not matter.
     pub fn new(
         token: &str,
         protocol: ProtocolKind,
@@ -107,15 +114,17 @@ impl Bootstrap {
         Ok(Self { token: token.into(), protocol, members, voters, joined: None })
     }
 
-    /// The member with this name.
+    /// Returns the member with the given name.
     pub fn named(&self, name: &str) -> Result<&Member, BootstrapError> {
         let found = self.members.iter().find(|member| member.name == name);
         found.ok_or_else(|| BootstrapError::NotAMember(name.into()))
     }
 
-    /// The cluster id: a hash of the whole record, never 0, so nodes with different protocols cannot form
-    /// a cluster. Raft is left out of the hash to keep the ids of clusters that predate the
-    /// alternatives.
+    /// Returns the cluster ID, which is never 0.
+    ///
+    /// The ID is a hash of the whole record, so nodes with different protocols cannot form a
+    /// cluster. Raft is omitted from the hash, so that clusters created before the other protocols
+    /// existed keep their IDs.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
         if let Some(cluster) = self.joined {
@@ -131,7 +140,8 @@ impl Bootstrap {
     }
 }
 
-/// A member's id is a hash of the token and its initial name and peer URLs; never 0.
+/// Creates an initial member. Its ID is a hash of the token, its name and its peer URLs, and is
+/// never 0.
 fn member(token: &str, spec: &MemberSpec) -> Member {
     let mut bytes = Vec::new();
     bytes.put_bytes(token.as_bytes());

@@ -1,4 +1,5 @@
-//! The encodings that metadata entries, checkpoints and peer messages share (docs/internals/formats.md).
+//! Encodings that are shared by metadata entries, checkpoints and peer messages. See
+//! docs/internals/formats.md.
 
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::{Keyspace, Partition, ServiceKind, Shard};
@@ -12,31 +13,31 @@ use base::limits::{GROUPS_MAX, MEMBERS_MAX, NAME_BYTES_MAX, URL_BYTES_MAX, URLS_
 use base::{KeyspaceId, NodeId};
 use consensus::quorum::Voters;
 
-/// The URLs of one member.
+/// Encodes a member's list of URLs.
 pub type Urls = List<Text<URL_BYTES_MAX>, URLS_MAX>;
-/// The ids, names and peer URLs of members.
+/// Encodes the ID, name and peer URLs of each member in a list.
 pub type MemberAddresses = List<Address, MEMBERS_MAX>;
-/// A name or a token.
+/// Encodes a name or a token.
 pub(crate) type Name = Text<NAME_BYTES_MAX>;
-/// The nodes of one shard.
+/// Encodes the list of nodes that a shard is assigned to.
 pub(crate) type Nodes = List<Fixed, VOTERS_MAX>;
-/// A map with a value for each member.
+/// Encodes a map that is keyed by member ID.
 pub(crate) type ByMember = List<(Fixed, Usual), MEMBERS_MAX>;
 
 base::variants!(Role { 0 => Voter, 1 => Standby, 2 => Learner });
 base::variants!(Presence { 0 => Up, 1 => Offline, 2 => Dead });
 base::record!(Site { zone: Text<ZONE_BYTES_MAX>, weight });
 
-/// The id, the name and the peer URLs of a member. It is read as a voter.
+/// Encodes a member's ID, name and peer URLs. The decoded member is a voter.
 #[derive(Debug)]
 pub struct Address;
 base::record!(Member as Address { id: Fixed, name: Name, peer_urls: Urls, ..blank(Role::Voter) });
 
-/// The same, read as a standby.
+/// Like [`Address`], but the decoded member is a standby.
 pub(crate) struct Arriving;
 base::record!(Member as Arriving { id: Fixed, name: Name, peer_urls: Urls, ..blank(Role::Standby) });
 
-/// What is known of a member when it is added.
+/// Encodes the fields of a member that are known when it is added.
 pub(crate) struct Joining;
 base::record!(Member as Joining {
     id: Fixed, name: Name, peer_urls: Urls, role, listing, ..blank(Role::Standby)
@@ -46,7 +47,7 @@ fn blank(role: Role) -> Member {
     Member { role, ..Member::new(NodeId::ZERO, String::new(), Vec::new()) }
 }
 
-/// An optional value that is absent if the input ends before it.
+/// Encodes an optional value at the end of the input. It decodes as `None` if no bytes are left.
 pub(crate) struct Trailing;
 
 impl<T: Codec> Format<Option<T>> for Trailing {
@@ -61,10 +62,12 @@ impl<T: Codec> Format<Option<T>> for Trailing {
     }
 }
 
-/// A keyspace without the fields that are set at its creation, such as groups and holders.
+/// Encodes a planned keyspace, omitting the fields that are only set when it is created, such as
+/// group IDs and holders.
 pub(crate) struct Planned;
 
-/// A flag in the byte of the service. Release 0.2 rejects such a keyspace, instead of looking for its keys in the wrong shards.
+/// A flag that is stored in the `service` byte. This makes release 0.2 reject such a keyspace
+/// instead of looking for its keys in the wrong shards.
 const SKIPS_LEADING_DELIMITER: u8 = 0x80;
 
 impl Format<Keyspace> for Planned {

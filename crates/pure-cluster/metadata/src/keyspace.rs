@@ -1,4 +1,4 @@
-//! Describes keyspaces: their partitioning, their shard placement, and changes to them.
+//! Types that describe keyspaces, the placement of their shards, and requests to change them.
 
 use crate::rebuild::{RebuildPlan, RebuildUpdate, Shortfall, SpaceCheck};
 use alloc::boxed::Box;
@@ -13,250 +13,281 @@ use model::acl_memory::SeenAcls;
 pub use placement::partition::Partition;
 use placement::plan::PlanError;
 
-/// A keyspace other than `default`.
+/// A named set of keys that is split into one or more shards. The built-in keyspace `default` is
+/// not represented by this type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keyspace {
-    /// Its id, which follows from its name.
+    /// The keyspace ID, which is derived from the name.
     pub id: KeyspaceId,
-    /// Its name.
+    /// The name of the keyspace.
     pub name: String,
-    /// The part of a key that selects its shard.
+    /// The rule for which part of a key determines its shard.
     pub partition: Partition,
-    /// Which data model it has.
+    /// The data model of the keyspace, such as etcd or ZooKeeper.
     pub service: ServiceKind,
-    /// The consensus protocol of its groups.
+    /// The consensus protocol that the shards use.
     pub protocol: ProtocolKind,
     /// The replication factor.
     pub replicas: usize,
-    /// No operator has set `replicas`, so it follows the members: see [`crate::state::Metadata::usual_replicas`].
+    /// True if no operator has set `replicas`, in which case it is adjusted as members are added
+    /// and removed. See [`crate::state::Metadata::usual_replicas`].
     pub has_automatic_replicas: bool,
-    /// Bytes of data and history that its shards may hold together; `None` selects the setting of each node.
+    /// The maximum size in bytes of the data and history in all shards combined. If `None`, each
+    /// node uses its own setting.
     pub quota: Option<u64>,
-    /// Its shards; they share the slots evenly, in this order.
+    /// The shards. The hash slots are divided evenly among them, in this order.
     pub shards: Vec<Shard>,
 }
 
 impl Keyspace {
-    /// How it is spread over its shards.
+    /// Returns the mapping from keys to shard numbers.
     pub const fn spread(&self) -> Shards {
         Shards { partition: self.partition, count: self.shards.len() }
     }
 
-    /// The group of a shard, by the number of the shard.
+    /// Returns the group that replicates the shard with the given number.
     pub fn group(&self, shard: usize) -> Option<GroupId> {
         self.shards.get(shard).map(|shard| shard.group)
     }
 }
 
-/// A part of a keyspace, with a log of its own.
+/// A part of a keyspace that is replicated by its own consensus group.
+///
+/// Moving a shard takes time, and the old replica has to stay until the new one has caught up. A
+/// shard therefore has two lists: `nodes` is where it *should* be, and `holders` is where it *may*
+/// be. For example, this is how a replica moves from node 3 to node 4:
+///
+/// ```text
+/// index  change                     nodes    holders    moving
+///   5    CreateKeyspace             1 2 3    1 2 3      false
+///   6    Assign { nodes: 1 2 4 }    1 2 4    1 2 3 4    true
+///        (the shard's group adds node 4, catches it up, and removes node 3)
+///   9    Settled { assigned: 6 }    1 2 4    1 2 4      false
+/// ```
+///
+/// Node 3 may delete its replica only after entry 9. If the shard had been reassigned in the
+/// meantime, entry 9 would be ignored, because it confirms an outdated assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Shard {
-    /// The group that replicates it.
+    /// The group that replicates the shard.
     pub group: GroupId,
-    /// The assigned nodes, ascending. Each is a holder and a member, and no learner (I212).
+    /// The nodes that the shard is assigned to, sorted by ID. Each is a member and a holder, and
+    /// none is a learner (I212).
     pub nodes: Vec<NodeId>,
-    /// The index of the metadata entry that created it.
+    /// The index of the metadata entry that created the shard.
     pub made: Index,
-    /// The initial members of its group.
+    /// The initial members of the shard's group.
     pub founders: Vec<NodeId>,
-    /// The possible members of the group: the assigned nodes, and former ones whose removal the group has not
-    /// confirmed yet. No node is named twice, and some member has a complete replica (I212).
+    /// The nodes that may be members of the group: the assigned nodes, plus previously assigned
+    /// nodes whose removal the group has not confirmed yet. There are no duplicates, and at least
+    /// one holder is a member with a complete replica (I212).
     pub holders: Vec<Holder>,
     /// The index of the metadata entry that last changed `nodes`.
     pub assigned: Index,
-    /// The index of the metadata entry that last confirmed a completed move; initially `made`. A node that has been a
-    /// holder since then or longer has a complete replica.
+    /// The index of the metadata entry that last confirmed a move, or `made` if there has been
+    /// none. Any node that was already a holder at this index has a complete replica.
     pub settled: Index,
     /// The preferred leader.
     pub leader: NodeId,
-    /// Whether a move to `nodes` is in progress. Otherwise they are the only holders, and all are complete (I212).
+    /// True while a move to `nodes` is in progress. Otherwise, `nodes` are the only holders, and
+    /// all of them have complete replicas (I212).
     pub moving: bool,
 }
 
-/// A node that may take part in the group of a shard.
+/// A node that may have a replica of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder {
-    /// Which node.
+    /// The node's ID.
     pub node: NodeId,
-    /// The index of the metadata entry that made it a holder. A node that leaves and returns starts empty with a new
-    /// index, which invalidates the data of its earlier replica.
+    /// The index of the metadata entry that made the node a holder. If the shard moves away and
+    /// comes back, the node gets a new index and starts empty, and the data of its earlier replica
+    /// is invalid.
     pub since: Index,
 }
 
-/// The parameters of a keyspace to create.
+/// The parameters for creating a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewKeyspace {
-    /// Its name.
+    /// The name of the keyspace.
     pub name: String,
-    /// Which data model it has.
+    /// The data model of the keyspace.
     pub service: ServiceKind,
-    /// How many shards it has.
+    /// The number of shards.
     pub shards: usize,
-    /// How many nodes hold each; `None` leaves that to the cluster, now and as it grows or shrinks.
+    /// The replication factor. If `None`, it is chosen automatically, and adjusted as the cluster
+    /// grows or shrinks.
     pub replicas: Option<usize>,
-    /// The part of a key that selects its shard.
+    /// The rule for which part of a key determines its shard.
     pub partition: Partition,
-    /// The consensus protocol; `None` selects the cluster's bootstrap protocol.
+    /// The consensus protocol. If `None`, the protocol that the cluster was bootstrapped with is
+    /// used.
     pub protocol: Option<ProtocolKind>,
 }
 
-/// A requested change to the keyspaces.
+/// A request to change the keyspaces or their placement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyspaceChange {
-    /// Create a keyspace.
+    /// Creates a keyspace.
     Create(NewKeyspace),
-    /// Begin to rebuild a keyspace into shards like those of a new one. An existing keyspace keeps its number of replicas.
+    /// Starts rebuilding a keyspace into new shards with the given parameters. An existing keyspace
+    /// keeps its replication factor.
     BeginRebuild(NewKeyspace, Box<RebuildPlan>, SpaceCheck),
-    /// Change the rebuild that this metadata entry began.
+    /// Updates the rebuild that was started by the metadata entry at the given index.
     UpdateRebuild(Index, RebuildUpdate),
-    /// Delete a keyspace and its data.
+    /// Deletes a keyspace and its data.
     Remove(KeyspaceId),
-    /// Start or stop draining a node, for example before removal or long downtime.
+    /// Starts or stops draining a node, for example before it is removed or taken down for a long
+    /// time.
     Drain {
-        /// Which node.
+        /// The node to drain.
         node: NodeId,
-        /// Whether the node is drained.
+        /// True to start draining, false to stop.
         on: bool,
     },
-    /// Begin or end the maintenance of a node. Meanwhile it keeps its vote and its shards, however long it is silent.
+    /// Starts or ends maintenance on a node. During maintenance, the node keeps its vote and its
+    /// shards no matter how long it is unresponsive.
     Offline {
-        /// Which node.
+        /// The node under maintenance.
         node: NodeId,
-        /// Whether the node is offline.
+        /// True to start maintenance, false to end it.
         on: bool,
     },
-    /// Set the replication factor of a keyspace.
+    /// Sets the replication factor of a keyspace.
     Replicate {
-        /// The keyspace.
+        /// The keyspace to change.
         keyspace: KeyspaceId,
-        /// How many.
+        /// The new replication factor.
         replicas: usize,
     },
-    /// Remember the ACLs of Consul's keyspace. Only a node asks.
+    /// Records the ACL state of the Consul keyspace. Only nodes send this request.
     RememberAcls(SeenAcls),
-    /// Set the quota of a keyspace.
+    /// Sets the quota of a keyspace.
     SetQuota {
-        /// The keyspace.
+        /// The keyspace to change.
         keyspace: KeyspaceId,
         /// See [`Keyspace::quota`].
         quota: Option<u64>,
     },
-    /// Move a shard to the given nodes.
+    /// Moves a shard to the given nodes.
     Place {
-        /// Its group.
+        /// The shard's group.
         group: GroupId,
         /// The target nodes, in any order.
         nodes: Vec<NodeId>,
     },
 }
 
-/// Why a keyspace change was rejected.
+/// The reason why a keyspace change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyspaceError {
-    /// The name is empty, too long, or has other characters than a-z, 0-9, `-`, `_` and `.`.
+    /// The name is empty, is too long, or contains characters other than a-z, 0-9, `-`, `_` and
+    /// `.`.
     #[error(
-        "a keyspace has a name of 1 to {KEYSPACE_NAME_BYTES_MAX} letters out of a-z, 0-9, -, _ and ."
+        "a keyspace name must be 1 to {KEYSPACE_NAME_BYTES_MAX} characters long and may only \
+         contain a-z, 0-9, '-', '_' and '.'"
     )]
     Name,
-    /// There is a keyspace of this name.
-    #[error("there is a keyspace of this name")]
+    /// A keyspace with this name already exists.
+    #[error("a keyspace with this name already exists")]
     Exists,
-    /// A keyspace of this name was deleted, but the given node may still serve it.
+    /// A keyspace with this name was deleted, but the given node may still be serving it.
     #[error(
-        "the keyspace of this name was deleted, and {0} has not removed it yet: try again, \
-         or remove that member if it is gone for good"
+        "a keyspace with this name was deleted, but member {0} has not removed its data yet; \
+         try again, or remove that member if it is permanently lost"
     )]
     Deleted(NodeId),
-    /// Too many shards of deleted keyspaces may still be on nodes, such as this one.
+    /// Too many shards of deleted keyspaces may still exist on nodes, including the given node.
     #[error(
-        "{0} and others have not removed the shards of deleted keyspaces yet: try again, \
-         or remove the members that are gone for good"
+        "member {0} and others have not removed the shards of deleted keyspaces yet; try again, \
+         or remove any members that are permanently lost"
     )]
     Unconfirmed(NodeId),
-    /// There is no such keyspace.
-    #[error("there is no such keyspace")]
+    /// The keyspace does not exist.
+    #[error("no such keyspace")]
     Unknown,
     /// The keyspace `default` cannot be deleted or rebuilt.
-    #[error("the keyspace default is always there, and keeps its group")]
+    #[error("the default keyspace cannot be deleted or rebuilt")]
     Default,
     /// The number of shards is out of range.
-    #[error("{wanted} shards: there may be 1 to {most}")]
+    #[error("cannot create {wanted} shards: the number must be between 1 and {most}")]
     Shards {
-        /// The requested number.
+        /// The requested number of shards.
         wanted: usize,
-        /// The largest possible number.
+        /// The maximum number of shards that can still be created.
         most: usize,
     },
-    /// The limit on keyspaces is reached.
-    #[error("there are {KEYSPACES_MAX} keyspaces, as many as there may be")]
+    /// The cluster has the maximum number of keyspaces.
+    #[error("the cluster has reached the limit of {KEYSPACES_MAX} keyspaces")]
     TooMany,
     /// The shards cannot be placed.
     #[error("{0}")]
     Plan(PlanError),
-    /// Without the node, fewer nodes could hold shards than a shard has replicas.
+    /// Draining the node would leave too few nodes to hold all replicas of a shard.
     #[error(
-        "a keyspace has {replicas} replicas, and the other nodes are too few to hold them: add or \
-         activate a member first"
+        "a keyspace has {replicas} replicas, and too few members would remain to hold them; add \
+         or activate a member first"
     )]
     TooFewHolders {
         /// The largest replication factor of any keyspace.
         replicas: usize,
     },
-    /// The node is a learner, which holds no shards.
-    #[error("this member is a learner, which holds no shards")]
+    /// The node is a learner, and learners do not hold shards.
+    #[error("the member is a learner, and learners do not hold shards")]
     Learner,
-    /// There is no such member.
-    #[error("there is no such member")]
+    /// The member does not exist.
+    #[error("no such member")]
     NoMember,
     /// The replication factor is above [`VOTERS_MAX`].
-    #[error("a shard has at most {VOTERS_MAX} replicas")]
+    #[error("a shard can have at most {VOTERS_MAX} replicas")]
     Replicas,
-    /// There is no such shard.
-    #[error("there is no such shard")]
+    /// The shard does not exist.
+    #[error("no such shard")]
     NoShard,
-    /// A shard cannot be held by these nodes.
+    /// The given nodes are not a valid placement for the shard.
     #[error(
-        "a shard is held by as many members as its keyspace has replicas, each named once, \
-         and neither a learner nor drained"
+        "a shard must be placed on as many distinct members as its keyspace has replicas, and \
+         none of them may be a learner or drained"
     )]
     Nodes,
     /// The shard is already moving.
-    #[error("the shard is moving already: wait until it is there")]
+    #[error("the shard is already being moved; wait for that move to finish")]
     Moving,
-    /// The target node has sent no recent heartbeat.
-    #[error("{0} has not been heard lately: it could take nothing")]
+    /// The target node has not sent a heartbeat recently.
+    #[error("member {0} is unresponsive and cannot receive a replica")]
     Away(NodeId),
-    /// A rebuild is running, and only one may at a time.
+    /// Another rebuild is in progress. Only one can run at a time.
     #[error(
-        "a keyspace is being rebuilt: wait for that, or cancel it; `trimaran keyspace list` shows it"
+        "a keyspace is being rebuilt; wait for the rebuild to finish, or cancel it (see \
+         `trimaran keyspace list`)"
     )]
     Rebuilding,
-    /// That rebuild has ended, or is past the point at which this change is possible.
-    #[error("that rebuild has switched to its new shards, or was cancelled")]
+    /// The rebuild has ended, or has passed the stage at which this change is possible.
+    #[error("the rebuild has already switched to its new shards or has been cancelled")]
     NoRebuild,
-    /// The keyspace was rebuilt or created again since the rebuild was planned.
-    #[error("the keyspace got other shards meanwhile: try again")]
+    /// The keyspace was rebuilt or recreated after this change was planned.
+    #[error("the keyspace's shards were replaced while the request was in progress; try again")]
     Replaced,
-    /// The keyspace has another data model than the backup.
-    #[error("the keyspace is of another API than the backup")]
+    /// The keyspace and the backup have different data models.
+    #[error("the keyspace uses a different API than the backup")]
     OtherService,
-    /// A shard that is to be recovered could still have a quorum.
-    #[error("a shard has a leader, or its remaining holders are a quorum, so it is not lost")]
+    /// A shard that was reported as lost could still have a quorum.
+    #[error("a shard is not lost: it has a leader, or its remaining replicas form a quorum")]
     NotLost,
-    /// The client would choose the keys of a lost shard from a backup by the wrong hashing rule.
+    /// The client would use the wrong hashing rule to select a lost shard's keys from a backup.
     #[error(
-        "this client is too old for the partitioning of this keyspace: use the command of the current release"
+        "this client is too old to support the keyspace's partitioning; upgrade it to the \
+         current release"
     )]
     OutdatedClient,
-    /// The new shards of a rebuild would not fit on a member that must hold some.
+    /// The new shards of a rebuild would not fit on one of the members that must hold them.
     #[error("the new shards need {}", .0.describe(.0.node))]
     NoRoom(Shortfall),
     /// The membership changed concurrently. Nothing was done, and the request can be retried.
-    #[error("members came or went meanwhile: try again")]
+    #[error("the cluster membership changed while the request was in progress; try again")]
     Changed,
 }
 
-/// Whether this can be the name of a keyspace.
+/// Returns true if `name` is a valid keyspace name.
 pub fn is_name(name: &str) -> bool {
     let fits = (1..=KEYSPACE_NAME_BYTES_MAX).contains(&name.len());
     let allowed = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_.".contains(&it);

@@ -1,4 +1,4 @@
-//! Describes the members of a cluster.
+//! Types that describe the members of a cluster.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,90 +6,100 @@ use base::checksum::hash64;
 use base::{Index, NodeId};
 use model::servers::Server;
 
-/// The longest name of a zone, in bytes.
+/// The maximum length of a zone name, in bytes.
 pub const ZONE_BYTES_MAX: usize = 64;
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Its id.
+    /// The member's ID.
     pub id: NodeId,
-    /// Its name; empty until it has started once.
+    /// The member's name. Empty until the member has started for the first time.
     pub name: String,
-    /// Where other nodes reach it.
+    /// The URLs at which other nodes connect to the member.
     pub peer_urls: Vec<String>,
-    /// Where clients reach it; empty until it has started once.
+    /// The URLs at which clients connect to the member. Empty until the member has started for the
+    /// first time.
     pub client_urls: Vec<String>,
-    /// What it replicates, and whether it votes.
+    /// The member's role, which determines what it replicates and whether it votes.
     pub role: Role,
-    /// Whether the cluster expects it to answer.
+    /// Whether the member is up, in maintenance or considered dead.
     pub presence: Presence,
-    /// No voter has heard it for some seconds. That is reported to clients, and moves neither its vote nor its shards.
+    /// True if no voter has heard from the member for several seconds. This is reported to clients,
+    /// but does not cause its vote or its shards to be moved.
     pub is_silent: bool,
-    /// Its zone and weight.
+    /// The member's zone and weight.
     pub site: Site,
-    /// Its line in the list of servers, if it was given one.
+    /// The member's entry in the ZooKeeper server list, if it has been given one.
     pub listing: Option<Listing>,
 }
 
-/// What the list of servers ([`model::servers`]) says of a member, beside its peer URL and its role.
+/// A member's entry in the ZooKeeper server list ([`model::servers`]). The peer URL and role are
+/// taken from the member itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listing {
-    /// [`model::servers::Server::number`].
+    /// The server number; see [`model::servers::Server::number`].
     pub number: u64,
-    /// Whether the list shows it.
+    /// The state of the entry, which determines whether it appears in the list.
     pub state: ListingState,
-    /// [`model::servers::Server::details`].
+    /// The remaining fields of the entry; see [`model::servers::Server::details`].
     pub details: String,
 }
 
-/// How far a member has entered or left the list of servers.
+/// The state of a member's entry in the server list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ListingState {
-    /// Release 0.1 has added it as a learner by its own file. The list shows it once an operator has confirmed that.
+    /// The member added itself as a learner under release 0.1, based on its own `zoo.cfg`. It does
+    /// not appear in the list until an operator confirms it.
     Unconfirmed,
-    /// The list shows it with its role.
+    /// The member appears in the list with its current role.
     Listed,
-    /// It becomes a learner once it has no vote and no shards.
+    /// The member will become a learner once it has given up its vote and its shards.
     Demoted,
-    /// It is removed once it has no vote and no shards.
+    /// The member will be removed once it has given up its vote and its shards.
     Leaving,
 }
 
 base::record!(Listing { number, state, details });
 base::variants! { ListingState { 1 => Unconfirmed, 2 => Listed, 3 => Demoted, 4 => Leaving } }
 
-/// The part that a member has in the metadata group and in `default`.
+/// A member's role in the metadata group and in the `default` keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum Role {
-    /// It votes in both groups, and holds shards.
+    /// The member votes in both groups, and can hold shards.
     Voter = 0,
-    /// It holds shards, follows the metadata and forwards requests for `default`. The cluster gives it a vote when
-    /// one is free.
+    /// The member can hold shards and follows the metadata log, but does not vote in either group,
+    /// and forwards requests for `default`. It is promoted automatically when there is a vacancy
+    /// among the voters.
     Standby = 1,
-    /// It follows both groups and holds no shards, until an operator promotes it.
+    /// The member follows both groups without voting, and holds no shards. It remains a learner
+    /// until an operator promotes it.
     Learner = 2,
 }
 
-/// Whether the cluster expects a member to answer.
+/// The availability of a member, as recorded in the metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum Presence {
-    /// It does.
+    /// The member is expected to be running.
     Up = 0,
-    /// An operator has announced maintenance. It keeps its vote and its shards, however long it is silent.
+    /// An operator has put the member into maintenance. It keeps its vote and its shards no matter
+    /// how long it is unresponsive.
     Offline = 1,
-    /// It has been silent for too long. Others take its vote and its shards, unless it answers again.
+    /// The member has been unresponsive for too long. Its vote and its shards are moved to other
+    /// members, unless it comes back.
     Dead = 2,
 }
 
-/// Where a member runs, and how much it holds.
+/// A member's failure domain and relative capacity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Site {
-    /// Its failure domain, at most [`ZONE_BYTES_MAX`] bytes. A member without a name here fails alone.
+    /// The name of the failure domain, at most [`ZONE_BYTES_MAX`] bytes. If it is empty, the member
+    /// is assumed to fail independently of all others.
     pub zone: String,
-    /// Its share of the shards relative to other members, 1 to [`placement::place::WEIGHT_MAX`].
+    /// The member's share of the shards relative to other members, from 1 to
+    /// [`placement::place::WEIGHT_MAX`].
     pub weight: u32,
 }
 
@@ -100,7 +110,7 @@ impl Default for Site {
 }
 
 impl Member {
-    /// A voter that has published nothing yet.
+    /// Creates a voter that has not published its client URLs or zone yet.
     #[must_use]
     pub fn new(id: NodeId, name: String, peer_urls: Vec<String>) -> Self {
         Self {
@@ -116,97 +126,118 @@ impl Member {
         }
     }
 
-    /// Whether its listing is in this state.
+    /// Returns true if the member has a server list entry in the given state.
     #[must_use]
     pub fn is_in(&self, state: ListingState) -> bool {
         self.listing.as_ref().is_some_and(|it| it.state == state)
     }
 
-    /// Whether a change of the list of servers has asked it to give up its vote and its shards.
+    /// Returns true if a change to the server list requires the member to give up its vote and its
+    /// shards.
     #[must_use]
     pub fn is_vacating(&self) -> bool {
         self.is_in(ListingState::Demoted) || self.is_in(ListingState::Leaving)
     }
 
-    /// Whether it may vote in future: it is no learner, and does not vacate.
+    /// Returns true if the member is eligible to vote in the future, meaning that it is neither a
+    /// learner nor vacating.
     pub(crate) fn is_participant(&self) -> bool {
         self.role != Role::Learner && !self.is_vacating()
     }
 
-    /// Whether it has started, or is one of the first members.
+    /// Returns true if the member has started at least once, or is an initial member.
     #[must_use]
     pub const fn has_started(&self) -> bool {
         !self.name.is_empty()
     }
 
-    /// Whether it has started, and is neither silent nor dead.
+    /// Returns true if the member has started, and is neither unresponsive nor dead.
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.has_started() && !self.is_silent && self.presence != Presence::Dead
     }
 
-    /// Whether it may hold shards. A member that never started would count as a replica that does not exist.
+    /// Returns true if shards can be placed on the member. A member that has never started is
+    /// excluded, because it would count as a replica that does not exist.
     #[must_use]
     pub fn may_hold(&self) -> bool {
         self.role != Role::Learner && self.has_started()
     }
 }
 
-/// A change of one member that some group may not have committed.
+/// A membership change that is recorded in the metadata, but that some groups may not have
+/// committed yet.
+///
+/// Operators and scripts treat the member list as permission to shut down a machine. If a removed
+/// member disappeared from the list while a group still counted it towards its quorum, stopping it
+/// could make that group unavailable. Clients therefore keep seeing the member as it was until the
+/// transition ends:
+///
+/// ```text
+/// change                 actual role   shown to clients
+///                        voter         voter
+/// Remove { node: 3 }     removed       voter
+/// (each group removes node 3 from its own membership)
+/// Followed { node: 3 }   removed       not listed
+/// ```
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transition {
-    /// The entry that changed the member last. A report about an earlier change does not end the transition.
+    /// The index of the entry that last changed the member. Only a confirmation of this entry ends
+    /// the transition.
     pub since: Index,
-    /// The role that clients see meanwhile.
+    /// The role that clients see during the transition.
     pub shown: Role,
-    /// The member has joined by itself, and takes the place of a missing voter if there is one.
+    /// True if the member joined on its own initiative. It then replaces a missing voter, if there
+    /// is one.
     pub is_newcomer: bool,
-    /// The member, if it has been removed.
+    /// The member's last record, if the change was a removal.
     pub removed: Option<Member>,
 }
 
-/// Why a membership change was rejected, or is not complete.
+/// The reason why a membership change was rejected or has not completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberError {
-    /// There is no such member.
+    /// The member does not exist.
     Unknown,
-    /// The id belongs to a current or former member.
+    /// The ID belongs to a current or former member.
     IdTaken,
     /// Another member uses one of the peer URLs.
     UrlsTaken,
-    /// It is not a learner.
+    /// The member is not a learner.
     NotLearner,
-    /// The limit on learners is reached.
+    /// The cluster has the maximum number of learners.
     TooManyLearners,
-    /// The limit on members is reached.
+    /// The cluster has the maximum number of members.
     TooManyMembers,
     /// No voter would remain.
     LastVoter,
-    /// Too few members run: for a quorum that counts a new one, or to do without one that asks to leave.
+    /// Too few members are running, either to form a quorum that includes the new member or to let
+    /// a member leave.
     TooFewStarted,
-    /// A shard is on this node alone.
+    /// The member has the only replica of a shard.
     LastCopy,
     /// The member still holds shards. Retry the removal after they have moved.
     HoldsShards,
-    /// The others are too few to hold all copies of its shards.
+    /// Too few members would remain to hold all replicas of the member's shards.
     TooFewHolders,
     /// The drain that precedes the removal was cancelled.
     CalledOff,
-    /// It is dead, and a shard that it holds has no majority without it.
+    /// The member is dead, and one of its shards would have no majority without it.
     NoMajority,
-    /// Some member has not reported that it supports the requested cluster version.
+    /// At least one member has not reported support for the requested cluster version.
     NotUpgraded,
-    /// The list of servers has another version than the change expects.
+    /// The server list does not have the version that the change expects.
     ListChanged,
-    /// An earlier change of the list of servers is not complete.
+    /// An earlier change to the server list is still in progress.
     ListChanging,
-    /// Most participants of the new list of servers are not up.
+    /// A majority of the participants in the new server list is not running.
     ListWithoutQuorum,
-    /// Some group has not committed the change yet, or the one before it. The request can be repeated.
+    /// Some group has not yet committed this change or the previous one. The request can be
+    /// retried.
     UnderWay,
 }
 
-/// The member that a server becomes if the cluster does not know its number.
+/// Creates the member for a server whose number is not in the cluster yet.
 pub(crate) fn new_member(server: &Server, seed: u64) -> Member {
     let id = hash64([seed, server.number].map(u64::to_le_bytes).as_flattened()).max(1);
     let role = if server.is_observer { Role::Learner } else { Role::Standby };

@@ -1,34 +1,39 @@
-//! Defines whether a cluster without users is open or closed, and which settings of a node close it.
+//! Defines whether a cluster without users is open or closed to unauthenticated clients, and which
+//! node settings close it.
 
-/// What a caller without credentials may do while authentication is disabled. A cluster's level only rises, unless an
-/// administrator opens it.
+/// The access that clients without credentials have while authentication is disabled. A cluster's
+/// level never decreases unless an administrator opens it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[repr(u8)]
 pub enum Protection {
-    /// It may do everything, as in etcd.
+    /// Unauthenticated clients have full access, as in etcd.
     #[default]
     Open = 0,
-    /// Enforced like [`Self::Closed`]. Release 0.2 serves etcd keys at this level, and logs and checkpoints still hold it.
+    /// Enforced in the same way as [`Self::Closed`]. Release 0.2 allows access to etcd keys at this
+    /// level, and the value still appears in logs and checkpoints.
     ClosedExceptEtcd = 1,
-    /// It may read the description of the cluster, and use the APIs that have ACLs of their own.
+    /// Unauthenticated clients can only read the cluster's description and use the APIs that have
+    /// their own ACLs.
     Closed = 2,
 }
 
 base::variants!(Protection { 0 => Open, 1 => ClosedExceptEtcd, 2 => Closed });
 
-/// The settings of one node that open or close its cluster.
+/// The settings of a node that determine whether its cluster is open or closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AccessConfig {
-    /// `--open`: no setting of this node closes the cluster.
+    /// True if `--open` is set, in which case none of this node's settings closes the cluster.
     pub is_open: bool,
-    /// The node serves ZooKeeper's API, or has one of Consul's settings for ACLs or client certificates.
+    /// True if the node serves the ZooKeeper API, or has a Consul setting for ACLs or client
+    /// certificates.
     pub has_closing_setting: bool,
-    /// `--root-password-file`: the node may start only in a cluster that has authentication enabled.
+    /// True if `--root-password-file` is set, in which case the node may only start in a cluster
+    /// that has authentication enabled.
     pub requires_users: bool,
 }
 
 impl AccessConfig {
-    /// The level that the node asks its cluster for.
+    /// Returns the protection level that this node requests for its cluster.
     #[must_use]
     pub const fn level(self) -> Protection {
         if self.has_closing_setting && !self.is_open {
@@ -38,7 +43,8 @@ impl AccessConfig {
         }
     }
 
-    /// The level that the node enforces in a cluster of this level: either open or closed.
+    /// Returns the level that this node enforces, given the cluster's recorded level. The result is
+    /// either `Open` or `Closed`.
     #[must_use]
     pub const fn enforced(self, of_cluster: Protection) -> Protection {
         match of_cluster {
@@ -47,7 +53,8 @@ impl AccessConfig {
         }
     }
 
-    /// Whether the state of the cluster can rule these settings out, so that the node must read it before it becomes ready.
+    /// Returns true if these settings could conflict with the cluster's state, so the node has to
+    /// check that state before it becomes ready.
     #[must_use]
     pub fn needs_start_check(self) -> bool {
         self.requires_users || self.level() == Protection::Closed

@@ -1,5 +1,19 @@
-//! Describes the rebuild of a keyspace: new groups are filled, verified, and take the place of the old ones
-//! (docs/decisions/0086-rebuilds.md).
+//! Types that describe the rebuild of a keyspace.
+//!
+//! Resharding, restoring a backup and recovering lost shards all replace a keyspace's data, and the
+//! old and new data must never be served at the same time. They share one mechanism: new groups are
+//! created, filled and verified, and a single metadata entry then switches the keyspace over to
+//! them.
+//!
+//! ```text
+//! Uploading ---> Copying ---> Switched ---> Done
+//!     |             |
+//!     '-------------+---> Cancelled
+//! ```
+//!
+//! The `Uploading` stage is skipped if there is no backup to upload. Before the old shards are
+//! copied they are *sealed*, which makes them reject writes. Until the switch, the new shards form
+//! a separate keyspace named `NAME+new`. See docs/decisions/0086-rebuilds.md.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,43 +24,47 @@ use core::fmt;
 use model::transfer::{Fingerprint, TransferCursor};
 pub use placement::sizing::{DataSize, Shortfall};
 
-/// The longest key that a [`CopyProgress`] may have. The metadata keeps the earlier progress instead of a longer one.
+/// The maximum length in bytes of the key in a [`CopyProgress`]. A progress update with a longer
+/// key is ignored.
 pub const CURSOR_BYTES_MAX: usize = 1 << 10;
 
-/// Why a keyspace is rebuilt.
+/// The purpose of a rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RebuildKind {
-    /// It gets another number of shards or another protocol, and keeps everything.
+    /// Changes the number of shards or the protocol, keeping all data.
     Reshape,
-    /// Its data is replaced by an uploaded backup, or it is created from one.
+    /// Replaces the keyspace's data with an uploaded backup, or creates the keyspace from one.
     Restore,
-    /// Some of its shards have lost their quorum.
+    /// Recovers a keyspace in which some shards have lost their quorum.
     Recover,
 }
 
 variants!(RebuildKind { 1 => Reshape, 2 => Restore, 3 => Recover });
 
-/// An old shard that cannot be sealed.
+/// An old shard that cannot be sealed because it has lost its quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LostShard {
-    /// Its group.
+    /// The shard's group.
     pub group: GroupId,
-    /// The node with its best replica, if it has one.
+    /// The node with the best surviving replica, if there is one.
     pub survivor: Option<NodeId>,
-    /// Whether its data is uploaded. Otherwise that replica is copied.
+    /// True if the shard's data is uploaded from a backup. Otherwise, it is copied from `survivor`.
     pub is_uploaded: bool,
 }
 
 record!(LostShard { group, survivor, is_uploaded });
 
-/// How the planner checks that a rebuild fits. From version 2 on the metadata records the sizes, and the members reserve their parts.
+/// The sizes that the planner uses to check that a rebuild fits. From cluster version 2 on, they
+/// are recorded in the metadata, and each member reserves its share of the space.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct SpaceCheck {
-    /// The data of all new shards, counted once. Nothing is checked if it is zero.
+    /// The total size of the new shards, not counting replication. If it is zero, no check is
+    /// performed.
     pub size: DataSize,
-    /// The data of the largest one, if that is known. Otherwise they are taken to be equal.
+    /// The size of the largest new shard, if known. Otherwise, the shards are assumed to be equal
+    /// in size.
     pub largest: DataSize,
-    /// Whether the check is all, and no rebuild begins.
+    /// If true, only the check is performed, and no rebuild is started.
     pub is_dry_run: bool,
 }
 
@@ -65,34 +83,40 @@ impl Codec for SpaceCheck {
     }
 }
 
-/// What an operator has asked for.
+/// The parameters of a rebuild, as requested by an operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RebuildPlan {
-    /// Why.
+    /// The purpose of the rebuild.
     pub kind: RebuildKind,
-    /// The first group of the keyspace as the operator saw it; `None` if there was no such keyspace.
+    /// The keyspace's first group when the rebuild was requested, or `None` if the keyspace did not
+    /// exist. It is used to detect concurrent changes.
     pub replaces: Option<GroupId>,
-    /// If the new shards wait for uploaded items: a hash of their source, by which an interrupted command knows its rebuild.
+    /// A hash of the data to be uploaded, if there is any. It allows an interrupted command to
+    /// recognize its rebuild and resume it.
     pub upload: Option<u64>,
-    /// The highest revision in the backup that they come from.
+    /// The highest revision in the uploaded backup.
     pub backup_revision: u64,
-    /// The quota of a keyspace that does not exist yet.
+    /// The quota to set if the rebuild creates the keyspace.
     pub quota: Option<u64>,
-    /// For a recovery: the shards without a quorum.
+    /// For a recovery, the shards that have lost their quorum.
     pub lost: Vec<LostShard>,
-    /// For a recovery: their holders that are stopped for good. They are removed from the cluster.
+    /// For a recovery, the holders of the lost shards that are permanently down. They are removed
+    /// from the cluster.
     pub removed: Vec<NodeId>,
-    /// For a recovery: their holders that are running with a damaged log. They stay members, because they cannot vote in
-    /// a lost shard until a quorum of its other holders has repaired them. Needs cluster version 3.
+    /// For a recovery, the holders of the lost shards that are running with a damaged log. They can
+    /// remain members, because they cannot vote in a lost shard until a quorum of its other holders
+    /// has repaired them. Requires cluster version 3.
     pub non_voting: Vec<NodeId>,
-    /// How far the revisions rise beyond the highest one that is known. It is 0 if clients cannot have seen a higher one.
+    /// The amount by which the new revision exceeds the highest known revision. It is 0 if clients
+    /// cannot have seen any higher revision.
     pub margin: u64,
-    /// For how many milliseconds no lock is granted if their holders may have been forgotten; `None` follows from the sessions.
+    /// How long to wait before granting locks if their previous holders may have been forgotten, in
+    /// milliseconds. If `None`, the delay is derived from the sessions.
     pub lock_delay_ms: Option<u64>,
 }
 
-/// The tag of [`RebuildKind::Recover`] in a plan with [`RebuildPlan::non_voting`] members, which follow the tag. Other
-/// plans keep the encoding of cluster version 2.
+/// The tag for a [`RebuildKind::Recover`] plan that has [`RebuildPlan::non_voting`] members, which
+/// are encoded right after the tag. All other plans keep the encoding of cluster version 2.
 const TAG_RECOVER_WITH_NON_VOTING: u8 = 4;
 
 impl Codec for RebuildPlan {
@@ -137,7 +161,7 @@ impl Codec for RebuildPlan {
 }
 
 impl RebuildPlan {
-    /// A plan without lost shards, for the keyspace whose first group is `replaces`.
+    /// Creates a plan with no lost shards, for the keyspace whose first group is `replaces`.
     #[must_use]
     pub const fn new(kind: RebuildKind, replaces: Option<GroupId>) -> Self {
         Self {
@@ -154,42 +178,44 @@ impl RebuildPlan {
         }
     }
 
-    /// Whether writes that were acknowledged under this name may be missing afterwards.
+    /// Returns true if writes that were acknowledged under this keyspace name may be missing after
+    /// the rebuild.
     #[must_use]
     pub fn may_lose_writes(&self) -> bool {
         self.kind != RebuildKind::Reshape && (self.replaces.is_some() || self.margin > 0)
     }
 }
 
-/// How far the old shards are copied. All items before this position are in the new shards.
+/// The progress of copying the old shards. All items before this position have been written to the
+/// new shards.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct CopyProgress {
-    /// The number of an old shard.
+    /// The number of the old shard that is being copied.
     pub shard: u64,
-    /// The position in it.
+    /// The position within that shard.
     pub cursor: TransferCursor,
-    /// The keys and sessions that were copied.
+    /// The number of keys and sessions copied so far.
     pub items: u64,
-    /// How many there are.
+    /// The total number of keys and sessions to copy.
     pub total: u64,
 }
 
 record!(CopyProgress { shard, cursor, items, total });
 
-/// Why a rebuild has ended without a switch.
+/// The reason why a rebuild ended without switching to the new shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CancelReason {
-    /// An operator has asked for that.
+    /// An operator cancelled the rebuild.
     Operator,
     /// The keyspace was deleted.
     Deleted,
-    /// A new shard had no space.
+    /// A new shard ran out of space.
     NoSpace,
-    /// A shard did not answer for long.
+    /// A shard was unresponsive for too long.
     Stalled,
-    /// A large value of an old shard could not be read.
+    /// A large value in an old shard could not be read.
     Unreadable,
-    /// The new shards did not hold what the sources had.
+    /// The contents of the new shards did not match the source data.
     Mismatch,
 }
 
@@ -200,68 +226,76 @@ impl fmt::Display for CancelReason {
         f.write_str(match self {
             Self::Operator => "an operator cancelled it",
             Self::Deleted => "the keyspace was deleted",
-            Self::NoSpace => "a new shard did not fit in its part of the quota, or in the memory or on the disks of its members",
-            Self::Stalled => "an old or a new shard did not answer for too long",
-            Self::Unreadable => "a value of an old shard is damaged in every copy",
-            Self::Mismatch => "the new shards did not hold exactly the keys and sessions of their sources",
+            Self::NoSpace => {
+                "a new shard exceeded its share of the quota, or did not fit in the memory or \
+                 on the disks of its members"
+            }
+            Self::Stalled => "one of the old or new shards was unresponsive for too long",
+            Self::Unreadable => "every copy of a value in one of the old shards is damaged",
+            Self::Mismatch => {
+                "the keys and sessions in the new shards did not match the source data"
+            }
         })
     }
 }
 
-/// How far a rebuild has come.
+/// The stage of a rebuild.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RebuildStage {
-    /// The new shards take uploaded items. The old ones serve everything.
+    /// The new shards are receiving uploaded data, while the old shards still serve all requests.
     Uploading,
-    /// The old shards are sealed and copied.
+    /// The old shards are being sealed and copied. Writes are paused.
     Copying,
-    /// The new shards are the keyspace, and are being opened.
+    /// The keyspace has switched to the new shards, which are being opened for requests.
     Switched,
-    /// They are open.
+    /// The new shards are serving requests.
     Done,
-    /// The keyspace has its old shards.
+    /// The rebuild was cancelled, and the keyspace keeps its old shards.
     Cancelled(CancelReason),
 }
 
 variants!(RebuildStage { 1 => Uploading, 2 => Copying, 3 => Switched, 4 => Done, 5 => Cancelled(reason) });
 
-/// The newest rebuild of a cluster. Only one runs at a time.
+/// A rebuild of a keyspace. Only one runs at a time, and the metadata keeps only the most recent
+/// one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rebuild {
-    /// The metadata entry that began it.
+    /// The index of the metadata entry that started the rebuild.
     pub id: Index,
     /// The name of the keyspace.
     pub name: String,
-    /// What was asked for.
+    /// The parameters that were requested.
     pub plan: RebuildPlan,
-    /// The first of the new groups.
+    /// The ID of the first new group.
     pub first_group: GroupId,
-    /// How far it has come.
+    /// The current stage.
     pub stage: RebuildStage,
     /// The fingerprint of all uploaded items.
     pub uploaded: Fingerprint,
-    /// How far the copy has come.
+    /// The progress of copying the old shards.
     pub progress: CopyProgress,
-    /// The highest revision with which the shards of any rebuild have begun. A deleted keyspace may have had it.
+    /// The highest revision at which the new shards of any rebuild have started. It may belong to a
+    /// keyspace that has since been deleted.
     pub highest_revision: u64,
 }
 
 record!(Rebuild { id, name, plan, first_group, stage, uploaded, progress, highest_revision });
 
 impl Rebuild {
-    /// The keyspace that is rebuilt.
+    /// Returns the ID of the keyspace that is being rebuilt.
     #[must_use]
     pub fn keyspace(&self) -> KeyspaceId {
         KeyspaceId::named(&self.name)
     }
 
-    /// The name under which the new shards are listed until the switch. No client can give it to a keyspace.
+    /// Returns the temporary keyspace name that the new shards have until the switch. It is not a
+    /// valid name, so clients cannot create a keyspace that collides with it.
     #[must_use]
     pub fn staging_name(name: &str) -> String {
         format!("{name}+new")
     }
 
-    /// The keyspace that has the new shards now.
+    /// Returns the ID of the keyspace that currently contains the new shards.
     #[must_use]
     pub fn target(&self) -> KeyspaceId {
         if self.can_be_cancelled() {
@@ -271,45 +305,52 @@ impl Rebuild {
         }
     }
 
-    /// Whether it has neither switched nor been cancelled.
+    /// Returns true if the rebuild has neither switched nor been cancelled.
     #[must_use]
     pub const fn can_be_cancelled(&self) -> bool {
         matches!(self.stage, RebuildStage::Uploading | RebuildStage::Copying)
     }
 
-    /// Whether it has steps left.
+    /// Returns true if the rebuild has not finished or been cancelled.
     #[must_use]
     pub const fn is_running(&self) -> bool {
         self.can_be_cancelled() || matches!(self.stage, RebuildStage::Switched)
     }
 }
 
-/// A change of a running rebuild.
+/// An update to a running rebuild.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RebuildUpdate {
-    /// All items are uploaded, and have this fingerprint.
+    /// Reports that the upload is complete, with the fingerprint of all uploaded items.
     Uploaded(Fingerprint),
-    /// The copy has come this far.
+    /// Reports the progress of the copy.
     Progress(CopyProgress),
-    /// The new shards are verified and the old ones are retired: the new ones become the keyspace, with this revision.
+    /// Switches the keyspace to the new shards, starting at the given revision. The new shards must
+    /// have been verified, and the old ones must have stopped serving.
     Switch(u64),
-    /// The new shards are open.
+    /// Reports that the new shards are serving requests.
     Finish,
-    /// The new shards are deleted, unless they have become the keyspace.
+    /// Cancels the rebuild and deletes the new shards, unless the switch has already happened.
     Cancel(CancelReason),
 }
 
 variants!(RebuildUpdate { 1 => Uploaded(fingerprint), 2 => Progress(progress), 3 => Switch(revision), 4 => Finish, 5 => Cancel(reason) });
 
 impl fmt::Display for RebuildStage {
-    /// Completes a sentence that begins with the name of the keyspace.
+    /// Formats the stage as a phrase that follows the name of the keyspace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Uploading => f.write_str("has new shards that wait for a backup"),
-            Self::Copying => f.write_str("pauses its writes while its new shards are completed"),
+            Self::Uploading => {
+                f.write_str("is waiting for a backup to be uploaded to its new shards")
+            }
+            Self::Copying => {
+                f.write_str("has paused writes while its data is copied to new shards")
+            }
             Self::Switched => f.write_str("has switched to its new shards"),
-            Self::Done => f.write_str("serves from its new shards"),
-            Self::Cancelled(reason) => write!(f, "gets no new shards: {reason}"),
+            Self::Done => f.write_str("is now served by its new shards"),
+            Self::Cancelled(reason) => {
+                write!(f, "keeps its old shards because the rebuild was cancelled: {reason}")
+            }
         }
     }
 }

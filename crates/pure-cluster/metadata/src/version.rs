@@ -1,4 +1,10 @@
-//! The cluster versions that a build supports. See docs/decisions/0064-cluster-version.md.
+//! Cluster versions, which make rolling upgrades safe.
+//!
+//! Every replica must be able to apply every log entry, so a new release must not write anything
+//! that an old member cannot read. The *cluster version* determines which formats may be written.
+//! Each release supports a range of versions, and each member publishes its range in the metadata.
+//! An operator can raise the cluster version once all members support the new one. It is never
+//! lowered. See docs/decisions/0064-cluster-version.md.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,7 +12,7 @@ use base::NodeId;
 use core::fmt;
 pub use model::Version;
 
-/// The cluster versions at which a build can run.
+/// The range of cluster versions that a release supports, inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Supported {
@@ -20,19 +26,19 @@ impl Supported {
     /// The versions that this build supports.
     pub const BUILD: Self = Self { oldest: Version::OLDEST, newest: Version::NEWEST };
 
-    /// Fails unless a cluster of this version is among them.
+    /// Returns an error if the given cluster version is outside the supported range.
     pub fn check(self, cluster: Version) -> Result<(), Unsupported> {
         let is_supported = (self.oldest..=self.newest).contains(&cluster);
         is_supported.then_some(()).ok_or(Unsupported { cluster, supported: self })
     }
 }
 
-/// A build cannot run in a cluster.
+/// The error returned when a release does not support the cluster version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unsupported {
-    /// The version of the cluster.
+    /// The cluster version.
     pub cluster: Version,
-    /// The versions of the build.
+    /// The versions that the release supports.
     pub supported: Supported,
 }
 
@@ -54,22 +60,23 @@ impl fmt::Display for Unsupported {
 
 impl core::error::Error for Unsupported {}
 
-/// The cluster version, and the nodes that must support the next one.
+/// The cluster version, and the versions supported by each node that must agree to an upgrade.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VersionReport {
     /// The cluster version.
     pub cluster: Version,
-    /// All members, and the removed nodes that still hold shards.
+    /// All members, plus any removed nodes that still hold shards.
     pub nodes: Vec<NodeVersions>,
 }
 
-/// What one node supports.
+/// The cluster versions that one node supports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeVersions {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// Its name; empty if it has never started or was removed.
+    /// The node's name. Empty if it has never started or has been removed.
     pub name: String,
-    /// What it has reported last; `None` if it has never started or was removed.
+    /// The range that the node last reported, or `None` if it has never started or has been
+    /// removed.
     pub supported: Option<Supported>,
 }

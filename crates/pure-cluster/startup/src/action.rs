@@ -1,4 +1,4 @@
-//! What the driver of a [`crate::Startup`] must do.
+//! The actions that a [`crate::Startup`] returns to its driver.
 
 use crate::message::Question;
 use crate::record::StartRecord;
@@ -9,92 +9,104 @@ use metadata::bootstrap::MemberSpec;
 use node::event::{Joining, StartStatus};
 use proto::cause::condition::BEFORE_REMEDY;
 
-/// One thing to do. The driver performs all of a batch in their order, and waits for none.
+/// An action for the driver to perform. The driver starts the actions of a batch in order, and does
+/// not wait for one to complete before starting the next.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StartAction {
-    /// Resolve the configured names, for [`crate::Startup::on_lookup`].
+    /// Resolve the host names in the configuration, and pass the result to
+    /// [`crate::Startup::on_lookup`].
     Resolve,
-    /// Ask at a peer URL, for [`crate::Startup::on_outcome`].
+    /// Send a query to a peer URL, and pass the result to [`crate::Startup::on_outcome`].
     Ask {
-        /// Where.
+        /// The peer URL to connect to.
         url: String,
-        /// What.
+        /// The query to send.
         question: Question,
     },
-    /// List the members at this client address, for [`crate::Startup::on_seed`].
+    /// List the cluster's members through this client address, and pass the result to
+    /// [`crate::Startup::on_seed`].
     List(String),
-    /// Add this node there, for [`crate::Startup::on_added`].
+    /// Add this node as a member through this client address, and pass the result to
+    /// [`crate::Startup::on_added`].
     Add(String),
-    /// Write this record or a later one durably, and call [`crate::Startup::on_stored`].
+    /// Durably write this record (or a newer one), and then call [`crate::Startup::on_stored`].
     Store(StartRecord),
-    /// Pass this to the lane.
+    /// Pass this status to the lane.
     UpdateLane(StartStatus),
-    /// Dial each peer where [`crate::Startup::locate`] says.
+    /// Connect to the peers at the URLs returned by [`crate::Startup::locate`].
     Redial,
-    /// Close all links, so that new handshakes compare the identities.
+    /// Close all peer connections, so that the new handshakes compare cluster identities.
     Relink,
-    /// Tell the operator.
+    /// Write a message to the log.
     Log(LogLevel, String),
-    /// Stop the lane if it runs, boot it by this plan, and call [`crate::Startup::on_booted`].
+    /// Stop the lane if it is running, boot it according to this plan, and then call
+    /// [`crate::Startup::on_booted`].
     Boot(BootPlan),
-    /// Stop the lane if it runs. This machine does nothing more.
+    /// Stop the lane if it is running. This is the state machine's final action.
     End(End),
 }
 
-/// How urgent a line of the log is.
+/// The severity of a log message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LogLevel {
-    /// The node goes on by itself.
+    /// No action is required.
     Info,
-    /// The operator may have to act.
+    /// The operator may need to intervene.
     Warning,
 }
 
-/// How to boot the lane.
+/// Describes how to boot the lane.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BootPlan {
-    /// From its directory, or else as one of [`crate::StartConfig::founders`].
+    /// Boot from the existing data directory or, if it is empty, as one of the initial members in
+    /// [`crate::StartConfig::founders`].
     AsConfigured,
-    /// The same, at the peer URL that another server has for this one.
+    /// Like `AsConfigured`, but use the given peer URL, which another server has reported for this
+    /// node.
     At(String),
-    /// As a founder of this cluster.
+    /// Boot as an initial member of a new cluster.
     Found {
-        /// All founders.
+        /// All initial members, including this node.
         members: Vec<MemberSpec>,
-        /// This node's name among them.
+        /// The name of this node in `members`.
         listed_as: String,
     },
-    /// As a member of an existing cluster. A directory that has never voted is discarded.
+    /// Boot as a member of an existing cluster. If the data directory has never voted, it is
+    /// discarded first.
     Join {
-        /// The cluster and the member.
+        /// The cluster to join, and this node's member ID in it.
         joining: Joining,
-        /// The token to record; `None` if the directory has that of this cluster already.
+        /// The cluster token to record, or `None` if the directory already has this cluster's
+        /// token.
         token: Option<String>,
     },
 }
 
-/// Why a node stops.
+/// The reason why a node stops.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum End {
-    /// It can neither join nor found a cluster. The text names a remedy.
+    /// The node can neither join nor bootstrap a cluster. The message includes a suggested fix.
     NoCluster(String),
-    /// It has founded a cluster, and then a member of its earlier one has called from this address.
+    /// The node bootstrapped a new cluster, and was then contacted by a member of its earlier
+    /// cluster from the given address.
     Disputed(String),
-    /// Its directory is a copy, for this reason.
+    /// The data directory is a copy of a member's directory. The message explains how this was
+    /// detected.
     Refused(String),
-    /// It was removed from its cluster.
+    /// The node was removed from its cluster.
     Removed {
-        /// Whether a new machine is to start once the directory is set aside.
+        /// True if the driver should quarantine the data directory and start over with a new state
+        /// machine.
         returns: bool,
     },
 }
 
-/// Something that an operator should mend.
+/// A problem that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StartProblem {
-    /// What is wrong.
+    /// A description of the problem.
     pub what: String,
-    /// What to do.
+    /// The suggested fix.
     pub remedy: String,
 }
 

@@ -1,4 +1,5 @@
-//! What every dialect of configuration is translated into: addresses, and the permission to found a cluster.
+//! The startup configuration. The etcd, ZooKeeper and Consul settings are all translated into these
+//! types.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,149 +9,161 @@ use metadata::bootstrap::{Bootstrap, MemberSpec};
 use model::servers::{Server, address_of};
 use node::lane::boot::ProtocolKind;
 
-/// The token of a node whose flags give none.
+/// The cluster token that is used if none is configured.
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 
-/// The configuration of a start.
+/// The settings that determine how a node starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartConfig {
     /// The node's name.
     pub name: String,
-    /// Its name among the founders, if that is another one.
+    /// The node's name in `founders`, if that differs from `name`.
     pub listed_as: Option<String>,
-    /// Where other nodes reach it. A wildcard means that the node cannot tell.
+    /// The URLs at which other nodes can reach this node. A wildcard address means that the node
+    /// does not know its own address.
     pub peer_urls: Vec<String>,
-    /// Its number in a `zoo.cfg`.
+    /// The node's server number, if it is configured with a `zoo.cfg`.
     pub number: Option<u64>,
-    /// The lines of that file. A member admits the servers that they name.
+    /// The `server.N` lines of the `zoo.cfg`. A member admits any server that is listed here.
     pub servers: Vec<Server>,
-    /// The initial members, with this node, if they are listed.
+    /// The initial members, including this node. Empty if the configuration does not list them.
     pub founders: Vec<MemberSpec>,
-    /// Distinguishes clusters with the same founders.
+    /// The cluster token, which distinguishes clusters that have the same initial members.
     pub token: String,
-    /// The protocol of a cluster that it founds.
+    /// The consensus protocol to use if this node bootstraps a cluster.
     pub protocol: ProtocolKind,
-    /// Whether it closes the cluster to callers without credentials.
+    /// True if this node's settings close the cluster to clients without credentials.
     pub is_closed: bool,
-    /// Whether it accepts peers without a certificate, but only from its own machine.
+    /// True if the node accepts peers without a certificate, but only from the local machine.
     pub is_plain_peer_port_local: bool,
-    /// How it finds or founds its cluster.
+    /// How the node finds or bootstraps its cluster.
     pub policy: StartPolicy,
-    /// The client URL of this node, for the commands in remedies.
+    /// This node's client URL, for use in suggested commands.
     pub endpoint: String,
-    /// Its data directory, for the same purpose.
+    /// The path of the data directory, for use in suggested commands.
     pub data_dir: String,
 }
 
-/// Where a node looks for its cluster, and what it may do if there is none.
+/// Specifies where a node looks for its cluster, and what it may do if it finds none.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartPolicy {
-    /// All members that the configuration names, with this node.
+    /// All members that are listed in the configuration, including this node.
     pub listed: Vec<MemberSpec>,
-    /// Whether it names client addresses of members, which [`Lookup`] gives.
+    /// True if the configuration has join addresses. They are resolved into a [`Lookup`].
     pub has_seeds: bool,
-    /// Whether the node may found a cluster.
+    /// Whether and how the node may bootstrap a cluster.
     pub permission: MayFound,
-    /// Whether an earlier cluster may know this address, so that the node listens before it founds one.
+    /// True if the node should listen for an earlier cluster before bootstrapping, because such a
+    /// cluster may know this address.
     pub listens_first: bool,
-    /// Whether its peer URLs are given as such, and not taken from its listeners. Only those replace URLs that still work.
+    /// True if the peer URLs were configured explicitly rather than derived from the listen
+    /// addresses. Only explicit URLs can replace stored URLs that still work.
     pub is_advertised: bool,
-    /// What the node does after its removal.
+    /// What the node does after it has been removed from the cluster.
     pub after_removal: Return,
-    /// Whom a member admits for a certificate alone.
+    /// The peers that this member admits based on their certificate alone.
     pub admits: AdmittedPeers,
 }
 
-/// Which callers of the peer port may add themselves to a cluster without users, as Consul's servers do.
+/// Specifies which nodes may add themselves through the peer port, as Consul servers do. This only
+/// applies to clusters without users.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AdmittedPeers {
-    /// No caller may add itself.
+    /// No node may add itself.
     #[default]
     Nobody,
-    /// Every caller, because the port accepts only certificates with the name that is reserved for servers.
+    /// Any node may add itself, because the peer port only accepts certificates with the name that
+    /// is reserved for servers.
     Servers,
-    /// Every host of the CA, while the cluster is known to have no ACLs.
+    /// Any node with a certificate from the CA may add itself, as long as the cluster is known to
+    /// have no ACLs.
     Hosts,
 }
 
-/// Which cluster a node without data may found.
+/// Specifies whether and how a node with an empty data directory may bootstrap a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MayFound {
-    /// That of [`StartConfig::founders`].
+    /// Bootstrap with the initial members in [`StartConfig::founders`].
     #[default]
     Listed,
-    /// The same, while [`Lookup::is_signalled`].
+    /// Like `Listed`, but only while [`Lookup::is_signalled`] is true.
     OnSignal,
-    /// The node founds no cluster.
+    /// Never bootstrap. The node can only join.
     Never,
-    /// One of its own: Consul's `-bootstrap`.
+    /// Bootstrap a single-node cluster, like Consul's `-bootstrap`.
     Alone,
-    /// One of so many new servers: Consul's `-bootstrap-expect`.
+    /// Bootstrap once this many new servers have been discovered, like Consul's
+    /// `-bootstrap-expect`.
     Expected(usize),
-    /// Only one whose founders another server has collected.
+    /// Bootstrap only if another server includes this node in its list of initial members.
     Invited,
 }
 
 impl MayFound {
-    /// Whether the founders are collected, and not listed. Such a node waits for its cluster without a limit.
+    /// Returns true if the initial members are discovered at runtime instead of being listed in the
+    /// configuration. Such a node waits for its cluster indefinitely.
     pub(crate) const fn collects(self) -> bool {
         matches!(self, Self::Alone | Self::Expected(_) | Self::Invited)
     }
 }
 
-/// Whether a removed node comes back as a new member.
+/// Specifies whether a removed node rejoins as a new member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Return {
-    /// It ends, and keeps its directory.
+    /// The node exits and keeps its data directory.
     #[default]
     Never,
-    /// It waits until it is added again, as a server of ZooKeeper does.
+    /// The node waits until it is added again, like a ZooKeeper server.
     WhenAdded,
-    /// It adds itself at its next start, as a server of Consul does.
+    /// The node adds itself again the next time it starts, like a Consul server.
     AtStart,
 }
 
-/// What the names in the configuration stand for now.
+/// The result of resolving the host names in the configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lookup {
-    /// The servers to join through. This node may be among them.
+    /// The servers to join through. This node may be one of them.
     pub seeds: Vec<Seed>,
-    /// A name without an address.
+    /// A host name that could not be resolved, if any.
     pub unresolved: Option<String>,
-    /// Whether the name of `--bootstrap-signal` has an address.
+    /// True if the host name given in `--bootstrap-signal` resolves to an address.
     pub is_signalled: bool,
 }
 
-/// A server to join through.
+/// A server from the join addresses, through which a node can join the cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Seed {
-    /// Its client address; `None` if it is this node.
+    /// The server's client address, or `None` if the server is this node.
     pub endpoint: Option<String>,
-    /// Its peer URL, if it has the scheme and the port of this node's.
+    /// The server's peer URL, assuming that it uses the same scheme and port as this node.
     pub peer_url: String,
 }
 
 impl StartConfig {
     pub(crate) fn is_called(&self, name: &str) -> bool {
-        // A collected founder is listed under its address until it has told its name, also one that was emptied since.
+        // A discovered initial member is listed under its address until it has published its name.
+        // This also applies if it has been wiped since.
         let is_address = self.policy.permission.collects()
             && self.peer_urls.iter().any(|url| address_of(url) == name);
         is_address || self.name == name || self.listed_as.as_deref() == Some(name)
     }
 
-    /// Whether a peer without a certificate can only be a process on this machine. The listeners decide that, whatever
-    /// the node advertises. No other machine dials an advertised loopback address either.
+    /// Returns true if any peer without a certificate must be a process on this machine.
+    ///
+    /// This is the case if the listeners are local, regardless of the advertised URLs. It is also
+    /// the case if the advertised URLs are loopback addresses, because no other machine would
+    /// connect to those.
     pub(crate) fn has_only_local_callers(&self) -> bool {
         self.is_plain_peer_port_local || are_local(&self.peer_urls)
     }
 
-    /// The id that a cluster with majorities gets from these founders.
+    /// Returns the ID of the cluster that these initial members would bootstrap.
     pub(crate) fn cluster_of(&self, founders: &[MemberSpec]) -> Option<ClusterId> {
         Some(Bootstrap::new(&self.token, self.protocol, founders).ok()?.cluster())
     }
 }
 
-/// Whether two lists have a URL in common.
+/// Returns true if the two lists have a URL in common.
 pub(crate) fn overlap(one: &[String], other: &[String]) -> bool {
     one.iter().any(|url| other.contains(url))
 }
@@ -159,7 +172,7 @@ fn host_of(url: &str) -> &str {
     address_of(url).rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']'])
 }
 
-/// Whether no other machine can use any of these URLs.
+/// Returns true if none of the URLs can be reached from another machine.
 pub(crate) fn are_local(urls: &[String]) -> bool {
     urls.iter().all(|url| {
         let host = host_of(url);
@@ -169,12 +182,13 @@ pub(crate) fn are_local(urls: &[String]) -> bool {
     })
 }
 
-/// Whether other machines look one of these URLs up by a name.
+/// Returns true if the URLs are not all local, and at least one uses a host name instead of an IP
+/// address.
 pub(crate) fn have_host_name(urls: &[String]) -> bool {
     !are_local(urls) && urls.iter().any(|url| host_of(url).parse::<IpAddr>().is_err())
 }
 
-/// The name of the member with this number in a `zoo.cfg`.
+/// Returns the member name for a server number in a `zoo.cfg`.
 #[must_use]
 pub fn server_name(number: u64) -> String {
     alloc::format!("zk{number}")

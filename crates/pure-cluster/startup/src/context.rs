@@ -1,4 +1,5 @@
-//! What all states of a start share: the configuration, the record, the known addresses and the output.
+//! The state that is shared by all phases of startup: the configuration, the durable record, the
+//! known addresses and the pending actions.
 
 use crate::action::{BootPlan, End, LogLevel, StartAction};
 use crate::config::{Lookup, StartConfig};
@@ -11,35 +12,39 @@ use base::limits::URL_BYTES_MAX;
 use base::{ClusterIdentity, Time, invariant};
 use core::time::Duration;
 
-/// How many addresses a node takes from other nodes, and for how long.
+/// The maximum number of addresses to learn from other nodes, and how long to keep them.
 const CONTACTS_MAX: usize = 64;
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// How many of them it passes on. With its own URLs they fit into a question to release 0.1.
+/// The maximum number of addresses to pass on to other nodes. Together with the node's own URLs,
+/// they must fit in a query that release 0.1 accepts.
 const CONTACTS_SHARED_MAX: usize = 8;
 
-/// A line is not repeated within this time, in which at most so many are logged.
+/// A log message is not repeated within this interval, and at most `LOG_LINES_MAX` messages are
+/// logged in it.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LOG_LINES_MAX: usize = 64;
 
-/// What distinguishes one process from all others.
+/// The values that distinguish this process from every other process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessIdentity {
-    /// A random number.
+    /// A random number that is chosen when the process starts.
     pub nonce: u64,
-    /// The wall clock at its start, in milliseconds. It keeps the numbers of starts rising after the loss of a record.
+    /// The wall-clock time at which the process started, in milliseconds. It keeps start numbers
+    /// increasing even if the record is lost.
     pub wall_ms: u64,
 }
 
-/// How the current phase ends. The driver hears of it only once the record is stored, because a boot or an exit may depend on
-/// what the record says.
+/// The outcome of the current phase. It is not passed to the driver until the record has been
+/// stored, because booting or exiting may depend on the record being durable.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a process has only one")]
+#[expect(clippy::large_enum_variant, reason = "there is only one instance per process")]
 pub(crate) enum Decision {
     Undecided,
-    /// A [`StartAction::Boot`] or [`StartAction::End`] that waits for the record.
+    /// A [`StartAction::Boot`] or [`StartAction::End`] that is waiting for the record to be stored.
     Pending(StartAction),
-    /// The driver has been told, and the machine waits for the next lane, if there is one.
+    /// The action has been passed to the driver. After a boot, the state machine waits for the new
+    /// lane.
     Issued,
 }
 
@@ -49,14 +54,15 @@ pub(crate) struct StartContext {
     pub(crate) process: ProcessIdentity,
     pub(crate) now: Time,
     pub(crate) record: StartRecord,
-    /// Whether the record has changed in a way that must be stored at once.
+    /// True if the record has a change that must be stored immediately.
     pub(crate) is_dirty: bool,
-    /// The identity of the cluster that the next boot joins.
+    /// The identity of the cluster that the node is about to join.
     pub(crate) joined_identity: Option<ClusterIdentity>,
     pub(crate) lookup: Option<Lookup>,
-    /// The peer URLs that other nodes have named, and when they last did.
+    /// The peer URLs that other nodes have reported, and when each was last reported.
     learned: BTreeMap<String, Time>,
-    /// Those at which a node has answered or called. Only they are passed on, so a dead address is forgotten.
+    /// The peer URLs with which this node has had direct contact. Only these are passed on to other
+    /// nodes, so that dead addresses eventually expire everywhere.
     met: BTreeMap<String, Time>,
     logged: BTreeMap<String, Time>,
     pub(crate) out: Vec<StartAction>,
@@ -86,7 +92,8 @@ impl StartContext {
         }
     }
 
-    /// Changes the durable state. A refusal and a dispute are final, and end the process.
+    /// Transitions to a new durable state. `Refused` and `Disputed` are terminal states, and stop
+    /// the process.
     pub(crate) fn enter(&mut self, state: StartState) {
         let before = &self.record.state;
         if state != *before {
@@ -104,7 +111,7 @@ impl StartContext {
         self.record.state = state;
     }
 
-    /// The part of an introduction that is the same in all states.
+    /// Returns the fields of the introduction that are the same in every phase.
     pub(crate) fn introduction(&self) -> Introduction {
         let identity = self.record.identity.map_or(0, |it| it.0);
         Introduction { process: self.process.nonce, identity, ..Introduction::default() }
@@ -114,14 +121,14 @@ impl StartContext {
         matches!(self.decision, Decision::Undecided)
     }
 
-    /// Decides to boot the lane, unless there is a decision already.
+    /// Decides to boot the lane, unless a decision has already been made.
     pub(crate) fn boot(&mut self, plan: BootPlan) {
         if self.is_undecided() {
             self.decision = Decision::Pending(StartAction::Boot(plan));
         }
     }
 
-    /// Decides to stop. This overrides a boot that the driver has not been told about.
+    /// Decides to stop. This overrides a pending boot that has not been passed to the driver yet.
     pub(crate) fn end(&mut self, end: End) {
         if !matches!(self.decision, Decision::Issued) {
             self.decision = Decision::Pending(StartAction::End(end));
@@ -135,7 +142,7 @@ impl StartContext {
         }
     }
 
-    /// Takes note of addresses at which to ask.
+    /// Adds addresses to query.
     pub(crate) fn learn(&mut self, urls: &[String]) {
         for url in urls.iter().filter(|url| url.len() <= URL_BYTES_MAX) {
             if self.learned.len() < CONTACTS_MAX || self.learned.contains_key(url) {
@@ -144,7 +151,7 @@ impl StartContext {
         }
     }
 
-    /// Takes note of a node that runs at these addresses.
+    /// Records direct contact with a node at the given addresses.
     pub(crate) fn meet(&mut self, urls: &[String]) {
         self.learn(urls);
         for url in urls.iter().filter(|url| self.learned.contains_key(*url)) {
@@ -162,13 +169,14 @@ impl StartContext {
         self.logged.retain(|_, at| self.now.since(*at) < LOG_INTERVAL);
     }
 
-    /// The client addresses of the other seeds.
+    /// Returns the client addresses of the seeds, excluding this node.
     pub(crate) fn endpoints(&self) -> impl Iterator<Item = &String> {
         let seeds = self.lookup.iter().flat_map(|it| &it.seeds);
         seeds.filter_map(|it| it.endpoint.as_ref()).take(CONTACTS_MAX)
     }
 
-    /// Whether some seed is another server, or may turn out to be one.
+    /// Returns true if there is a seed other than this node, or if there may be one once all names
+    /// are resolved.
     pub(crate) fn has_other_seeds(&self) -> bool {
         self.lookup.as_ref().is_none_or(|it| it.unresolved.is_some())
             || self.endpoints().next().is_some()
@@ -178,14 +186,15 @@ impl StartContext {
         self.lookup.iter().flat_map(|it| &it.seeds).map(|it| &it.peer_url).take(CONTACTS_MAX)
     }
 
-    /// The peer URLs of other nodes that are listed or were learned.
+    /// Returns the peer URLs of other nodes, both configured and learned.
     pub(crate) fn contacts(&self) -> BTreeSet<String> {
         let listed = self.config.policy.listed.iter().chain(&self.config.founders);
         let others = listed.filter(|it| !self.config.is_called(&it.name));
         others.flat_map(|it| &it.peer_urls).chain(self.learned.keys()).cloned().collect()
     }
 
-    /// The peer URLs that the configuration has for this member: its own, or else those of the seeds.
+    /// Returns the peer URLs that the configuration lists for the named member. If it is not
+    /// listed, returns the URLs of the seeds.
     pub(crate) fn configured_for(&self, name: &str) -> Vec<String> {
         let listed = &self.config.policy.listed;
         if let Some(own) = listed.iter().find(|it| it.name == name) {

@@ -1,4 +1,5 @@
-//! Passes each input to the state that handles it, and orders the output: nothing is acted on before it is stored.
+//! The top-level startup state machine. It dispatches each input to the current phase, and holds
+//! back actions until the record that they depend on has been stored.
 
 use crate::action::{BootPlan, End, LogLevel, StartAction, StartProblem};
 use crate::config::{Lookup, Return, StartConfig, overlap};
@@ -22,14 +23,16 @@ use node::lane::Lane;
 use node::lane::boot::Origin;
 use node::peer::hello::Hello;
 
-/// How often a node asks.
+/// The interval between rounds of queries.
 const ROUND: Duration = Duration::from_millis(500);
-/// How often a member stores the progress of its peers, if that has changed.
+/// How often a member stores its peers' progress, if it has changed.
 const STORE_INTERVAL: Duration = Duration::from_secs(10);
-/// After a run of this length a cluster is in use, and a stray node of an abandoned one must not stop it.
+/// How long a newly bootstrapped cluster can be stopped by a member of an earlier cluster. After
+/// this time it is considered to be in use, and a stray node from an abandoned cluster must not
+/// take it down.
 const DISPUTE_TIME: Duration = Duration::from_secs(600);
 
-/// What the process is doing. [`StartState`] is the part of this that survives a restart.
+/// The current phase of the process. [`StartState`] is the part that survives a restart.
 ///
 /// ```text
 ///   empty or removed directory --> Searching --boots as an initial member--> Founding
@@ -38,17 +41,19 @@ const DISPUTE_TIME: Duration = Duration::from_secs(600);
 ///   directory with a node -------> Booting ------------------------------+--> Running
 /// ```
 ///
-/// A directory that has never voted resumes `Founding`. `Founding` and `Running` boot again if the node gets a new ID.
+/// A directory that has never voted resumes in `Founding`. In `Founding` and `Running`, the lane is
+/// booted again if the node is given a new ID.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a process has only one")]
+#[expect(clippy::large_enum_variant, reason = "there is only one instance per process")]
 enum Phase {
-    /// It has no lane, and looks for its cluster.
+    /// There is no lane yet, and the node is looking for its cluster.
     Searching(Search),
-    /// It waits for the lane of the directory that it found.
+    /// The lane is being booted from an existing data directory.
     Booting,
-    /// Its lane runs as an initial member without a vote. It keeps looking, in case its cluster exists already.
+    /// The lane is running as an initial member without a vote. The node keeps searching, in case
+    /// its cluster already exists.
     Founding(Search, RunningMember),
-    /// Its lane runs as a member.
+    /// The lane is running as a member of a cluster.
     Running(RunningMember),
 }
 
@@ -82,14 +87,14 @@ impl Phase {
     }
 }
 
-/// The state of the writes of the record. At most one is in flight.
+/// The state of writing the record to disk. At most one write is in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Storage {
     Idle,
     Writing,
     /// The last write failed.
     Failed,
-    /// The last write failed, and another is in flight.
+    /// The last write failed, and a retry is in flight.
     Retrying,
 }
 
@@ -103,34 +108,47 @@ impl Storage {
     }
 }
 
-/// The start of one node. After each input the driver calls [`Self::poll`], and again at [`Self::deadline`].
+/// The startup state machine of one node. See the [crate documentation](crate) for an overview.
+///
+/// The driver passes in events through the `on_*` methods. It must call [`Self::poll`] after each
+/// event and at [`Self::deadline`], and perform the returned actions. The state machine keeps
+/// running after the lane has booted, because it also responds to nodes that are starting and
+/// tracks the addresses of peers.
+///
+/// # Invariants
+///
+/// - A node that knows that its cluster exists never returns to a state in which it could bootstrap
+///   one (I282).
+/// - The lane is fenced while the node is moving, refused or disputed (I281).
+/// - At most one write of the record is in flight. The driver is only told to boot or stop after
+///   every urgent change to the record has been written, or the write has failed (I283).
 #[derive(Debug)]
 pub struct Startup {
     cx: StartContext,
     phase: Phase,
-    /// The node that the directory had before this process.
+    /// The identity that the data directory had when this process started.
     found: Option<Origin>,
     began: Time,
     next_round: Time,
     is_resolving: bool,
-    /// The client addresses at which a call is under way.
+    /// The client addresses with a member list request in flight.
     listing: BTreeSet<String>,
-    /// The record that was last given to the driver, and when.
+    /// The record that was last submitted for writing, and the time of submission.
     stored: StartRecord,
     stored_at: Time,
     storage: Storage,
-    /// What the lane was last told.
+    /// The status that was last sent to the lane.
     start_status: StartStatus,
-    /// The address of a member of an earlier cluster that has called.
+    /// The address from which a member of an earlier cluster contacted this node.
     disputed_by: Option<String>,
-    /// Whether a removal that the node learns of may be older than this process.
+    /// True if a removal that the node learns about may have happened before this process started.
     may_be_removed: bool,
-    /// Whether the `zoo.cfg` has been read again.
+    /// True if the `zoo.cfg` has been reloaded.
     has_new_servers: bool,
 }
 
 impl Startup {
-    /// The machine of a process that has found this directory.
+    /// Creates the state machine from the configuration and the contents of the data directory.
     #[must_use]
     pub fn new(
         config: StartConfig,
@@ -152,7 +170,7 @@ impl Startup {
             Phase::Searching(Search::new(Past::Nothing, now))
         } else {
             cx.boot(BootPlan::AsConfigured);
-            // A refusal holds for every later start.
+            // If the directory was rejected earlier, it stays rejected on every later start.
             cx.enter(cx.record.state.clone());
             Phase::Booting
         };
@@ -174,20 +192,21 @@ impl Startup {
         }
     }
 
-    /// The record as it is now. A driver stores it when a lane stops.
+    /// Returns the current record. The driver should store it when the lane stops.
     #[must_use]
     pub const fn record(&self) -> &StartRecord {
         &self.cx.record
     }
 
-    /// For [`node::lane::boot::BootOptions::known_peers`].
+    /// Returns the value for [`node::lane::boot::BootOptions::known_peers`].
     #[must_use]
     pub fn known_peers(&self) -> Option<Vec<Peer>> {
         let is_same_member = matches!(self.phase, Phase::Booting);
         self.cx.record.peers(self.found.as_ref().filter(|_| is_same_member)?.node)
     }
 
-    /// Takes a lane that was just booted, and has handled no event. The driver performs what is appended to `out`.
+    /// Handles a lane that has just been booted and has not processed any events yet. The driver
+    /// must perform the lane actions that are appended to `out`.
     pub fn on_booted(
         &mut self,
         now: Time,
@@ -195,7 +214,7 @@ impl Startup {
         lane: &mut Lane,
         out: &mut Vec<node::event::Action>,
     ) {
-        // The lane replays its log at its first event.
+        // The first event makes the lane replay its log.
         lane.step(now, Event::StartStatus(fenced().into()), out);
         let view = LaneView::of(lane, now);
         let has_data =
@@ -203,7 +222,7 @@ impl Startup {
         self.on_lane(now, origin, view, has_data);
     }
 
-    /// Takes the first view of a lane that has been fenced.
+    /// Handles the first view of a newly booted lane, which is still fenced.
     pub(crate) fn on_lane(&mut self, now: Time, origin: Origin, view: LaneView, has_data: bool) {
         self.cx.now = now;
         self.cx.decision = Decision::Undecided;
@@ -218,7 +237,8 @@ impl Startup {
         }
         self.follow_founding(&origin, &view);
         let member = RunningMember::new(&mut self.cx, origin.clone(), view);
-        // Links are faster, unless the node has moved.
+        // Regular peer connections are faster than queries, so give them a head start unless the
+        // node has moved.
         self.next_round = if member.waits_at().is_some() { now } else { now + ROUND };
         self.phase = if self.cx.record.state.has_cluster() {
             Phase::Running(member)
@@ -227,14 +247,15 @@ impl Startup {
         };
     }
 
-    /// Starts the record of a disk that has none.
+    /// Creates the record for a data directory that does not have one.
     fn begin_record(&mut self, origin: &Origin, votes_with_data: bool) {
         let cx = &mut self.cx;
         let state = match cx.record.state {
             _ if origin.has_joined => StartState::Member,
-            // It heard of its cluster before or while the lane booted.
+            // The node learned about its cluster before or while the lane booted.
             StartState::Joining if self.found.is_none() => StartState::Joining,
-            // It was restored, has run without a record, or has lost the record.
+            // The directory was restored from a backup, has run without a record, or has lost its
+            // record.
             _ if votes_with_data && self.found.is_some() => StartState::Member,
             _ => StartState::Founding,
         };
@@ -246,7 +267,8 @@ impl Startup {
         };
     }
 
-    /// The members in the directory's identity stand in until the metadata names the current ones.
+    /// Fills the record with the members from the identity file, which are used until the metadata
+    /// provides the current members.
     fn record_initial_members(&mut self, origin: &Origin) {
         let cx = &mut self.cx;
         let is_new = self.found.as_ref() != Some(origin);
@@ -260,7 +282,7 @@ impl Startup {
         }
     }
 
-    /// Takes a new view of the lane.
+    /// Handles an updated view of the lane.
     pub fn on_view(&mut self, now: Time, view: LaneView) {
         self.cx.now = now;
         let (search, mut member) = match core::mem::replace(&mut self.phase, Phase::Booting) {
@@ -292,13 +314,13 @@ impl Startup {
         }
     }
 
-    /// The lane has halted, because its node is to be this member.
+    /// Handles the lane halting because this node has been assigned a new member ID.
     pub fn on_replaced(&mut self, joining: Joining) {
         self.cx.joined_identity = self.cx.record.identity;
         self.cx.boot(BootPlan::Join { joining, token: None });
     }
 
-    /// The lane has halted, because its member was removed.
+    /// Handles the lane halting because its member was removed from the cluster.
     pub fn on_removed(&mut self) {
         let returns = match self.cx.config.policy.after_removal {
             Return::Never => false,
@@ -308,12 +330,15 @@ impl Startup {
         self.cx.end(End::Removed { returns });
     }
 
-    /// A removal from now on is meant for this process: a quorum has confirmed its member, or it was asked to leave.
+    /// Records that a quorum has confirmed this member, or that it has been told to leave. Any
+    /// removal from now on applies to this process rather than to an earlier one.
     pub const fn on_confirmed(&mut self) {
         self.may_be_removed = false;
     }
 
-    /// The write of [`StartAction::Store`] has ended. A node with a full disk goes on with the record that it had, unless it has moved.
+    /// Handles the completion of [`StartAction::Store`]. If the write failed, for example on a full
+    /// disk, the node keeps running with the old record on disk. A node that has moved stays fenced
+    /// instead.
     pub fn on_stored(&mut self, is_durable: bool) {
         invariant!(I283, self.storage.is_busy());
         self.storage = if is_durable { Storage::Idle } else { Storage::Failed };
@@ -324,13 +349,13 @@ impl Startup {
         }
     }
 
-    /// Takes the lines that the `zoo.cfg` has now.
+    /// Handles the server lines of a reloaded `zoo.cfg`.
     pub fn on_servers(&mut self, servers: Vec<Server>) {
         self.cx.config.servers = servers;
         self.has_new_servers = true;
     }
 
-    /// Takes the result of [`StartAction::Resolve`].
+    /// Handles the result of [`StartAction::Resolve`].
     pub fn on_lookup(&mut self, now: Time, lookup: Lookup) {
         self.is_resolving = false;
         if self.cx.lookup.replace(lookup).is_none() {
@@ -338,7 +363,7 @@ impl Startup {
         }
     }
 
-    /// Takes the result of [`StartAction::List`].
+    /// Handles the result of [`StartAction::List`].
     pub fn on_seed(&mut self, now: Time, endpoint: String, outcome: SeedOutcome) {
         self.cx.now = now;
         self.listing.remove(&endpoint);
@@ -352,7 +377,8 @@ impl Startup {
         }
     }
 
-    /// Takes the result of [`StartAction::Add`]: the members with this node, if it was added.
+    /// Handles the result of [`StartAction::Add`]. On success, the listed members include this
+    /// node.
     pub fn on_added(&mut self, now: Time, endpoint: String, outcome: SeedOutcome) {
         self.cx.now = now;
         if let Some(search) = self.phase.search_mut() {
@@ -360,7 +386,8 @@ impl Startup {
         }
     }
 
-    /// Takes the result of an [`StartAction::Ask`] of the time `asked`. Those from before a boot must be dropped.
+    /// Handles the result of a [`StartAction::Ask`] that was sent at time `asked`. The driver must
+    /// drop the results of queries that were sent before the last boot.
     pub fn on_outcome(
         &mut self,
         now: Time,
@@ -379,7 +406,10 @@ impl Startup {
         }
     }
 
-    /// Answers a node. The driver first makes the change, if there is one, and puts its failure into [`Answer::refusal`].
+    /// Handles a query from another node, and returns the response.
+    ///
+    /// If a membership change is returned too, the driver must make that change before responding,
+    /// and report any failure in [`Answer::refusal`].
     pub fn answer(
         &mut self,
         now: Time,
@@ -391,7 +421,7 @@ impl Startup {
         let mut answer = Answer::default();
         let urls = &question.peer_urls;
         if let Some(node) = self.phase.member() {
-            // A node of release 0.1 that has applied its removal no longer knows its URLs.
+            // A node on release 0.1 no longer knows its own URLs once it has applied its removal.
             let removed = question.asks_if_removed.filter(|_| question.introduction.is_none());
             answer.is_removed = removed.is_some_and(|id| node.view.removed.contains(&NodeId(id)));
             let number = question.number.filter(|_| urls.iter().all(|url| is_wildcard(url)));
@@ -401,15 +431,18 @@ impl Startup {
                 return (Answer { peer_url: url, ..answer }, None);
             }
         }
-        // A member's certificate is judged by the addresses that this node has for it.
+        // A member's certificate is checked later, against the addresses that this node has on
+        // record for it.
         let is_member = self.phase.search().is_none()
             && question.introduction.as_ref().is_some_and(|it| it.announcement().is_some());
         if !is_member && !urls.iter().any(|url| credential(url)) {
-            answer.refusal = format!("the peer certificate covers no host in {}", urls.join(","));
+            answer.refusal =
+                format!("the peer certificate is not valid for any host in {}", urls.join(","));
             return (answer, None);
         }
         let mut own = self.introduction();
-        // Those may be members of a cluster that once had this address, which a new server would take for its own.
+        // The contacts may be members of a cluster that used to have this address. Do not pass them
+        // to a new server, which would mistake that cluster for its own.
         if question.introduction.as_ref().is_none_or(|it| it.announcement().is_none())
             && self.phase.search().is_some_and(Search::has_callers)
         {
@@ -427,7 +460,7 @@ impl Startup {
         (answer, change)
     }
 
-    /// What this process says of itself.
+    /// Returns the description of this process that is sent to other nodes.
     #[must_use]
     pub fn introduction(&self) -> Introduction {
         match &self.phase {
@@ -437,7 +470,7 @@ impl Startup {
         }
     }
 
-    /// Whether the node must have no links now.
+    /// Returns true if the node must not have any peer connections at the moment.
     #[must_use]
     pub const fn is_fenced(&self) -> bool {
         self.phase.member().is_none()
@@ -445,21 +478,24 @@ impl Startup {
             || self.cx.record.state.is_fenced()
     }
 
-    /// Judges a caller that has no certificate and is no peer of the lane, before [`Self::on_hello`] believes it.
+    /// Checks a connection from a node that has no certificate and is not a known peer. Must be
+    /// called before [`Self::on_hello`], which trusts its input.
     pub fn check_stranger(&self, hello: &Hello) -> Result<(), LinkRefusal> {
         let Some(node) = self.phase.member() else { return Ok(()) };
-        // The handshake refuses another cluster's id, and tells the caller why.
+        // The handshake itself rejects a different cluster ID, and reports the reason to the other
+        // node.
         if !node.is_standalone(&self.cx) || hello.cluster != node.origin.cluster {
             return Ok(());
         }
         if hello.registered.is_some() && !node.view.gone.contains(&hello.node) {
-            // The operator is told, because it may be true.
+            // The claim may be true, so return the error that is reported to the operator.
             return Err(LinkRefusal::OtherIdentity);
         }
         Err(LinkRefusal::Standalone)
     }
 
-    /// Judges the hello with which a node at the address `from` opens a link.
+    /// Checks the hello message of an incoming peer connection from the address `from`, and returns
+    /// an error if the connection must be rejected.
     pub fn on_hello(&mut self, now: Time, hello: &Hello, from: &str) -> Result<(), LinkRefusal> {
         let cx = &mut self.cx;
         cx.now = now;
@@ -467,7 +503,7 @@ impl Startup {
         let is_disputed =
             origin.is_some_and(|it| it.is_disputed_by(hello, it.incarnation, self.found.is_none()));
         match self.phase.search() {
-            // That cluster will replace a node that has founded nothing.
+            // This node has not bootstrapped yet, so the existing cluster can simply replace it.
             Some(search) if is_disputed => {
                 self.disputed_by = Some(from.into());
                 search.on_heard(cx);
@@ -484,7 +520,8 @@ impl Startup {
         if self.is_fenced() { Err(LinkRefusal::Fenced) } else { Ok(()) }
     }
 
-    /// Judges the introduction that follows the hello of `peer`. `is_dialled` says that this node has opened the link.
+    /// Checks the introduction that follows the hello message from `peer`, and returns an error if
+    /// the connection must be rejected. `is_dialled` is true if this node opened the connection.
     pub fn on_link(
         &mut self,
         now: Time,
@@ -504,7 +541,8 @@ impl Startup {
         )
     }
 
-    /// The peers of the lane, each with the URLs at which to dial it. A fenced node has none.
+    /// Returns the given peers with their most recent known URLs. Returns no peers while the node
+    /// is fenced.
     #[must_use]
     pub fn locate(&self, peers: &[Peer]) -> Vec<Peer> {
         let mut located = if self.is_fenced() { Vec::new() } else { peers.to_vec() };
@@ -516,24 +554,27 @@ impl Startup {
         located
     }
 
-    /// Whether this member was admitted at one of these URLs, and has stored that.
+    /// Returns true if this member has been admitted at one of the given URLs, and has stored that
+    /// fact.
     #[must_use]
     pub fn runs_at(&self, urls: &[String]) -> bool {
         !self.is_fenced() && self.phase.member().is_some_and(|it| overlap(it.urls(&self.cx), urls))
     }
 
-    /// The peer URLs to which this member has moved, while no leader can record them.
+    /// Returns the peer URLs that this member has moved to, if there is currently no leader that
+    /// could record them.
     #[must_use]
     pub fn unrecorded_urls(&self) -> Option<&[String]> {
         self.phase.member()?.unrecorded_urls(&self.cx)
     }
 
-    /// An administrator gives a member these URLs. Returns whether that confirms the move of this node.
+    /// Handles an administrator's request to set a member's peer URLs. Returns true if the request
+    /// confirms this node's pending move.
     pub fn confirm_move(&mut self, member: NodeId, urls: &[String]) -> bool {
         self.phase.member_mut().is_some_and(|it| it.confirm(&self.cx, member, urls))
     }
 
-    /// What an operator should mend.
+    /// Returns the problems that currently need an operator's attention.
     #[must_use]
     pub fn problems(&self) -> Vec<StartProblem> {
         let Some(node) = self.phase.member() else { return Vec::new() };
@@ -541,20 +582,22 @@ impl Startup {
         problems.extend(self.phase.search().and_then(|it| it.admission_problem.clone()));
         if self.storage.is_failing() && self.is_fenced() {
             problems.push(StartProblem {
-                what: "this member cannot store its move, and does not serve until it can".into(),
-                remedy: format!("free space in {}", self.cx.config.data_dir),
+                what: "this member cannot store its new address, and will not serve requests \
+                     until it can"
+                    .into(),
+                remedy: format!("free up disk space in {}", self.cx.config.data_dir),
             });
         }
         problems
     }
 
-    /// When [`Self::poll`] is due at the latest.
+    /// Returns the latest time at which [`Self::poll`] must be called.
     #[must_use]
     pub const fn deadline(&self) -> Time {
         self.next_round
     }
 
-    /// Returns what the driver must do now.
+    /// Advances the state machine and returns the actions that the driver must perform.
     pub fn poll(&mut self, now: Time) -> Vec<StartAction> {
         self.cx.now = now;
         if self.cx.is_undecided() {
@@ -578,7 +621,11 @@ impl Startup {
         if !self.storage.is_busy()
             && let Decision::Pending(action) = &self.cx.decision
         {
-            invariant!(I283, !self.cx.is_dirty, "{action:?} precedes the record");
+            invariant!(
+                I283,
+                !self.cx.is_dirty,
+                "{action:?} was issued before the record was stored"
+            );
             self.cx.out.push(action.clone());
             self.cx.decision = Decision::Issued;
         }
@@ -586,7 +633,7 @@ impl Startup {
         core::mem::take(&mut self.cx.out)
     }
 
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     fn validate(&self) {
         let record = &self.cx.record;
         match &self.phase {
@@ -624,7 +671,8 @@ impl Startup {
         let is_listening = self.phase.search().is_some_and(|it| it.delays_founding(&self.cx));
         let Some(node) = self.phase.member_mut() else { return };
         let record = &self.cx.record;
-        // After a crash, a record that still said `Moving` would be older than what the peers have heard.
+        // Stay fenced until the move is stored. Otherwise, a crash would leave a `Moving` record
+        // that is older than the progress that the peers have seen.
         let has_moved =
             record.members.get(&node.origin.node).is_some_and(|it| it.since == record.start);
         let is_unstored = self.start_status.is_fenced
@@ -684,7 +732,7 @@ impl Startup {
     }
 }
 
-/// The status of a lane until its record is stored.
+/// Returns the initial status of a lane, which applies until the record has been stored.
 fn fenced() -> StartStatus {
     StartStatus { is_fenced: true, ..StartStatus::default() }
 }

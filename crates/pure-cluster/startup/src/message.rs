@@ -1,6 +1,8 @@
-//! The one question that nodes ask each other on the peer port without a link, and its answer.
+//! The query and response that nodes exchange on the peer port, outside of regular peer
+//! connections.
 //!
-//! Release 0.1 knows the fields up to [`Question::asks_if_removed`] and [`Answer::is_removed`], and skips the others.
+//! Release 0.1 understands the fields up to [`Question::asks_if_removed`] and
+//! [`Answer::is_removed`], and ignores the rest.
 
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -17,126 +19,140 @@ use node::lane::boot::ProtocolKind;
 use node::peer::hello::Hello;
 use prost::Message;
 
-/// After this time a question has the outcome [`AskOutcome::Silent`].
+/// The timeout for a query, after which its outcome is [`AskOutcome::Silent`].
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Whether the other side of a connection has proved that it may be a node at this peer URL. Without TLS, and with an
-/// allowed name, that holds for every URL.
+/// A predicate that returns true if the remote side of a connection has proven that it may use the
+/// given peer URL. It is true for every URL if TLS is disabled, or if the certificate has an
+/// explicitly allowed name.
 pub type Credential<'a> = &'a dyn Fn(&str) -> bool;
 
-/// Who a node is, and what it wants to know.
+/// A query from a node that is looking for its cluster or its peers. It identifies the sender and
+/// specifies what the sender needs to know.
 #[derive(Clone, PartialEq, Message)]
 pub struct Question {
-    /// Its peer URLs. It wants the id of the member there.
+    /// The sender's peer URLs. By default, the query is for the ID of the member that is registered
+    /// at these URLs.
     #[prost(string, repeated, tag = "1")]
     pub peer_urls: Vec<String>,
-    /// A refusal is no fault, and is not logged.
+    /// True if the sender is only probing, so a rejection is expected and should not be logged.
     #[prost(bool, tag = "2")]
     pub is_check: bool,
-    /// Its number in its `zoo.cfg`, if it has no data. It then has one peer URL, and asks to be added.
+    /// The sender's server number from its `zoo.cfg`, if it has no data. In that case, it has
+    /// exactly one peer URL and is requesting to be added.
     #[prost(uint64, optional, tag = "3")]
     pub number: Option<u64>,
-    /// The URL at which it asks.
+    /// The URL that the sender connected to.
     #[prost(string, tag = "4")]
     pub dialled_url: String,
-    /// It wants only [`Answer::has_begun`] and the token, and so learns whether its certificate is accepted.
+    /// True if the sender only needs [`Answer::has_begun`] and the cluster token. The response also
+    /// shows whether its certificate is accepted.
     #[prost(bool, tag = "5")]
     pub asks_for_cluster: bool,
-    /// It has this id, and wants [`Answer::is_removed`].
+    /// The sender's member ID, if it needs [`Answer::is_removed`].
     #[prost(uint64, optional, tag = "6")]
     pub asks_if_removed: Option<u64>,
-    /// It was removed under this id, and wants to come back. Its `number` then adds nobody.
+    /// The sender's previous member ID, if it was removed and is requesting to rejoin. In that
+    /// case, `number` does not cause it to be added.
     #[prost(uint64, optional, tag = "7")]
     pub former_id: Option<u64>,
-    /// Who it is.
+    /// A description of the sending process.
     #[prost(message, optional, tag = "8")]
     pub introduction: Option<Introduction>,
-    /// It cannot add itself through the client port, and asks this member to admit it.
+    /// True if the sender could not add itself through the client port, and is requesting admission
+    /// from this member.
     #[prost(bool, tag = "9")]
     pub asks_to_join: bool,
-    /// Its name, if it is a Consul server. A dead member may have the same name or address.
+    /// The sender's name, if it is a Consul server. It is used to find a dead member with the same
+    /// name or address.
     #[prost(string, tag = "10")]
     pub name: String,
-    /// The secrets of the Consul tokens that it offers with `asks_to_join`. The drivers attach and verify them, so the
-    /// state machine sees only an [`AclProof`].
+    /// The secrets of the Consul tokens that the sender presents with `asks_to_join`. The drivers
+    /// attach and verify them, so the state machine only sees an [`AclProof`].
     #[prost(string, repeated, tag = "11")]
     pub acl_tokens: Vec<String>,
 }
 
-/// What the driver has established about [`Question::acl_tokens`].
+/// The result of the driver's verification of [`Question::acl_tokens`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AclProof {
-    /// No token is known to be sufficient.
+    /// None of the tokens is known to have sufficient permissions.
     Missing,
-    /// A token has `operator:write` and `acl:write`. Its holder can already read everything that a server stores.
+    /// One of the tokens has `operator:write` and `acl:write`, so its holder can already read
+    /// everything that a server stores.
     Management,
 }
 
-/// The answer to a [`Question`].
+/// The response to a [`Question`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Answer {
-    /// Why the node gets no id. It is empty if that may change by itself.
+    /// The reason why the querying node was not given an ID. Empty if the situation may resolve
+    /// without intervention.
     #[prost(string, tag = "1")]
     pub refusal: String,
-    /// The member at its peer URLs. Without one the next four fields are empty.
+    /// The ID of the member at the querying node's peer URLs. If there is no such member, this is 0
+    /// and the next four fields are empty.
     #[prost(uint64, tag = "2")]
     pub id: u64,
-    /// The name of the cluster's protocol.
+    /// The name of the cluster's consensus protocol.
     #[prost(string, tag = "3")]
     pub protocol: String,
-    /// The ids, names and peer URLs of the members.
+    /// The IDs, names and peer URLs of all members.
     #[prost(message, repeated, tag = "4")]
     pub members: Vec<proto::etcdserverpb::Member>,
     /// The cluster version.
     #[prost(uint32, tag = "5")]
     pub cluster_version: u32,
-    /// The token with which the cluster began, if the member knows it.
+    /// The token that the cluster was bootstrapped with, if the responder knows it.
     #[prost(string, tag = "6")]
     pub token: String,
-    /// The URL that the member has for a node which cannot tell its own.
+    /// The URL that the responder has on record for a querying node that does not know its own
+    /// address.
     #[prost(string, tag = "7")]
     pub peer_url: String,
-    /// Whether the cluster in the member's hello has been founded.
+    /// True if the cluster in the responder's hello message has finished bootstrapping.
     #[prost(bool, tag = "8")]
     pub has_begun: bool,
-    /// Whether the node was removed, and no group needs it.
+    /// True if the querying node has been removed, and no group needs it any more.
     #[prost(bool, tag = "9")]
     pub is_removed: bool,
-    /// Who answers.
+    /// A description of the responding process.
     #[prost(message, optional, tag = "10")]
     pub introduction: Option<Introduction>,
-    /// What a member tells another one; otherwise empty.
+    /// An encoded report if both nodes are members, and empty otherwise.
     #[prost(bytes = "bytes", tag = "11")]
     pub report: Bytes,
-    /// Whether the member was asked to stop.
+    /// True if the responder is shutting down.
     #[prost(bool, tag = "12")]
     pub is_stopping: bool,
-    /// How an operator admits the refused node, if one can. The refusal repeats it, because release 0.1 shows only that.
+    /// Instructions for an operator to admit the rejected node, if that is possible. They are
+    /// repeated in `refusal`, because release 0.1 only displays that field.
     #[prost(string, tag = "13")]
     pub remedy: String,
 }
 
-/// What a process says of itself, in questions, answers and the handshakes of links.
+/// A description of a process. It is included in queries, responses and connection handshakes.
 #[derive(Clone, PartialEq, Message)]
 pub struct Introduction {
-    /// A random number, by which a process knows itself.
+    /// A random number that allows a process to detect that it has connected to itself.
     #[prost(uint64, tag = "1")]
     pub(crate) process: u64,
-    /// An [`Announcement`], if it is a member.
+    /// An encoded [`Announcement`] if the process is a member.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) announcement: Bytes,
-    /// The peer URLs of the founders that it has collected, until they have founded their cluster.
+    /// The peer URLs of the initial members that the process has discovered. Empty once they have
+    /// bootstrapped their cluster.
     #[prost(string, repeated, tag = "3")]
     pub(crate) founders: Vec<String>,
-    /// Peer URLs at which it has met other nodes lately.
+    /// The peer URLs of the nodes that the process has recently been in contact with.
     #[prost(string, repeated, tag = "4")]
     pub(crate) contacts: Vec<String>,
-    /// The identity of its cluster; 0 if it knows none.
+    /// The identity of the process's cluster, or 0 if it is not known.
     #[prost(uint64, tag = "5")]
     pub(crate) identity: u64,
 }
 
-/// Which member a process is, and where.
+/// A process's claim to be a particular member at a particular address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Announcement {
     pub(crate) cluster: ClusterId,
@@ -144,58 +160,61 @@ pub(crate) struct Announcement {
     pub(crate) incarnation: Incarnation,
     pub(crate) progress: Progress,
     pub(crate) address: MemberAddress,
-    /// The progress with which it came to that address.
+    /// The progress of the data directory when it arrived at `address`.
     pub(crate) arrived: Progress,
-    /// The number of the last start during which its log was repaired.
+    /// The number of the last start during which the member's log was being repaired.
     pub(crate) repaired_at: u64,
-    /// Whether its own metadata has that address.
+    /// True if the member's own copy of the metadata already contains `address`.
     pub(crate) is_recorded: bool,
-    /// How far that metadata is applied, at the least.
+    /// A lower bound on the applied index of the member's metadata.
     pub(crate) applied: Index,
-    /// Whether it waits to be admitted there.
+    /// True if the process is waiting to be admitted at `address`.
     pub(crate) is_moving: bool,
-    /// Whether it is about to be refused, because peers go on hearing another process of its member.
+    /// True if the process is about to be rejected, because its peers keep receiving heartbeats
+    /// from another process for the same member.
     pub(crate) is_contested: bool,
 }
 
-/// Where a member is.
+/// The address of a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberAddress {
     pub(crate) urls: Vec<String>,
-    /// The number of the start at which it has last moved.
+    /// The start number at which the member last moved.
     pub(crate) since: u64,
 }
 
-/// What one member tells another.
+/// The information that a member includes in its response to another member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PeerReport {
     pub(crate) check: CopyCheck,
-    /// The voters, if it follows a leader. Otherwise empty.
+    /// The current voters if the responder is following a leader, and empty otherwise.
     pub(crate) voters: Vec<NodeId>,
-    /// The addresses in its metadata of the voters, and of the members that have moved.
+    /// The addresses of the voters and of any members that have moved, according to the responder's
+    /// metadata.
     pub(crate) addresses: BTreeMap<NodeId, MemberAddress>,
 }
 
-/// What a member thinks of an [`Announcement`].
+/// A peer's verdict on an [`Announcement`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CopyCheck {
-    /// It remembers nothing of that member.
+    /// The peer has no information about the member.
     Unknown,
-    /// It remembers nothing that contradicts the announcement.
+    /// Nothing that the peer knows contradicts the announcement.
     NoObjection,
-    /// It has no objection, and its metadata or its configuration has the new address.
+    /// The peer has no objection, and the new address is in its metadata or its configuration.
     Expected,
-    /// The certificate does not count for the member.
+    /// The certificate is not valid for this member.
     Untrusted,
-    /// It has reserved the member for another address, or cannot tell yet whether its last process has ended.
+    /// The peer has reserved the member for another address, or cannot tell yet whether the
+    /// member's previous process has exited.
     Reserved,
-    /// It hears another process of the member.
+    /// The peer is receiving heartbeats from another process for this member.
     Running,
-    /// It remembers later progress.
+    /// The peer has seen later progress from this member.
     Stale,
-    /// The member has taken another address since.
+    /// The member has moved to a different address since.
     Superseded,
-    /// It runs release 0.1, which dials only the addresses in its metadata.
+    /// The peer runs release 0.1, which only connects to the addresses in its metadata.
     OldRelease,
 }
 
@@ -212,71 +231,72 @@ base::variants! { CopyCheck {
     8 => Stale, 9 => Superseded, 10 => OldRelease,
 } }
 
-/// What came of a question.
+/// The outcome of sending a [`Question`].
 #[derive(Clone, PartialEq, Debug)]
 pub enum AskOutcome {
-    /// A node has answered.
+    /// A node responded.
     Answered {
-        /// Its ids; all 0 if it runs no lane.
+        /// The responder's IDs. They are all 0 if it is not running a lane.
         hello: Hello,
-        /// What it has said.
+        /// The response.
         answer: alloc::boxed::Box<Answer>,
     },
-    /// The machine has refused the connection.
+    /// The connection was refused.
     Vacant,
-    /// One side has not accepted the other's certificate, for this reason.
+    /// One side rejected the other's certificate, for the given reason.
     Rejected(String),
-    /// Nothing is known, for this reason.
+    /// No response arrived, for the given reason. A node may or may not be running at the address.
     Silent(String),
 }
 
-/// What a client address has said of its cluster.
+/// The outcome of a request to a seed's client address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SeedOutcome {
-    /// No connection was made, for this reason.
+    /// The connection could not be established, for the given reason.
     Unreachable(String),
-    /// The call may work later.
+    /// The request failed, but may succeed later.
     Unavailable {
-        /// Why it has failed.
+        /// The reason for the failure.
         why: String,
-        /// The members as that server knows them; `None` if it wants a login first.
+        /// The members according to that server, or `None` if it requires authentication.
         members: Option<Vec<Member>>,
     },
-    /// The call cannot work. The text names a remedy.
+    /// The request failed permanently. The message includes a suggested fix.
     Denied(String),
-    /// A quorum has confirmed these members.
+    /// The request succeeded, and a quorum has confirmed the member list.
     Listed(ClusterListing),
 }
 
-/// A cluster, as it is shown to a node that wants to join.
+/// The description of a cluster that is given to a joining node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterListing {
-    /// Its id.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Its identity, if the member that has answered knows one.
+    /// The cluster's random identity, if the responding member knows it.
     pub identity: Option<ClusterIdentity>,
-    /// The protocol of its groups.
+    /// The cluster's consensus protocol.
     pub protocol: ProtocolKind,
-    /// Its version.
+    /// The cluster version.
     pub version: Version,
-    /// Its members, ascending by id.
+    /// The members, sorted by ID.
     pub members: Vec<Member>,
 }
 
 impl Answer {
-    /// Refuses the node. The remedy may be empty.
+    /// Rejects the querying node with a reason and a suggested fix. The fix may be empty.
     pub fn refuse(&mut self, what: &str, remedy: String) {
         self.refusal =
             if remedy.is_empty() { what.into() } else { format!("{what}\n  try: {remedy}") };
         self.remedy = remedy;
     }
 
-    /// The cluster's token, if the member knows it.
+    /// Returns the cluster token, if the responder knows it.
     pub(crate) fn cluster_token(&self) -> Option<ClusterToken> {
         (!self.token.is_empty()).then(|| ClusterToken::decode(&self.token))
     }
 
-    /// The remedy of a refusal by any release. A member of release 0.1 sends it only as a part of the refusal.
+    /// Returns the suggested fix for a rejection. Release 0.1 only sends it as part of the
+    /// `refusal` text.
     pub(crate) fn named_remedy(&self) -> Option<&str> {
         if !self.remedy.is_empty() {
             return Some(&self.remedy);
@@ -284,7 +304,8 @@ impl Answer {
         self.refusal.split_once("\n  try: ").map(|(_, remedy)| remedy)
     }
 
-    /// The listing of the cluster with this id, if the node is a member of it.
+    /// Returns the description of the cluster, or `None` if the querying node is not a member of
+    /// it.
     pub(crate) fn listing(&self, cluster: ClusterId) -> Option<ClusterListing> {
         let members = self.members.iter();
         let members =
@@ -304,19 +325,20 @@ impl Introduction {
         (self.identity > 0).then_some(ClusterIdentity(self.identity))
     }
 
-    /// `None` also if the metadata could not hold its address.
+    /// Decodes the announcement. Returns `None` if there is none, or if its URLs exceed the limits
+    /// of the metadata.
     pub(crate) fn announcement(&self) -> Option<Announcement> {
         unpack(&self.announcement).filter(|it: &Announcement| are_valid(&it.address.urls))
     }
 }
 
-/// Whether a member can have these URLs.
+/// Returns true if the URLs are within the limits for a member's peer URLs.
 pub(crate) fn are_valid(urls: &[String]) -> bool {
     use base::limits::{URL_BYTES_MAX, URLS_MAX};
     (1..=URLS_MAX).contains(&urls.len()) && urls.iter().all(|url| url.len() <= URL_BYTES_MAX)
 }
 
-/// A later release may append fields.
+/// Decodes a value and ignores any trailing bytes, because a later release may append fields.
 pub(crate) fn unpack<T: Codec>(bytes: &Bytes) -> Option<T> {
     T::take(&mut Reader::new(bytes.clone())).ok()
 }
@@ -326,7 +348,7 @@ mod tests {
     use super::Answer;
 
     #[test]
-    fn the_remedy_in_a_refusal_of_release_0_1_is_found() {
+    fn hint_is_extracted_from_a_release_0_1_rejection() {
         let refusal = "no member has the peer URL u\n  try: trimaran member add NAME --peer-urls u";
         let mut answer = Answer { refusal: refusal.into(), ..Answer::default() };
         assert_eq!(answer.named_remedy(), Some("trimaran member add NAME --peer-urls u"));

@@ -1,4 +1,5 @@
-//! The one durable record of a start. See docs/internals/formats.md.
+//! The startup record, which is the only state that this crate persists. See
+//! docs/internals/formats.md.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -12,19 +13,19 @@ use node::lane::boot::Origin;
 
 const MAGIC: &[u8; 8] = b"TRIMSTA1";
 
-/// What a start finds on the disk.
+/// The contents of the data directory when a process starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FoundDirectory {
-    /// Its node, if it has one.
+    /// The identity of the node that owns the directory, or `None` if the directory is new.
     pub origin: Option<Origin>,
-    /// Its record, if that can be read.
+    /// The startup record, or `None` if it is missing or unreadable.
     pub record: Option<StartRecord>,
-    /// Whether both are those of a removed member, whose data was set aside.
+    /// True if `origin` and `record` belong to a removed member whose data has been quarantined.
     pub is_former: bool,
 }
 
 impl FoundDirectory {
-    /// The peer URLs at which the other members dial this directory's node, as far as it knows.
+    /// Returns the last known peer URLs at which other members connect to this directory's node.
     #[must_use]
     pub fn peer_urls(&self) -> Option<&[String]> {
         let origin = self.origin.as_ref()?;
@@ -34,62 +35,84 @@ impl FoundDirectory {
     }
 }
 
-/// What a node remembers from one start to the next.
+/// The startup state that a node persists across restarts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StartRecord {
-    /// The disk that it belongs to; `None` before the directory has a node.
+    /// The incarnation of the data directory that this record belongs to, or `None` if the
+    /// directory has no identity yet. A record that does not match its directory is ignored.
     pub incarnation: Option<Incarnation>,
-    /// The state of the machine.
+    /// The durable state of the state machine.
     pub state: StartState,
-    /// The identity of its cluster, from its metadata, or before that from the member that it has joined through or first linked to.
+    /// The cluster's random identity. It comes from the metadata or, until that is available, from
+    /// the member that this node joined through or first connected to.
     pub identity: Option<ClusterIdentity>,
-    /// The number of the last admitted start, and its configured peer URLs.
+    /// The number of the last admitted start, and the peer URLs that were configured for it.
     pub(crate) start: u64,
     pub(crate) configured: Vec<String>,
-    /// The progress with which the directory came to its present address.
+    /// The progress of the data directory when it arrived at its current address.
     pub(crate) arrived: Progress,
-    /// The number of the last start during which its log was repaired. The positions of that log began again.
+    /// The number of the last start during which the log was being repaired. LSNs start over in a
+    /// repaired log.
     pub(crate) repaired_at: u64,
-    /// The members, with this node, and an index of the metadata at which they were so.
+    /// All members, including this node, as of the metadata index `applied`.
     pub(crate) members: BTreeMap<NodeId, KnownMember>,
     pub(crate) applied: Index,
 }
 
-/// The state of a node's start.
+/// The durable state of a node's startup.
+///
+/// ```text
+/// Probing ---------> Founding ---------> Founded ---------> Disputed
+///    |                  |                   |
+///    | cluster exists   | cluster exists    | 10 minutes pass, or a member joins
+///    v                  |                   v
+/// Joining <-------------'                 Member <-------> Moving ---> Refused
+///    |                                      ^
+///    '-------------- joins -----------------'
+/// ```
+///
+/// The diagram shows the main transitions. `Disputed` and `Refused` are terminal: the process
+/// exits, and exits again on every later start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum StartState {
-    /// It has no data, and knows of no cluster.
+    /// The node has no data, and does not know of any cluster.
     #[default]
     Probing,
-    /// It has heard of its cluster, and is no member yet. It never founds one.
+    /// The node knows that its cluster exists, but is not a member yet. It will never bootstrap a
+    /// cluster.
     Joining,
-    /// It runs without a vote until all founders have said that they are new.
+    /// The node is running as an initial member, but does not vote until the other initial members
+    /// have confirmed that it is new.
     Founding,
-    /// It has founded a cluster lately, and stops if an earlier one calls.
+    /// The node has recently bootstrapped a cluster. It stops if a member of an earlier cluster
+    /// contacts it.
     Founded,
-    /// That has happened, from this address.
+    /// The node bootstrapped a cluster, and was then contacted by a member of an earlier cluster
+    /// from the given address.
     Disputed(String),
-    /// It is a member, at an address that it may use.
+    /// The node is a member, and is running at an address that it is allowed to use.
     Member,
-    /// It has come to a new address with this progress, and is fenced.
+    /// The node has started at a new address with the given progress, and is fenced until its peers
+    /// admit it.
     Moving(Progress),
-    /// Its directory is a copy, for this reason.
+    /// The data directory was found to be a copy, for the given reason.
     Refused(String),
 }
 
-/// What a node remembers of one member.
+/// The information that a node persists about each member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct KnownMember {
     pub(crate) name: String,
     pub(crate) is_voter: bool,
     pub(crate) incarnation: Option<Incarnation>,
-    /// Its peer URLs in the metadata.
+    /// The member's peer URLs according to the metadata.
     pub(crate) recorded: Vec<String>,
-    /// The URLs to which it has moved, until the metadata has them. Otherwise empty.
+    /// The URLs that the member has moved to, if the metadata does not have them yet. Empty
+    /// otherwise.
     pub(crate) moved_to: Vec<String>,
-    /// The number of the start at which it has last moved.
+    /// The start number at which the member last moved.
     pub(crate) since: u64,
-    /// What it has last said of itself.
+    /// The progress that the member last reported.
     pub(crate) progress: Progress,
     pub(crate) is_linked: bool,
 }
@@ -106,19 +129,19 @@ base::variants! { StartState {
 } }
 
 impl KnownMember {
-    /// Where it is dialled.
+    /// Returns the URLs at which to connect to the member.
     pub(crate) fn urls(&self) -> &[String] {
         if self.moved_to.is_empty() { &self.recorded } else { &self.moved_to }
     }
 
-    /// Whether this is its disk, as far as that is known.
+    /// Returns true if `incarnation` is the member's registered incarnation, or if it has none yet.
     pub(crate) fn has_disk(&self, incarnation: Incarnation) -> bool {
         self.incarnation.is_none_or(|it| it == incarnation)
     }
 }
 
 impl StartRecord {
-    /// The bytes of its file.
+    /// Encodes the record, with a magic number and a checksum.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
@@ -127,7 +150,7 @@ impl StartRecord {
         bytes
     }
 
-    /// `None` if the file is damaged.
+    /// Decodes a record. Returns `None` if the file is damaged.
     #[must_use]
     pub fn decode(file: &[u8]) -> Option<Self> {
         let (bytes, crc) = file.split_last_chunk()?;
@@ -136,7 +159,8 @@ impl StartRecord {
         decode(&Bytes::copy_from_slice(fields)).ok()
     }
 
-    /// The members other than `me`; `None` if the record has never seen the metadata.
+    /// Returns all members except `me`, or `None` if the record has never been updated from the
+    /// metadata.
     pub(crate) fn peers(&self, me: NodeId) -> Option<Vec<Peer>> {
         let others = self.members.iter().filter(|(id, _)| **id != me);
         let peers = others.map(|(id, it)| Peer::new(*id, it.name.clone(), it.urls().to_vec()));
@@ -149,8 +173,10 @@ impl StartRecord {
 }
 
 impl StartState {
-    /// Whether a node can enter this state from a different one. Only a new disk returns to `Probing` or `Founding`, so a
-    /// node that has heard of its cluster never bootstraps another.
+    /// Returns true if the transition from `before` to this state is allowed.
+    ///
+    /// Only a new data directory can be in `Probing` or enter `Founding`, so a node that knows that
+    /// its cluster exists never bootstraps another.
     pub(crate) const fn may_follow(&self, before: &Self) -> bool {
         match self {
             Self::Probing | Self::Founding => false,
@@ -162,12 +188,12 @@ impl StartState {
         }
     }
 
-    /// Whether the node has bootstrapped or joined a cluster.
+    /// Returns true if the node has bootstrapped or joined a cluster.
     pub(crate) const fn has_cluster(&self) -> bool {
         !matches!(self, Self::Probing | Self::Joining | Self::Founding)
     }
 
-    /// Whether a lane must have no links, and serve only its status.
+    /// Returns true if the lane must have no peer connections and serve only its status.
     pub(crate) const fn is_fenced(&self) -> bool {
         matches!(self, Self::Moving(_) | Self::Refused(_) | Self::Disputed(_))
     }

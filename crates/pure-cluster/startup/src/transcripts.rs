@@ -1,19 +1,21 @@
-//! Runs the transcripts in `tests/transcripts/startup`: each has commands, followed by what the nodes do in response.
+//! Runs the transcripts in `tests/transcripts/startup`. A transcript consists of commands, each
+//! followed by the nodes' reactions.
 //!
-//! Every node runs a real [`Startup`]. Calls and writes complete at once, and one shared member list stands in for the lanes
-//! and their metadata. The simulator covers the combination with real lanes. With `UPDATE_TRANSCRIPTS=1` the output is
-//! rewritten; read the diff.
+//! Every node runs a real [`Startup`]. Requests and writes complete immediately, and a single
+//! shared member list replaces the lanes and their metadata. The simulator tests startup together
+//! with real lanes. Set `UPDATE_TRANSCRIPTS=1` to rewrite the expected output, and review the diff.
 //!
 //! | command | effect |
 //! |---|---|
-//! | `cluster MODE NAME…` | these members run at the hosts 1, 2, … |
-//! | `start NAME HOST MODE` | starts a process, on the disk of `NAME` if it has one |
-//! | `stop NAME`, `wipe NAME` | ends the process; `wipe` also empties its disk |
-//! | `copy NAME` | copies its disk to the machine `NAME-copy` |
+//! | `cluster MODE NAME…` | starts a cluster with these members on hosts 1, 2, … |
+//! | `start NAME HOST MODE` | starts a process, using the disk of `NAME` if there is one |
+//! | `stop NAME`, `wipe NAME` | stops the process; `wipe` also erases its disk |
+//! | `copy NAME` | copies the node's disk to the machine `NAME-copy` |
 //! | `silent NAME`, `close`, `add HOST` | changes the metadata |
-//! | `run MILLISECONDS` | lets time pass |
+//! | `run MILLISECONDS` | advances time |
 //!
-//! `MODE` is `new` or `existing`, as in `--initial-cluster-state`, or `consul`. All modes list the hosts 1 to 3.
+//! `MODE` is `new` or `existing`, as in `--initial-cluster-state`, or `consul`. In every mode, the
+//! configuration lists hosts 1 to 3.
 
 use crate::*;
 use base::{ClusterId, Incarnation, Index, Lsn, NodeId, Time};
@@ -49,7 +51,7 @@ fn startup_matches_the_recorded_transcripts() {
         } else {
             assert!(
                 actual == recorded,
-                "{} differs; the nodes did this:\n{actual}",
+                "{} does not match the actual output:\n{actual}",
                 file.display()
             );
         }
@@ -59,7 +61,7 @@ fn startup_matches_the_recorded_transcripts() {
 struct Process {
     startup: Startup,
     url: String,
-    /// The directory on which its lane runs.
+    /// The data directory that the lane is running on.
     lane: Option<Origin>,
 }
 
@@ -68,14 +70,15 @@ struct World {
     elapsed: Duration,
     processes: BTreeMap<String, Process>,
     disks: BTreeMap<String, FoundDirectory>,
-    /// The metadata. It is empty until a cluster runs.
+    /// The member list, which stands in for the metadata. Empty until a cluster is running.
     members: Vec<Member>,
-    /// The disks that may vote.
+    /// The incarnations that are allowed to vote.
     voters: Vec<Incarnation>,
     is_closed: bool,
     last_number: u64,
     output: String,
-    /// Nodes repeat themselves, so each line is printed only once between two commands.
+    /// The lines printed since the last command. Nodes retry their actions, so duplicates are
+    /// suppressed.
     printed: BTreeSet<String>,
 }
 
@@ -238,7 +241,8 @@ impl World {
         }
     }
 
-    /// Performs the actions of one process until it has none left. Returns whether it still runs.
+    /// Performs a process's actions until there are none left. Returns false if the process has
+    /// exited.
     fn step(&mut self, name: &str, process: &mut Process) -> bool {
         let now = self.now();
         if let Some(origin) = process.lane.as_ref().filter(|_| !process.startup.is_fenced()) {
@@ -332,7 +336,7 @@ impl World {
             }
             (BootPlan::At(_), _) => panic!("no node advertises a wildcard"),
         };
-        // A lane that has just booted is fenced, and follows no leader.
+        // A lane that has just booted is fenced and has no leader.
         let view = LaneView { is_current: false, ..self.view(&origin) };
         let has_data = view.may_vote;
         process.startup.on_lane(self.now(), origin.clone(), view, has_data);

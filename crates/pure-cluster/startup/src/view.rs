@@ -1,4 +1,4 @@
-//! What a start needs to know of the running lane.
+//! A snapshot of the lane state that the startup state machine depends on.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -11,26 +11,26 @@ use node::event::{LinkStatus, Member};
 use node::lane::Lane;
 use node::lane::boot::ProtocolKind;
 
-/// A lane at one moment.
+/// A snapshot of a running lane, which the driver passes to [`crate::Startup::on_view`].
 #[derive(Clone, Debug)]
 pub struct LaneView {
-    /// How far the metadata is applied.
+    /// The applied index of the metadata group.
     pub(crate) applied: Index,
     pub(crate) members: Vec<Member>,
     pub(crate) incarnations: BTreeMap<NodeId, Incarnation>,
     pub(crate) links: BTreeMap<NodeId, LinkStatus>,
     pub(crate) removed: Vec<NodeId>,
-    /// The removed members, with those that a group still needs.
+    /// All removed members, including those that a group still needs.
     pub(crate) gone: Vec<NodeId>,
-    /// Whether the metadata has users, or remembers a configuration that closes the cluster.
+    /// True if authentication is enabled, or if the metadata records that the cluster is closed.
     pub(crate) is_closed: bool,
     pub(crate) identity: Option<ClusterIdentity>,
     pub(crate) protocol: ProtocolKind,
     pub(crate) version: Version,
     pub(crate) may_have_users: bool,
-    /// Whether Consul's ACLs may have been bootstrapped. Version 1 does not record that.
+    /// True if Consul ACLs may have been bootstrapped. Cluster version 1 does not record this.
     pub(crate) may_have_acls: bool,
-    /// Whether it follows a leader of the metadata.
+    /// True if the node is following a leader of the metadata group.
     pub(crate) is_current: bool,
     pub(crate) may_vote: bool,
     pub(crate) is_healing: bool,
@@ -38,10 +38,11 @@ pub struct LaneView {
 }
 
 impl LaneView {
-    /// A driver shows the lane at least so often, and whenever it has applied more of the metadata.
+    /// The maximum interval between views. The driver also passes a new view whenever the lane has
+    /// applied more metadata entries.
     pub const INTERVAL: Duration = Duration::from_millis(100);
 
-    /// Looks at a lane.
+    /// Takes a snapshot of `lane`.
     #[must_use]
     pub fn of(lane: &Lane, now: Time) -> Self {
         let metadata = lane.metadata();

@@ -103,7 +103,7 @@ fn assert_keeps_host_name(fleet: &mut Fleet) {
         });
         assert!(list.contains(POD_URL), "{list}");
         let log = fleet.log(1);
-        assert!(!log.contains("asks its peers whether it may run at"), "{log}");
+        assert!(!log.contains("waiting for its peers to accept the move"), "{log}");
     }
 }
 

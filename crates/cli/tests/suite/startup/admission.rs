@@ -13,8 +13,9 @@ use std::fs;
 /// Waits until a new server has an answer from a member, and returns the command that it prints unless it has joined.
 fn admitting_command(log: impl Fn() -> String) -> Option<String> {
     let has_joined = || log().contains("ready to serve");
-    let is_refused =
-        || ["waits to be admitted", "then restart this server"].iter().any(|it| log().contains(it));
+    let is_refused = || {
+        ["is waiting to be admitted", "then restart this server"].iter().any(|it| log().contains(it))
+    };
     wait_until("a member answers", || has_joined() || is_refused());
     (!has_joined()).then(|| find_command(&log(), "member add"))
 }

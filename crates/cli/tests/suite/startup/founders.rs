@@ -170,7 +170,7 @@ fn a_founder_is_not_drawn_into_the_cluster_that_has_given_its_machine_away() {
     }
     new.set_ip(3, &old.ip(3));
     new.start(3);
-    wait_until_logged(&new, 3, "takes this node for one of its members");
+    wait_until_logged(&new, 3, "has a member at this server's address");
     new.start_until_ready(&[1, 2]);
     assert_eq!(new.retry("read", || trimaran::attempt(&new, 3, "get key")), "");
 }
@@ -191,7 +191,7 @@ fn an_emptied_founder_whose_peers_have_all_moved_follows_its_advice() {
     super::wait_until_recorded(&fleet);
     fleet.empty(3);
     fleet.start_with(3, outdated);
-    wait_until_logged(&fleet, 3, "present members in --initial-cluster");
+    wait_until_logged(&fleet, 3, "current members in --initial-cluster");
     fleet.empty(3);
     fleet.start(3);
     assert_serves(&fleet);

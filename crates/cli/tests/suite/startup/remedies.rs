@@ -133,7 +133,7 @@ fn a_node_that_moves_with_a_full_disk_says_so_and_serves_once_it_has_space() {
         io::copy(&mut io::repeat(0), &mut File::create(&filler).unwrap()).unwrap_err();
         fleet.start(1);
         wait_until_logged(&fleet, 1, "No space left");
-        wait_for_doctor(&fleet, 1, "cannot store its move");
+        wait_for_doctor(&fleet, 1, "cannot store its new address");
         assert_first_waits(&fleet);
         assert!(!trimaran::attempt(&fleet, 2, "ctl member list").unwrap().contains(&fleet.ip(1)));
         fs::remove_file(filler).unwrap();
@@ -184,7 +184,7 @@ fn a_node_that_moves_before_it_has_a_vote_prints_how_to_start_again() {
     fleet.retry("it runs", || trimaran::attempt(&fleet, new, "ctl endpoint status"));
     fleet.change_ip(new);
     fleet.start(new);
-    wait_until_logged(&fleet, new, "before it had got its vote");
+    wait_until_logged(&fleet, new, "before it became a voter");
     let remedy = find_command(&fleet.log(new), "member update");
     fleet.empty(new);
     fleet.start_until_ready(&[2, 3]);

@@ -123,7 +123,7 @@ fn a_consul_server_replaces_a_member_with_its_name_or_address_only_once_that_is_
     let mut datacenter = Datacenter::start(1, "");
     let before = datacenter.peers();
     let same_name = datacenter.server("s3", 4, "");
-    logged(&same_name.log, "is not known to be dead");
+    logged(&same_name.log, "and may still be running");
     assert_eq!(datacenter.peers(), before);
 
     datacenter.servers.pop();

@@ -1,4 +1,4 @@
-//! Defines and encodes the commands of the metadata group.
+//! The commands in the metadata group's log, and their encoding.
 
 use crate::bootstrap::Bootstrap;
 use crate::codec::{Arriving, Joining, Name, Nodes, Planned, Trailing, Urls};
@@ -20,214 +20,234 @@ use model::acl_memory::SeenAcls;
 use model::servers::{Reconfiguration, Server};
 
 const VERSION: u8 = 5;
-/// Precedes a caller and the change that it has requested.
+/// The entry kind that wraps a change together with the caller that requested it.
 const KIND_REQUESTED: u8 = 23;
-/// [`Change::BeginRebuild`] has two kinds, because release 0.1 reads only the one without sizes.
+/// [`Change::BeginRebuild`] has two entry kinds, because release 0.1 can only read the one without
+/// sizes.
 const KIND_BEGIN_REBUILD: u8 = 47;
 const KIND_BEGIN_SIZED_REBUILD: u8 = 54;
 
-/// A command of the metadata group.
+/// A command in the metadata group's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// The first entry of every cluster: the record it was started from.
+    /// Records the initial members. This is the first command in every cluster's log.
     Bootstrap(Bootstrap),
-    /// Gives the cluster its identity, unless it has one. No request of a client leads to this change.
+    /// Sets the cluster's random identity, unless it already has one. Clients cannot request this
+    /// change.
     Identify(ClusterIdentity),
-    /// Publishes what may change at each start of a member.
+    /// Publishes the properties of a member that can change whenever it restarts.
     Publish {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Where clients reach it.
+        /// The URLs at which clients connect to the member.
         client_urls: Vec<String>,
-        /// The cluster versions that its build supports.
+        /// The cluster versions that the member's release supports.
         supported: Supported,
     },
     /// Raises the cluster version, if every member supports the new one.
     RaiseVersion(Version),
-    /// Registers a member's incarnation. A node with the same id and another incarnation has lost its disk.
+    /// Registers the incarnation of a member's disk. A node that later appears with the same ID and
+    /// a different incarnation must have lost its disk.
     Incarnation {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// The incarnation of its disk.
+        /// The incarnation of the member's disk.
         incarnation: Incarnation,
     },
-    /// Adds a standby or a learner under an unused id.
+    /// Adds a standby or a learner under an unused ID.
     Join(Member),
-    /// Adds a standby that has asked for that itself. It takes the place of a missing voter if there is one.
+    /// Adds a standby at its own request. It replaces a missing voter, if there is one.
     Arrive(Member),
-    /// Confirms that every group has committed the change of a member, and so ends its transition.
+    /// Confirms that every group has committed a member's latest change, which ends its transition.
     Followed {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// The entry that changed it.
+        /// The index of the entry that changed the member.
         since: Index,
     },
-    /// Makes a learner a voter, or a standby if no vote is free.
+    /// Promotes a learner to a voter, or to a standby if the cluster already has the maximum number
+    /// of voters.
     Promote(NodeId),
-    /// Moves one vote.
+    /// Promotes a standby to a voter, demotes a voter to a standby, or both.
     Vote {
-        /// The voter that becomes a standby; `None` for a free vote.
+        /// The voter to demote, or `None` to fill a vacancy.
         from: Option<NodeId>,
-        /// The standby that becomes a voter; `None` if there are too many voters.
+        /// The standby to promote, or `None` to reduce the number of voters.
         to: Option<NodeId>,
-        /// The last change of roles that the proposer knew. After a later one, this change is ignored.
+        /// The index of the last role change that the proposer had seen. This change is ignored if
+        /// there has been another one since.
         after: Index,
     },
-    /// Sets how many members vote at most, 1 to [`VOTERS_MAX`].
+    /// Sets the maximum number of voters, from 1 to [`VOTERS_MAX`].
     LimitVoters(u8),
-    /// Begins or ends the maintenance of a member.
+    /// Starts or ends maintenance on a member.
     Offline {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Whether it is offline.
+        /// True to start maintenance, false to end it.
         on: bool,
     },
-    /// Declares a member dead unless it is offline, or takes that back.
+    /// Marks a member as dead or alive. Has no effect on a member that is in maintenance.
     Dead {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Whether it is dead.
+        /// True if the member is dead.
         on: bool,
     },
-    /// Records that no voter hears a member, or that one does again.
+    /// Marks a member as unresponsive because no voter is hearing from it, or clears that mark.
     Silent {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Whether it is silent.
+        /// True if the member is unresponsive.
         on: bool,
     },
-    /// Drains a member that is about to be removed, if the others can hold what operators have asked for.
+    /// Drains a member in preparation for its removal, provided that the remaining members can
+    /// satisfy the replication factors set by operators.
     Leave(NodeId),
-    /// Marks a member as leaving, if enough others stay. The planner then takes its vote and its shards, and removes it.
+    /// Marks a member as leaving, provided that enough voters remain. The planner then moves its
+    /// vote and its shards away, and removes it.
     Retire {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// How many running voters must stay.
+        /// The minimum number of running voters that must remain.
         kept: u64,
     },
     /// Removes a member permanently.
     Remove {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Remove it even if it holds shards.
+        /// If true, the member is removed even if it still holds shards.
         dead: bool,
     },
-    /// A member says where it is now. Another one may still be recorded there, as when two have swapped.
+    /// Records the new address that a member has reported for itself. Unlike `Move`, this succeeds
+    /// even if another member is still registered there, for example after two members have swapped
+    /// addresses.
     Moved {
-        /// The member.
+        /// The member's ID.
         node: NodeId,
-        /// Where other nodes reach it.
+        /// The member's new peer URLs.
         peer_urls: Vec<String>,
     },
-    /// Retires the id of a member that has lost its disk, and gives its place to a new one.
+    /// Retires the ID of a member that has lost its disk, and transfers its name, addresses, role
+    /// and shards to a new ID.
     Replace {
-        /// Its id so far.
+        /// The ID to retire.
         old: NodeId,
-        /// An unused id.
+        /// The new ID, which must be unused.
         new: NodeId,
     },
-    /// Changes the list of servers.
+    /// Changes the ZooKeeper server list.
     Reconfigure {
-        /// How.
+        /// The servers to add, change and remove.
         change: Reconfiguration,
-        /// A random number, from which the ids of new members follow.
+        /// A random seed from which the IDs of new members are derived.
         seed: u64,
     },
-    /// Gives members without a listing, and unconfirmed ones, these lines of a voter's configuration file.
+    /// Applies server lines from a voter's `zoo.cfg` to the members that are unlisted or
+    /// unconfirmed.
     Confirm(Vec<Server>),
-    /// Makes a standby a learner, if the list of servers asks for that and it holds no shards.
+    /// Demotes a standby to a learner, provided that the server list requires this and the member
+    /// holds no shards.
     Demote(NodeId),
     /// Changes a member's peer URLs.
     Move {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Where other nodes reach it.
+        /// The member's new peer URLs.
         peer_urls: Vec<String>,
     },
-    /// Publishes what is unknown when a member is added.
+    /// Publishes the properties of a member that are not known when it is added.
     Describe {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// Its name.
+        /// The member's name.
         name: String,
-        /// Its zone and weight.
+        /// The member's zone and weight.
         site: Site,
     },
-    /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
+    /// Creates a keyspace whose shards have already been placed. Group IDs are assigned when the
+    /// change is applied.
     CreateKeyspace(Keyspace),
-    /// Creates the placed shards into which the keyspace of the same name is rebuilt. Their holders reserve the space for the sizes.
+    /// Starts rebuilding the keyspace of the same name into the given shards, which have already
+    /// been placed. If sizes are given, the holders reserve space for them.
     BeginRebuild(Keyspace, Box<RebuildPlan>, Option<SpaceCheck>),
-    /// Changes the rebuild that this entry began.
+    /// Updates the rebuild that was started by the entry at the given index.
     UpdateRebuild(Index, RebuildUpdate),
-    /// Deletes a keyspace and its data. The name is free once its nodes have confirmed the deletion.
+    /// Deletes a keyspace and its data. The name can be reused once its holders have confirmed the
+    /// deletion.
     DeleteKeyspace(KeyspaceId),
-    /// Confirms that a node has removed all keyspaces deleted up to an index.
+    /// Confirms that a node has removed its replicas of all keyspaces that were deleted up to a
+    /// given index.
     Cleared {
-        /// Which node.
+        /// The node's ID.
         node: NodeId,
-        /// The entry.
+        /// The index of the last deletion that the node has processed.
         until: Index,
     },
-    /// Assigns a shard to other nodes or to another leader.
+    /// Changes the nodes or the preferred leader of a shard.
     Assign {
-        /// The group of the shard.
+        /// The shard's group.
         group: GroupId,
-        /// The target nodes, ascending.
+        /// The target nodes, sorted by ID.
         nodes: Vec<NodeId>,
         /// The preferred leader.
         leader: NodeId,
     },
-    /// Confirms that a shard's group has reached its assigned membership.
+    /// Confirms that a shard's group has finished changing its membership to match its assignment.
     Settled {
-        /// The group.
+        /// The shard's group.
         group: GroupId,
-        /// The index of the assignment.
+        /// The index of the entry that made the assignment.
         assigned: Index,
     },
     /// Starts or stops draining a node.
     Drain {
-        /// Which node.
+        /// The node's ID.
         node: NodeId,
-        /// Whether the node is drained.
+        /// True to start draining, false to stop.
         on: bool,
     },
     /// Sets the replication factor of a keyspace.
     Replicate {
-        /// The keyspace.
+        /// The keyspace to change.
         keyspace: KeyspaceId,
-        /// How many.
+        /// The new replication factor.
         replicas: usize,
     },
-    /// Records the ACLs of Consul's keyspace, unless their group has been replaced.
+    /// Records the ACL state of the Consul keyspace, unless the group that reported it has been
+    /// replaced.
     RememberAcls(SeenAcls),
     /// Sets the quota of a keyspace.
     SetQuota {
-        /// The keyspace.
+        /// The keyspace to change.
         keyspace: KeyspaceId,
         /// See [`Keyspace::quota`].
         quota: Option<u64>,
     },
     /// Moves a shard at an operator's request.
     Place {
-        /// The group of the shard.
+        /// The shard's group.
         group: GroupId,
-        /// The target nodes, ascending.
+        /// The target nodes, sorted by ID.
         nodes: Vec<NodeId>,
     },
-    /// Records the level that the configuration of a member asks for, and raises the cluster's to it.
+    /// Records the protection level that a member's configuration requests, and raises the
+    /// cluster's level to match.
     Protect {
-        /// Which member.
+        /// The member's ID.
         node: NodeId,
-        /// What it asks for.
+        /// The requested level.
         level: Protection,
     },
-    /// Records, once, the level that the ACLs in the data of cluster version 1 have implied.
+    /// Records the protection level that was implied by ACLs in the data at cluster version 1. Only
+    /// the first such change has an effect.
     InheritProtection(Protection),
-    /// Users or roles change.
+    /// Changes users or roles.
     Users(UsersChange),
 }
 
-// Only `Change::encode` and `Change::decode` use this table: they add the version and the kinds above.
+// Only `Change::encode` and `Change::decode` use this table. They add the format version and handle
+// the special kinds defined above.
 base::variants!(Change {
     1 => Bootstrap(record),
     2 => Publish { node: Fixed, client_urls: Urls, supported },
@@ -271,7 +291,7 @@ base::variants!(Change {
 });
 
 impl Change {
-    /// Whether it may change the voters.
+    /// Returns true if this change can alter the set of voters.
     pub const fn is_of_voters(&self) -> bool {
         matches!(
             self,
@@ -279,7 +299,7 @@ impl Change {
         )
     }
 
-    /// The members that it may add.
+    /// Returns the members that this change may add.
     pub fn new_members(self) -> Vec<Member> {
         match self {
             Self::Join(member) | Self::Arrive(member) => Vec::from([member]),
@@ -290,7 +310,8 @@ impl Change {
         }
     }
 
-    /// Whether it may change what the list of servers shows. A reconfiguration always counts as a change.
+    /// Returns true if this change can alter the server list. `Reconfigure` is not included,
+    /// because it always updates the list's version itself.
     pub(super) const fn may_change_servers(&self) -> bool {
         matches!(
             self,
@@ -311,7 +332,8 @@ impl Change {
         )
     }
 
-    /// The version that introduced it. No node proposes it at a lower cluster version.
+    /// Returns the cluster version that introduced this change. Nodes do not propose it at a lower
+    /// version.
     pub const fn since(&self) -> Version {
         match self {
             Self::CreateKeyspace(keyspace) | Self::BeginRebuild(keyspace, ..)
@@ -362,7 +384,8 @@ impl Change {
         }
     }
 
-    /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
+    /// Encodes a change that a node makes on its own behalf, which requires no permissions. Use
+    /// [`Change::encode_for`] for a change requested by a client.
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::from([VERSION, self.kind()]);
         self.put_fields(&mut bytes);
@@ -376,12 +399,13 @@ impl Change {
         }
     }
 
-    /// Reads an entry's bytes.
+    /// Decodes a change from a log entry, ignoring the caller.
     pub fn decode(body: &Bytes) -> Result<Self, CodecError> {
         Self::decode_authorized(body).map(|(_, change)| change)
     }
 
-    /// Decodes a change and the caller whose rights are checked when it is applied.
+    /// Decodes a change together with the caller, whose permissions are checked when the change is
+    /// applied.
     pub fn decode_authorized(body: &Bytes) -> Result<(Caller, Self), CodecError> {
         let mut reader = Reader::new(body.clone());
         let caller = match (reader.u8()?, reader.u8()?) {
@@ -394,7 +418,7 @@ impl Change {
         Ok((caller, Self::decode_without_caller(&reader.rest())?))
     }
 
-    /// Encodes the change with the caller that has requested it.
+    /// Encodes the change together with the caller that requested it.
     pub fn encode_for(&self, caller: &Caller) -> Bytes {
         let mut bytes = Vec::from([VERSION, KIND_REQUESTED]);
         match caller {

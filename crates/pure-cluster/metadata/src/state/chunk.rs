@@ -1,4 +1,4 @@
-//! Encodes the metadata checkpoint, which is a single chunk.
+//! Encodes the metadata checkpoint, which always consists of a single chunk.
 
 use super::keyspaces::tombstones::HOLDERS_MAX;
 use super::members::URLS_BYTES_MAX;
@@ -18,12 +18,13 @@ use base::{ClusterIdentity, Index};
 use bytes::Bytes;
 use model::servers::DETAILS_BYTES_MAX;
 
-/// The format at cluster version 1.
+/// The checkpoint format at cluster version 1.
 const FORMAT_V1: u8 = 10;
-/// The format from version 2 on. A reader refuses all but these two.
+/// The checkpoint format from cluster version 2 on. Any format other than these two is rejected.
 const FORMAT: u8 = 11;
 
-/// An upper bound on the numbers and lengths in one record, beside its texts and lists.
+/// An upper bound on the size of one record's numeric fields and length prefixes, excluding its
+/// strings and lists.
 const FIELDS_BYTES: usize = 128;
 
 const _: () = {
@@ -31,13 +32,15 @@ const _: () = {
         FIELDS_BYTES + NAME_BYTES_MAX + ZONE_BYTES_MAX + DETAILS_BYTES_MAX + 2 * URLS_MAX * 2;
     let removed = FIELDS_BYTES + URLS_MAX * (2 + URL_BYTES_MAX);
     let keyspace_or_tombstone = FIELDS_BYTES + KEYSPACE_NAME_BYTES_MAX;
-    // Its nodes and founders, and its holders with an index each.
+    // A shard has its assigned nodes, its initial members, and its holders with an index each.
     let shard = FIELDS_BYTES + 2 * VOTERS_MAX * 8 + HOLDERS_MAX * 18;
-    // A deletion turns each shard into at most one such set, which is smaller.
+    // Deleting a keyspace turns each shard into at most one set of remaining holders, which is
+    // smaller than the shard.
     let remaining_holders = 2 + HOLDERS_MAX * 8;
-    // The lengths and numbers of a user or a permission are accounted as 16 bytes, and may take 18.
+    // The overhead of a user or permission is accounted as 16 bytes, but can take up to 18.
     let users = FIELDS_BYTES + USERS_BYTES_MAX + USERS_BYTES_MAX / 8;
-    // Its lost shards and removed members, and the keyspaces that were filled.
+    // A rebuild lists its lost shards and removed members, as well as the keyspaces that have been
+    // filled.
     let rebuild =
         3 * FIELDS_BYTES + CURSOR_BYTES_MAX + GROUPS_MAX * 21 + (MEMBERS_MAX + KEYSPACES_MAX) * 10;
     let bytes = rebuild
@@ -47,11 +50,12 @@ const _: () = {
         + KEYSPACES_MAX * keyspace_or_tombstone
         + GROUPS_MAX * (shard + remaining_holders)
         + users;
-    assert!(bytes <= CHUNK_BYTES_MAX, "the metadata fits in its chunk");
+    assert!(bytes <= CHUNK_BYTES_MAX, "the metadata must fit in a single chunk");
 };
 
 impl Metadata {
-    /// The one chunk of its checkpoint: equal on every node that applied as much.
+    /// Encodes the metadata as a checkpoint chunk. The result is identical on all nodes at the same
+    /// applied index.
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         bytes.put_u8(if self.version() >= Version::V2 { FORMAT } else { FORMAT_V1 });
@@ -61,7 +65,7 @@ impl Metadata {
         bytes.into()
     }
 
-    /// Reads the chunk of a checkpoint.
+    /// Decodes the metadata from a checkpoint chunk.
     pub fn decode(chunk: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(chunk.clone());
         let format = reader.u8()?;
@@ -88,7 +92,7 @@ impl Metadata {
         Ok(Self { identity, members, keyspaces, rebuilds, access, versions, applied })
     }
 
-    /// A hash of everything applied.
+    /// Returns a hash of the applied state.
     pub fn state_hash(&self) -> u64 {
         let mut bytes = Vec::new();
         self.put_state(&mut bytes);
@@ -105,7 +109,7 @@ impl Metadata {
             bytes.put_u64(self.identity.unwrap_or_default().0);
             self.access.put_v2(bytes);
         }
-        // It comes last, because it takes no bytes before the first rebuild.
+        // The rebuilds must come last, because they are omitted entirely until the first rebuild.
         self.rebuilds.put(bytes);
     }
 }
@@ -158,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_is_reassigned_again_and_again_is_read_back() {
+    fn repeatedly_reassigned_shard_round_trips() {
         let mut metadata = with_members(70);
         apply(&mut metadata, create("orders", vec![Shard::new(vec![NodeId(1)], NodeId(1))]));
         for leader in (2..=70).map(NodeId) {
@@ -199,7 +203,7 @@ mod tests {
         }
     }
 
-    /// No node confirms the deletions, and each shard has other holders.
+    /// No node confirms the deletions, and every shard has a different set of holders.
     #[test]
     fn deleted_keyspaces_do_not_pile_up() {
         let mut metadata = with_members(128);

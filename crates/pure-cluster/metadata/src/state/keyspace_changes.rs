@@ -1,8 +1,9 @@
-//! Validates keyspace changes against the membership and applies them.
+//! Validates keyspace changes against the membership, and applies them.
 //!
-//! A placement is computed before it is proposed, and a member may be removed or drained in between. The operator may
-//! then have stopped that machine. So the nodes of a placement are checked again when its entry is applied: a stale
-//! creation fails, and a stale assignment is ignored.
+//! A placement is computed before it is proposed. A member can be removed or drained in the
+//! meantime, after which the operator may stop that machine. The nodes in a placement are therefore
+//! checked again when the entry is applied. If they are out of date, creating a keyspace fails, and
+//! an assignment is ignored.
 
 use super::risks::v1;
 use super::{ChangeOutcome, Metadata};
@@ -80,7 +81,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// A member with the last replica of a shard stays until that shard is replaced, so this runs again after the switch.
+    /// Removes the members that a recovery has declared lost. A member with the last replica of a
+    /// shard is kept until that shard has been replaced, so this is called again after the switch.
     fn remove_lost_holders(&mut self) {
         for node in self.rebuilds.newest().map(|it| it.plan.removed.clone()).unwrap_or_default() {
             self.remove_lost(node);
@@ -98,7 +100,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Drains a member that is about to be removed.
+    /// Drains a member in preparation for its removal.
     pub(super) fn leave(&mut self, node: NodeId) {
         let may_leave =
             self.version() >= Version::V2 || v1::can_leave(&self.members, &self.keyspaces, node);
@@ -129,7 +131,7 @@ mod tests {
     use crate::rebuild::{DataSize, RebuildKind};
     use consensus::kind::ProtocolKind;
 
-    /// A keyspace that was placed on members 1 to 3.
+    /// Returns a keyspace that is placed on members 1 to 3.
     fn planned() -> Keyspace {
         Keyspace {
             id: KeyspaceId::named("orders"),
@@ -144,7 +146,7 @@ mod tests {
         }
     }
 
-    /// A cluster whose member 3 has begun to leave.
+    /// Returns a cluster in which member 3 is being drained for removal.
     fn draining(members: u64) -> Metadata {
         let member = |id| Member::new(NodeId(id), format!("n{id}"), vec![format!("http://{id}:1")]);
         let joins = (1..=members).map(member).map(Change::Join);
@@ -170,9 +172,12 @@ mod tests {
         let change = Change::BeginRebuild(planned(), plan.into(), sizes);
         assert_eq!(change.since(), Version::V2);
         let entry = change.encode();
-        assert!(Change::decode(&entry.slice(..entry.len() - 32)).is_err(), "kind 54 needs sizes");
+        assert!(
+            Change::decode(&entry.slice(..entry.len() - 32)).is_err(),
+            "kind 54 must include sizes"
+        );
         let of_v1 = [&[entry[0], 47], &entry[2..]].concat();
-        assert!(Change::decode(&of_v1.into()).is_err(), "kind 47 has none");
+        assert!(Change::decode(&of_v1.into()).is_err(), "kind 47 must not include sizes");
         let mut metadata = draining(4);
         metadata.apply(metadata.applied().next(), Change::decode(&change.encode()).ok());
         assert_eq!(Metadata::decode(&metadata.encode()).unwrap().rebuilds().sizes(), sizes);
@@ -192,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placement_from_before_a_drain_is_refused_if_the_drain_could_never_end() {
+    fn stale_placement_is_rejected_if_it_would_block_a_drain() {
         let restore = RebuildPlan {
             kind: RebuildKind::Restore,
             replaces: None,

@@ -1,9 +1,13 @@
-//! Applies the changes of members that need other parts of the metadata too, and gives each request its outcome.
+//! Applies the membership changes that also involve other parts of the metadata, and produces their
+//! outcomes.
 //!
-//! A member that holds shards can be removed only as a dead one. A member that has lost its disk has forgotten its votes
-//! and entries. Under its old id it could vote twice in one term, or help to elect a leader that lacks committed entries.
-//! So one entry retires that id, and gives the name, addresses, role and shards to a new one. The successor joins the
-//! existing groups and founds none (I162). See docs/decisions/0067-replacing-an-emptied-member.md.
+//! A member that still holds shards can only be removed by declaring it dead.
+//!
+//! A member that has lost its disk has forgotten its votes and entries. Under its old ID, it could
+//! vote twice in one term, or help elect a leader that is missing committed entries. A single entry
+//! therefore retires that ID, and transfers the name, addresses, role and shards to a new one. The
+//! successor joins the existing groups, and never bootstraps any of them (I162). See
+//! docs/decisions/0067-replacing-an-emptied-member.md.
 
 use super::change::Change;
 use super::risks::v1;
@@ -13,13 +17,15 @@ use crate::version::Version;
 use base::NodeId;
 
 impl Metadata {
-    /// Applies a change whose outcome is the list of members. Passes any other one on.
+    /// Applies a change whose outcome is the list of members. Other changes are delegated to
+    /// `apply_to_keyspaces`.
     pub(super) fn apply_to_members(&mut self, change: Change) -> Option<ChangeOutcome> {
         let entry = self.entry();
         let Self { members, keyspaces, .. } = self;
         let changed = match change {
             Change::Join(member) => {
-                // A file admits only a server that runs. Release 0.1 gave a listing only to learners.
+                // A server that is admitted through a `zoo.cfg` is already running, so it counts as
+                // a newcomer. Release 0.1 only gave listings to learners.
                 let is_newcomer = member.listing.is_some() && member.role == Role::Standby;
                 return Some(self.add(member, is_newcomer));
             }
@@ -49,7 +55,8 @@ impl Metadata {
         ChangeOutcome::Joined { node, members: self.members.shown() }
     }
 
-    /// Removes a member, which clients go on seeing until no group counts on it. A repetition changes nothing.
+    /// Removes a member. Clients continue to see it until no group depends on it any more.
+    /// Repeating the removal has no effect.
     fn depart(&mut self, node: NodeId, dead: bool) -> Result<(), MemberError> {
         if self.members.is_departing(node) {
             return Ok(());
@@ -79,8 +86,11 @@ impl Metadata {
         self.versions.forget(node);
     }
 
-    /// Retires `old`, and gives its name, addresses, role and shards to `new`, which has no disk yet. It does nothing
-    /// a second time, or while the lost disk is the only way to bring a shard back.
+    /// Retires `old`, and transfers its name, addresses, role and shards to `new`, which has no
+    /// registered disk yet.
+    ///
+    /// Does nothing if the replacement has already happened, or if the lost disk is the only way to
+    /// recover one of the shards.
     pub(super) fn replace(&mut self, old: NodeId, new: NodeId) {
         let entry = self.entry();
         let Self { members, keyspaces, versions, .. } = self;
@@ -111,7 +121,7 @@ mod tests {
     const OLD: NodeId = NodeId(1);
     const NEW: NodeId = NodeId(9);
 
-    /// Four voters, of which the first three hold a shard.
+    /// Returns a cluster of four voters, the first three of which hold a shard.
     fn metadata() -> Metadata {
         let member = |id| Member::new(id, format!("{id}"), vec![format!("http://{id}:1")]);
         let members = nodes(&[1, 2, 3, 4]).into_iter().map(member).collect();
@@ -127,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_successor_takes_the_place_of_a_member_once_and_founds_no_shard() {
+    fn successor_replaces_a_member_once_and_bootstraps_no_shard() {
         let mut metadata = metadata();
         metadata.members.drain(OLD, true);
         let before = metadata.members.get(OLD).unwrap().clone();
@@ -142,7 +152,8 @@ mod tests {
         assert_eq!((shard.made, shard.since(NEW)), (Index(5), Some(Index(7))));
     }
 
-    /// A removed member stays a holder until the move has settled, and never confirms a deletion.
+    /// A removed member remains a holder until the move has settled, but will never confirm a
+    /// deletion.
     #[test]
     fn a_deleted_name_does_not_wait_for_a_holder_that_was_removed_before() {
         let mut metadata = metadata();
@@ -156,7 +167,7 @@ mod tests {
         assert_eq!(metadata.keyspaces.free_id("orders"), Ok(id));
     }
 
-    /// A node on a volume that does not survive its restarts.
+    /// Simulates a node whose volume is wiped on every restart.
     #[test]
     fn successors_that_never_catch_up_do_not_exceed_the_holders_of_a_shard() {
         let mut metadata = metadata();
@@ -183,7 +194,11 @@ mod tests {
         metadata.keyspaces.on_settled(Index(7), GROUP, Index(6));
         assign(&mut metadata.keyspaces, 8, &[1, 4]);
         let risks = metadata.risks_of_losing(NodeId(4), |_| true);
-        assert_eq!(risks, [Risk::MajorityInDoubt(GROUP)], "it may have nothing yet");
+        assert_eq!(
+            risks,
+            [Risk::MajorityInDoubt(GROUP)],
+            "the new holder may not have any data yet"
+        );
         metadata.apply(Index(9), Some(Change::Replace { old: OLD, new: NEW }));
         assert!(metadata.members.has(OLD) && !metadata.members.has(NEW));
     }

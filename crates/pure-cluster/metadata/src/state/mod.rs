@@ -1,9 +1,38 @@
-//! The state of the metadata group, and how each change is applied to it. It may use all other modules of the crate.
+//! The state of the metadata group, and the rules for applying changes to it.
 //!
-//! Every member applies this log, so the outcome of a change must depend only on the state and the entry. The proposer
-//! may have seen an older state, and may repeat a proposal. So the preconditions of a change are checked here, when it
-//! is applied, and a change that fails them has no effect. The roles and placements in this state are intentions: each
-//! group then changes its own members to match them.
+//! Every member applies the same log, so the outcome of a change must depend only on the current
+//! state and the entry. The proposer may have seen an older state, and may propose the same change
+//! twice. Preconditions are therefore checked here, when the change is applied, and a change that
+//! fails them has no effect.
+//!
+//! # Risks
+//!
+//! Two changes that are each safe can be unsafe together. Suppose that a shard has replicas on
+//! nodes 1, 2 and 3. One planner proposes to remove node 1 as dead, while another, which sees a
+//! different failure, proposes to remove node 2. Each has checked that a majority remains, but
+//! after both changes it would not.
+//!
+//! Rather than anticipating every such pair, [`Metadata::apply`] checks the result. A change that
+//! could be dangerous is applied to a copy of the state, and the *risks* of the two states are
+//! compared ([`Metadata::risks`]). A risk is a condition such as a group without a majority, or a
+//! keyspace with too few members to hold its replicas. The change is rejected if it adds or worsens
+//! a risk, unless that is its explicit purpose. In the example, the second removal fails with
+//! [`MemberError::NoMajority`].
+//!
+//! Existing risks never block a change, so a degraded cluster can be repaired step by step. This
+//! check applies from cluster version 2 on.
+//!
+//! # Invariants
+//!
+//! [`Metadata::validate`] checks these and others in tests and in the simulator:
+//!
+//! - A bootstrapped cluster has one to seven voters, and no member is also listed as removed
+//!   (I210).
+//! - Group IDs are never reused (I211).
+//! - Every shard has a complete replica on at least one member (I212).
+//! - The cluster version never decreases, and the identity never changes (I237).
+//!
+//! This module may use all other modules of the crate.
 
 pub mod change;
 mod chunk;
@@ -38,78 +67,83 @@ pub use rebuilds::Rebuilds;
 pub use settings::protection::AccessControl;
 use settings::versions::Versions;
 
-/// The cluster metadata, as far as this node has applied it.
+/// The cluster metadata, as of the last entry that this node has applied.
 ///
-/// Each part keeps its own state and answers for it. This type passes the changes to the parts, and has the rules and
-/// the queries that need several of them.
+/// Each component maintains its own state and invariants. This type dispatches changes to the
+/// components, and implements the rules and queries that involve more than one of them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Metadata {
-    /// The first identity that was committed. Never changes (I237).
+    /// The first cluster identity that was committed. It never changes (I237).
     identity: Option<ClusterIdentity>,
     members: Membership,
     keyspaces: Keyspaces,
     rebuilds: Box<Rebuilds>,
     access: Box<AccessControl>,
     versions: Versions,
-    /// No part records a later index (I236).
+    /// The index of the last applied entry. No component refers to a later index (I236).
     applied: Index,
 }
 
-/// The outcome of a change, for the client that requested it. After an error the metadata is unchanged.
+/// The result of a change, which is returned to the client that requested it. If it is an error,
+/// the metadata is unchanged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChangeOutcome {
-    /// The members after a change of the membership.
+    /// The result of a membership change, with the new member list on success.
     Members(Result<Vec<Member>, MemberError>),
     /// A member was added.
     Joined {
-        /// Its id.
+        /// The ID of the new member.
         node: NodeId,
         /// All members, including the new one.
         members: Vec<Member>,
     },
-    /// The keyspaces after a change of one of them.
+    /// The result of a keyspace change, with all keyspaces on success.
     Keyspaces(Result<Vec<Keyspace>, KeyspaceError>),
-    /// A change of users or roles.
+    /// The result of a change to users or roles.
     Users(Result<(), UsersError>),
-    /// A permission names a keyspace that does not exist.
+    /// A permission refers to a keyspace that does not exist.
     NoSuchKeyspace,
 }
 
 /// The role that the metadata assigns to a node in a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberRole {
-    /// It gets the log.
+    /// The node receives the log, but does not vote.
     Learner,
-    /// It receives the log, and votes once it has started and caught up.
+    /// The node receives the log, and votes once it has started and caught up.
     Voter {
-        /// Whether its incarnation is registered.
+        /// True if the node has registered its incarnation.
         started: bool,
-        /// Since when it holds the shard; 0 in the groups that all members take part in.
+        /// The metadata index at which the node became a holder of the shard. It is 0 in the
+        /// metadata group and in `default`.
         since: u64,
     },
-    /// It is a standby. If it votes in the group, it does so until a successor has caught up.
+    /// The node is a standby. If it is currently a voter in the group, it keeps voting until a
+    /// successor has caught up.
     Standby {
-        /// Whether it gets the log.
+        /// True if the node receives the group's log.
         follows: bool,
     },
-    /// It was removed, but groups still need it. It keeps receiving the metadata log, so that the groups that it
-    /// leads can remove it.
+    /// The node has been removed, but some groups still need it. It keeps receiving the metadata
+    /// log, so that any groups it leads can remove it.
     Leaving,
-    /// It is no longer a member.
+    /// The node should no longer be a member of the group.
     Gone,
 }
 
 /// The desired membership of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DesiredMembers {
-    /// The index of the entry that asked for it; 0 in the metadata group itself. Other nodes may already have acted on a later one.
+    /// The index of the metadata entry that requested this membership, or 0 for the metadata group
+    /// itself. Other nodes may already have acted on a later entry.
     pub by: u64,
     /// The role of each node.
     pub roles: Vec<(NodeId, MemberRole)>,
 }
 
 impl Metadata {
-    /// The identity of the cluster. It has none at version 1, and in its first moments.
+    /// Returns the cluster's random identity. It is `None` at cluster version 1, and briefly after
+    /// bootstrapping.
     pub const fn identity(&self) -> Option<ClusterIdentity> {
         self.identity
     }
@@ -118,43 +152,45 @@ impl Metadata {
         self.identity.is_none() && self.version() >= Version::V2
     }
 
-    /// How far the log is applied.
+    /// Returns the index of the last applied entry.
     pub const fn applied(&self) -> Index {
         self.applied
     }
 
-    /// The entry that is being applied, or was applied last.
+    /// Returns the entry that is being applied, or that was applied last.
     fn entry(&self) -> CurrentEntry {
         CurrentEntry { index: self.applied, version: self.version() }
     }
 
-    /// The members, their roles and their transitions.
+    /// Returns the members, with their roles and transitions.
     pub const fn members(&self) -> &Membership {
         &self.members
     }
 
-    /// The keyspaces other than `default`.
+    /// Returns the keyspaces, excluding `default`.
     pub const fn keyspaces(&self) -> &Keyspaces {
         &self.keyspaces
     }
 
-    /// The rebuilds of keyspaces.
+    /// Returns the state of keyspace rebuilds.
     pub fn rebuilds(&self) -> &Rebuilds {
         &self.rebuilds
     }
 
-    /// Who may use the cluster.
+    /// Returns the access control state.
     pub fn access(&self) -> &AccessControl {
         &self.access
     }
 
-    /// Users and roles.
+    /// Returns the users and roles.
     pub fn users(&self) -> &Users {
         &self.access.users
     }
 
-    /// Applies the entry at `index`; `None` is an entry without a command. A second bootstrap record and updates from
-    /// unknown members are ignored. Returns the outcome if the change has one.
+    /// Applies the entry at `index`, and returns the outcome if the change has one. `change` is
+    /// `None` for an entry without a command.
+    ///
+    /// A second bootstrap record is ignored, as are updates from unknown members.
     pub fn apply(&mut self, index: Index, change: Option<Change>) -> Option<ChangeOutcome> {
         self.applied = index;
         let change = change?;
@@ -173,7 +209,8 @@ impl Metadata {
         outcome
     }
 
-    /// Applies the changes that have no outcome, and those of the users. Passes the others on.
+    /// Applies the changes that have no outcome, and changes to users. Other changes are delegated
+    /// to `apply_to_members`.
     fn apply_change(&mut self, change: Change) -> Option<ChangeOutcome> {
         let entry = self.entry();
         match change {
@@ -221,7 +258,8 @@ impl Metadata {
         None
     }
 
-    /// Checks the invariants of all parts, and stops the process on a violation. For tests and the simulator.
+    /// Checks the invariants of all components, and panics if one is violated. Used by tests and
+    /// the simulator.
     pub fn validate(&self) {
         invariant!(I237, self.version() >= Version::V2 || self.identity.is_none());
         self.members.validate(self.entry());
@@ -231,8 +269,17 @@ impl Metadata {
         self.versions.validate(&self.members);
     }
 
-    /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
-    /// its level of protection, the identity if it leads, its name, zone, URLs and supported versions, and the servers of its file.
+    /// Returns the next change that this node should propose to bring the metadata up to date, or
+    /// `None` if nothing is missing.
+    ///
+    /// The changes are returned in this order:
+    ///
+    /// 1. The bootstrap record, if this node is the leader.
+    /// 2. The node's incarnation.
+    /// 3. The node's protection level.
+    /// 4. The cluster identity, if this node is the leader.
+    /// 5. The node's peer URLs, name, zone, client URLs and supported versions.
+    /// 6. The servers in the node's `zoo.cfg`.
     pub fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
@@ -240,7 +287,7 @@ impl Metadata {
         }
         let member = self.members.get(own.me)?;
         if self.members.incarnation(own.me).is_none() {
-            // A joining node whose start may still be refused must not get a vote.
+            // A joining node must not become a voter while its startup checks could still fail.
             if own.protection.is_none() && own.bootstrap.joined.is_some() {
                 return None;
             }
@@ -279,7 +326,8 @@ impl Metadata {
         (!due.is_empty()).then_some(Change::Confirm(due))
     }
 
-    /// Makes this node the only member and the holder of all shards, in a new cluster.
+    /// Converts the metadata for a new cluster in which `me` is the only member and holds all
+    /// shards. Used to recover from the loss of a quorum.
     pub fn rescued(mut self, me: Member) -> Self {
         self.leave_version_1();
         let version = self.version();
@@ -292,7 +340,8 @@ impl Metadata {
         Self { identity: None, members: self.members.rescued(me), ..self }
     }
 
-    /// A copy without the token signing key, and without the new shards of a running rebuild.
+    /// Returns a copy that is suitable for a backup. It excludes the token signing key and the new
+    /// shards of a running rebuild.
     pub fn for_backup(&self) -> Self {
         let mut copy = self.clone();
         copy.access.users.forget_secret();
@@ -300,14 +349,15 @@ impl Metadata {
         copy
     }
 
-    /// Metadata that has only these users, to be [refounded](Self::refounded).
+    /// Creates metadata that contains only the given users, as input for [`Self::refounded`].
     pub fn of_users(users: Users) -> Self {
         let mut metadata = Self::default();
         metadata.access.users = users;
         metadata
     }
 
-    /// The metadata of a new cluster that inherits the keyspaces, the protection and, if `users` is set, the users.
+    /// Converts the metadata for a newly bootstrapped cluster. The new cluster inherits the
+    /// keyspaces and the protection level, and also the users if `users` is true.
     pub fn refounded(self, bootstrap: Bootstrap, users: bool) -> Self {
         let members: Vec<NodeId> = bootstrap.members.iter().map(|member| member.id).collect();
         let mut new = Self::default();
@@ -323,37 +373,39 @@ impl Metadata {
         new
     }
 
-    /// Drops the keyspaces that have no shard in `groups`. Returns a missing shard if a remaining keyspace is
-    /// incomplete.
+    /// Drops the keyspaces that have no shard in `groups`. If a remaining keyspace is incomplete,
+    /// returns one of its missing shards.
     pub fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
         self.keyspaces.keep(groups)
     }
 }
 
-/// The facts about this node and its cluster that it publishes to the metadata.
+/// The information about this node and its cluster that the node publishes in the metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LocalNode {
-    /// This node.
+    /// This node's member ID.
     pub me: NodeId,
-    /// Its name.
+    /// This node's name.
     pub name: String,
-    /// Its zone and weight.
+    /// This node's zone and weight.
     pub site: Site,
-    /// The identity recorded on its disk.
+    /// The identity recorded in the data directory.
     pub owner: Owner,
-    /// Where clients reach it.
+    /// The URLs at which clients connect to this node.
     pub client_urls: Vec<String>,
-    /// Where other nodes reach it, if it has moved and the metadata may lack that. Otherwise empty.
+    /// This node's new peer URLs, if it has moved and the metadata may not reflect that yet. Empty
+    /// otherwise.
     pub new_peer_urls: Vec<String>,
-    /// The cluster versions that its build supports.
+    /// The cluster versions that this release supports.
     pub supported: Supported,
-    /// The bootstrap record of its cluster.
+    /// The cluster's bootstrap record.
     pub bootstrap: Bootstrap,
-    /// The random identity that it proposes if it leads a cluster without one.
+    /// The random identity to propose if this node leads a cluster that does not have one.
     pub proposed_identity: ClusterIdentity,
-    /// The servers that its configuration file lists, if it has such a file.
+    /// The servers listed in this node's `zoo.cfg`, if it has one.
     pub servers: Vec<Server>,
-    /// The level that it asks for; `None` while its start may still be refused for that.
+    /// The protection level that this node requests, or `None` while that level could still make it
+    /// refuse to start.
     pub protection: Option<Protection>,
 }
 
@@ -391,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_read_back_and_truncations_refused() {
+    fn changes_round_trip_and_truncated_encodings_are_rejected() {
         let own = own();
         let publish = Change::Publish {
             node: own.me,
@@ -465,7 +517,7 @@ mod tests {
         Member { role, ..Member::new(NodeId(id), String::new(), peer_urls) }
     }
 
-    /// Applies changes in order to metadata with one member, and collects the responses.
+    /// Applies changes in order to a single-member cluster, and collects their outcomes.
     fn changed(changes: Vec<Change>) -> (Metadata, Vec<Option<ChangeOutcome>>) {
         let own = own();
         let mut metadata = Metadata::default();
@@ -498,8 +550,8 @@ mod tests {
         assert_eq!(restored, metadata);
     }
 
-    /// Regression: the removed member with the lowest id was evicted. If it was the one just removed, groups kept it
-    /// as a member forever.
+    /// Regression test: the removed member with the lowest ID was evicted from the list. If that
+    /// was the member that had just been removed, the groups never dropped it.
     #[test]
     fn the_bounded_list_of_removed_members_always_keeps_the_newest() {
         let (mut metadata, _) = changed(Vec::new());
@@ -511,7 +563,7 @@ mod tests {
         assert_eq!(metadata.members.all_gone().count(), GONE_MAX);
     }
 
-    /// The planner checks this too, but on metadata that may be stale.
+    /// The planner also checks this, but its view of the metadata may be stale.
     #[test]
     fn a_member_with_the_last_replica_of_a_shard_is_not_removed() {
         if std::env::var("TRIMARAN_MUTANT").is_ok_and(|name| name == "LastReplicaHolderRemoved") {
@@ -522,7 +574,7 @@ mod tests {
                 changed((1..=3).map(|id| Change::Join(joiner(id, false))).collect());
             metadata.on_supported(own().me, Supported { oldest: version, newest: version });
             metadata.keyspaces = keyspaces::tests::keyspaces();
-            // A recovery removes members without regard to majorities.
+            // A recovery removes members even if that costs a shard its majority.
             for id in 1..=3 {
                 metadata.apply(Index(5 + id), None);
                 metadata.remove_lost(NodeId(id));
@@ -534,7 +586,7 @@ mod tests {
         }
     }
 
-    /// Two planners that hear different members each find their own removal safe.
+    /// Two planners that can reach different members each consider their own removal safe.
     #[test]
     fn concurrent_removals_leave_a_shard_its_majority() {
         for (nodes, second) in [([1, 2, 3], 2), ([1, 2, 4], 4)] {
@@ -587,13 +639,18 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(vote(10, None, Some(1), 0), [1]);
-        assert_eq!(vote(11, None, Some(2), 10), [1], "no vote is free");
-        assert_eq!(vote(12, Some(1), None, 10), [1], "the voters are not too many");
+        assert_eq!(vote(11, None, Some(2), 10), [1], "the voter limit has been reached");
+        assert_eq!(
+            vote(12, Some(1), None, 10),
+            [1],
+            "the number of voters does not exceed the limit"
+        );
         assert_eq!(vote(13, Some(1), Some(2), 0), [1], "the proposer had not seen entry 10");
         assert_eq!(vote(14, Some(1), Some(2), 10), [2]);
     }
 
-    /// The list was read with the limit for the replicas of a shard, and the checkpoint was unreadable.
+    /// Regression test: the list of drained members was decoded with the limit for a shard's
+    /// replicas, which made the checkpoint unreadable.
     #[test]
     fn a_checkpoint_lists_any_number_of_drained_members() {
         let joins = (1..=9).map(|id| Change::Join(joiner(id, false)));

@@ -1,9 +1,12 @@
-//! Begins, switches and cancels the rebuild of a keyspace. Until the switch, its new shards are a keyspace of their own, so
-//! they are placed, repaired and fenced like all others.
+//! Starts, switches and cancels keyspace rebuilds. Until the switch, the new shards form a separate
+//! keyspace, so they are placed, repaired and fenced like any other shards.
 //!
-//! If the old and the new shards both took writes, the keyspace would have two histories. So one entry switches all
-//! shards, and of a switch and a cancellation only the first takes effect. A shard without a quorum cannot be told to
-//! stop. A recovery may therefore give it up only if the members that remain are no majority of it.
+//! If both the old and the new shards accepted writes, the keyspace would have two histories. A
+//! single entry therefore switches all shards at once, and if a switch races with a cancellation,
+//! only the first takes effect.
+//!
+//! A shard without a quorum cannot be told to stop accepting writes. A recovery may therefore
+//! abandon such a shard only if the remaining members cannot form a majority of it.
 
 use super::keyspaces::Keyspaces;
 use super::members::Membership;
@@ -21,19 +24,20 @@ use base::{GroupId, Index, KeyspaceId, NodeId, invariant};
 use bytes::Bytes;
 use model::transfer::{Fingerprint, TransferCursor};
 
-/// What the metadata keeps of rebuilds.
+/// The state of keyspace rebuilds. See [`crate::rebuild`] for an overview.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Rebuilds {
-    /// Until it switches or is cancelled, its new shards exist as a keyspace (I239).
+    /// The most recent rebuild. Until it switches or is cancelled, its new shards exist as a
+    /// separate keyspace (I239).
     newest: Option<Rebuild>,
-    /// The keyspaces whose shards a rebuild has filled. All of them exist (I239).
+    /// The keyspaces whose shards were filled by a rebuild. All of them exist (I239).
     filled: BTreeSet<KeyspaceId>,
-    /// The sizes of the newest one, if it began at version 2 or later.
+    /// The sizes of the most recent rebuild, if it was started at cluster version 2 or later.
     sizes: Option<SpaceCheck>,
 }
 
 impl Rebuilds {
-    /// Appends nothing if there has been no rebuild.
+    /// Encodes the state. Writes nothing if there has never been a rebuild.
     pub(super) fn put(&self, bytes: &mut Vec<u8>) {
         if let Some(newest) = &self.newest {
             newest.put(bytes);
@@ -42,7 +46,7 @@ impl Rebuilds {
         }
     }
 
-    /// Reads the rest of a checkpoint.
+    /// Decodes the state from the end of a checkpoint.
     pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
         if reader.left() == 0 {
             return Ok(Self::default());
@@ -52,28 +56,30 @@ impl Rebuilds {
         Ok(Self { newest, filled, sizes: Trailing::take(reader)? })
     }
 
-    /// The rebuild that runs, or else the last one.
+    /// Returns the running rebuild, or the last one if none is running.
     pub const fn newest(&self) -> Option<&Rebuild> {
         self.newest.as_ref()
     }
 
-    /// The size of the data that the newest rebuild copies, if its entry had one.
+    /// Returns the size of the data that the most recent rebuild copies, if it was recorded.
     pub const fn sizes(&self) -> Option<SpaceCheck> {
         self.sizes
     }
 
-    /// Whether this keyspace has the new shards of a rebuild that has not switched.
+    /// Returns true if the keyspace is the temporary one that holds the new shards of a rebuild.
     pub fn is_staging(&self, id: KeyspaceId) -> bool {
         self.newest().is_some_and(|it| it.can_be_cancelled() && it.target() == id)
     }
 
-    /// Whether a rebuild fills this group, or has filled it. A replica of it has no data until its log says so.
+    /// Returns true if the group is being filled, or was filled, by a rebuild. A replica of such a
+    /// group has no usable data until its log says that it is complete.
     pub fn fills(&self, keyspaces: &Keyspaces, group: GroupId) -> bool {
         let filled = &self.filled;
         !filled.is_empty() && keyspaces.of_shard(group).is_some_and(|it| filled.contains(&it.id))
     }
 
-    /// Creates the new shards, which `new` has placed. The plan must have passed [`Self::check_plan`].
+    /// Creates the new shards with the placement in `new`. The plan must have passed
+    /// [`Self::check_plan`].
     pub(super) fn begin(
         &mut self,
         keyspaces: &mut Keyspaces,
@@ -142,7 +148,7 @@ impl Rebuilds {
             _ if new.service != old.service => return Err(KeyspaceError::OtherService),
             _ => {}
         }
-        // A group that is not sealed must never commit again.
+        // A lost shard cannot be sealed, so make sure that it can never commit again.
         let remains = |node| members.has(node) && !plan.removed.contains(&node);
         let votes = |node| remains(node) && !plan.non_voting.contains(&node);
         let is_lost =
@@ -159,8 +165,8 @@ impl Rebuilds {
         }
     }
 
-    /// Switch and cancellation exclude each other: whichever is applied first makes the other fail. Returns whether this
-    /// update has switched.
+    /// Applies an update to the rebuild, and returns true if it performed the switch. Switching and
+    /// cancelling are mutually exclusive: whichever is applied first makes the other fail.
     pub(super) fn update(
         &mut self,
         keyspaces: &mut Keyspaces,
@@ -182,7 +188,7 @@ impl Rebuilds {
                 rebuild.highest_revision = rebuild.highest_revision.max(revision);
                 self.filled.remove(&rebuild.target());
                 self.filled.insert(rebuild.keyspace());
-                // The old shards are retired or have no quorum, so their name needs no tombstone.
+                // The old shards have stopped serving or have no quorum, so no tombstone is needed.
                 keyspaces.replace(&rebuild.name, rebuild.target());
                 rebuild.stage = RebuildStage::Switched;
                 return Ok(true);
@@ -191,7 +197,7 @@ impl Rebuilds {
             (RebuildStage::Uploading | RebuildStage::Copying, RebuildUpdate::Cancel(reason)) => {
                 self.cancel(keyspaces, reason)
             }
-            // The update was repeated, because its response was lost.
+            // The update was retried because its response was lost.
             (RebuildStage::Cancelled(_), RebuildUpdate::Cancel(_))
             | (RebuildStage::Switched | RebuildStage::Done, RebuildUpdate::Switch(_)) => {}
             _ => return Err(KeyspaceError::NoRebuild),
@@ -207,7 +213,8 @@ impl Rebuilds {
         }
     }
 
-    /// Refuses to create or delete a keyspace that a rebuild is making.
+    /// Returns an error if the keyspace is being created by a rebuild, in which case it cannot be
+    /// created or deleted directly.
     pub(super) fn check_not_rebuilt(&self, id: KeyspaceId) -> Result<(), KeyspaceError> {
         let is_made = |it: &Rebuild| {
             it.can_be_cancelled() && it.plan.replaces.is_none() && it.keyspace() == id
@@ -231,13 +238,14 @@ impl Rebuilds {
         }
     }
 
-    /// Drops all that a backup or a new cluster cannot continue.
+    /// Cancels any running rebuild and clears the state, which a backup or a new cluster cannot
+    /// use.
     pub(super) fn forget(&mut self, keyspaces: &mut Keyspaces) {
         self.cancel(keyspaces, CancelReason::Operator);
         *self = Self::default();
     }
 
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     pub(super) fn validate(&self, keyspaces: &Keyspaces, applied: Index) {
         invariant!(I236, self.newest().is_none_or(|it| it.id <= applied));
         invariant!(I239, self.filled.iter().all(|id| keyspaces.get(*id).is_some()));
@@ -254,7 +262,8 @@ impl Rebuilds {
     }
 }
 
-/// Records the progress of a copy unless it goes back: a former leader's report may come late.
+/// Records the progress of a copy, unless it would move backwards. A report from a former leader
+/// can arrive late.
 fn record_progress(recorded: &mut CopyProgress, mut new: CopyProgress) {
     if let TransferCursor::Key(key) = &mut new.cursor {
         if key.len() > CURSOR_BYTES_MAX {

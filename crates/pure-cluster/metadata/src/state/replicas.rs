@@ -1,4 +1,5 @@
-//! Answers what follows from the members and the keyspaces together: who should replicate a group, and who is owed a replica.
+//! Queries that combine the membership with the keyspaces: which nodes should replicate a group,
+//! and which members are still waiting for replicas.
 
 use super::{DesiredMembers, MemberRole, Metadata};
 use crate::keyspace::{Holder, Keyspace, ServiceKind, Shard};
@@ -11,13 +12,15 @@ use base::{GroupId, NodeId};
 use model::servers::ServerList;
 
 impl Metadata {
-    /// The desired role of each node in a group. All members replicate the metadata, voters and learners the keyspace
-    /// `default`, and its assigned nodes a shard.
+    /// Returns the desired role of each node in a group.
+    ///
+    /// The metadata group is replicated by all members, the keyspace `default` by the voters and
+    /// learners, and a shard by the nodes that it is assigned to.
     pub fn wanted(&self, group: GroupId) -> DesiredMembers {
         let has_started = |node| self.members.incarnation(node).is_some();
         if let Some(shard) = self.keyspaces.shard(group) {
             let role = |Holder { node, since }: &Holder| {
-                // A new holder of a shard shows by its log that it has started.
+                // The progress of a new holder's log also shows that it has started.
                 let started =
                     base::mutant!(ReplicaDroppedBeforeSuccessor, true, has_started(*node));
                 let voter = MemberRole::Voter { started, since: since.0 };
@@ -47,26 +50,28 @@ impl Metadata {
         DesiredMembers { by: if is_metadata { 0 } else { self.members.roles_changed().0 }, roles }
     }
 
-    /// The list of servers.
+    /// Returns the ZooKeeper server list.
     pub fn server_list(&self) -> ServerList {
         let awaits_replicas = |node| self.is_getting_replicas(node) || self.may_get_replicas(node);
         self.members.server_list(self.version(), awaits_replicas)
     }
 
-    /// Whether it is undecided if a new member becomes a further voter or replaces one. Until that is decided it gets
-    /// no replicas, which could make it a further voter of their groups.
+    /// Returns true if it has not been decided whether a new member becomes an additional voter or
+    /// replaces an existing one. Until then it is given no replicas, because that could make it an
+    /// additional voter in their groups.
     pub fn awaits_role(&self, node: NodeId) -> bool {
         self.members.is_arriving(node)
             && self.members.awaits_vote(node)
             && !self.keyspaces.has_holder(node)
     }
 
-    /// Whether some shard has too few replicas, and this member is getting one of them.
+    /// Returns true if this member is receiving a replica of an under-replicated shard.
     pub fn is_getting_replicas(&self, node: NodeId) -> bool {
         self.short_shards_without(node).any(|(shard, _)| shard.nodes.contains(&node))
     }
 
-    /// Whether some shard has too few replicas, and the planner has yet to assign one that this member could take.
+    /// Returns true if this member could take a replica of an under-replicated shard that the
+    /// planner has not assigned yet.
     pub fn may_get_replicas(&self, node: NodeId) -> bool {
         let can_take = |it: &Member| it.may_hold() && it.presence == Presence::Up;
         let has_vacancy = |shard: &Shard, replicas: usize| {
@@ -77,8 +82,9 @@ impl Metadata {
             && self.short_shards_without(node).any(|(shard, replicas)| has_vacancy(shard, replicas))
     }
 
-    /// The shards that have too few complete replicas and none on this node, each with the number that it should have.
-    /// A shard without a majority does not count, because it cannot add any.
+    /// Returns the shards that have too few complete replicas and none on this node, each with its
+    /// replication factor. Shards without a majority are excluded, because they cannot add
+    /// replicas.
     fn short_shards_without(&self, node: NodeId) -> impl Iterator<Item = (&Shard, usize)> {
         let all =
             self.keyspaces.all().flat_map(|it| it.shards.iter().map(|shard| (shard, it.replicas)));
@@ -89,21 +95,24 @@ impl Metadata {
         })
     }
 
-    /// Whether a member is dead, and others have its vote and its shards. It only waits for its removal.
+    /// Returns true if a member is dead and its vote and shards have been taken over, so that it
+    /// only remains to be removed.
     pub fn is_replaced(&self, member: &Member) -> bool {
         member.presence == Presence::Dead
             && member.role == Role::Standby
             && !self.keyspaces.has_holder(member.id)
     }
 
-    /// The members that may hold shards.
+    /// Returns the members that are eligible to hold shards.
     pub(super) fn holders(&self) -> impl Iterator<Item = &Member> {
         let is_replaced = |it: &Member| self.version() >= Version::V2 && self.is_replaced(it);
         self.members.holders().filter(move |it| !is_replaced(it))
     }
 
-    /// The members that a placement may name. It may have been planned before a drain, whose success has meanwhile
-    /// permitted the operator to stop that member.
+    /// Returns the members that may appear in a placement.
+    ///
+    /// Fully drained members are excluded. A placement may have been planned before the drain, and
+    /// the operator may have stopped the member since.
     pub(super) fn assignable(&self) -> BTreeSet<NodeId> {
         let candidates = self.members.all().filter(|it| it.role != Role::Learner);
         let mut nodes: BTreeSet<NodeId> = candidates.map(|it| it.id).collect();
@@ -113,8 +122,11 @@ impl Metadata {
         nodes
     }
 
-    /// The number of replicas that a keyspace has unless an operator sets one, if there are enough members. A service
-    /// without shards stands for a whole cluster of its own kind, and tolerates as many failures as `default`.
+    /// Returns the default replication factor for a data model, assuming that there are enough
+    /// members.
+    ///
+    /// A keyspace whose data model cannot be sharded takes the place of an entire cluster of that
+    /// system, so it tolerates as many failures as `default` does.
     pub fn usual_replicas(&self, service: ServiceKind) -> usize {
         if service.is_sharded() {
             return REPLICAS_USUAL;
@@ -122,13 +134,14 @@ impl Metadata {
         if self.version() < Version::V2 {
             return self.members.voters_max();
         }
-        // A newcomer and the dead voter whose place it takes count as one.
+        // Count a newcomer and the dead voter that it replaces as a single member.
         let has_lost_vote = |it: &Member| it.role == Role::Standby && it.presence == Presence::Dead;
         let counted = self.holders().filter(|it| !has_lost_vote(it) && !self.awaits_role(it.id));
         counted.count().min(self.members.voters_max()).max(1)
     }
 
-    /// Makes the automatic numbers of replicas follow the members. The planner then adds or removes replicas.
+    /// Updates the automatic replication factors to match the current membership. The planner then
+    /// adds or removes replicas.
     pub(super) fn adjust_replicas(&mut self) {
         let holders = self.holders().count().max(1);
         let automatic = self.keyspaces.all().filter(|it| it.has_automatic_replicas);

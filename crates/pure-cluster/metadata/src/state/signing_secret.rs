@@ -1,8 +1,9 @@
-//! Discards the token signing secret once a removed member knows it.
+//! Discards the token signing key when a member that knows it has been removed.
 //!
-//! The secret is part of the metadata, so it is on every member's disk, and whoever has it can sign a token for `root`. It is
-//! discarded only when the removed member can no longer receive metadata entries, because it would otherwise learn the
-//! replacement too. The next login then creates a new secret, as it does after a restore.
+//! The key is part of the metadata, so it is on every member's disk, and anyone who has it can sign
+//! a token for `root`. It is discarded only after the removed member has stopped receiving metadata
+//! entries, because that member would otherwise learn the new key too. The next login creates a new
+//! key, just as it does after a restore.
 
 use super::Metadata;
 use crate::version::Version;
@@ -10,9 +11,9 @@ use alloc::collections::BTreeSet;
 use base::NodeId;
 
 impl Metadata {
-    /// The nodes that may know the secret without it being exposed. Empty if there is no secret.
+    /// Returns the nodes that are allowed to know the signing key. Empty if there is no key.
     ///
-    /// Release 0.2 never discards it, so below version 3 the removed members are included.
+    /// Release 0.2 never discards the key, so removed members are included below cluster version 3.
     pub(super) fn secret_holders(&self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         if !self.users().has_secret() {
@@ -28,7 +29,8 @@ impl Metadata {
         nodes
     }
 
-    /// `before` is what [`Self::secret_holders`] returned before the entry was applied.
+    /// Discards the signing key if a node is no longer allowed to know it. `before` is the result
+    /// of [`Self::secret_holders`] before the entry was applied.
     pub(super) fn discard_exposed_secret(&mut self, before: BTreeSet<NodeId>) {
         if self.version() >= Version::V3 && !before.is_subset(&self.secret_holders()) {
             self.access.users.discard_secret();

@@ -1,11 +1,11 @@
-//! Encodes users, roles and their changes (docs/internals/formats.md).
+//! Encodes users, roles and changes to them. See docs/internals/formats.md.
 
 use super::{Access, Permission, ROOT, Scope, User, Users, UsersChange};
 use alloc::vec::Vec;
 use base::codec::{Codec, CodecError, Read, Reader, Writer};
 use bytes::Bytes;
 
-/// Kinds of changes.
+/// The tags that identify each kind of change.
 mod kind {
     pub(super) const ENABLE: u8 = 1;
     pub(super) const DISABLE: u8 = 2;
@@ -96,7 +96,7 @@ base::record!(Permission { scope, access });
 base::variants!(Access { 0 => Read, 1 => Write, 2 => ReadWrite });
 
 impl Users {
-    /// Appends all users and roles.
+    /// Encodes all users and roles.
     pub fn put(&self, bytes: &mut Vec<u8>) {
         bytes.put_u8(u8::from(self.enabled));
         [self.revision, self.changes, self.restricted].iter().for_each(|it| bytes.put_varint(*it));
@@ -112,7 +112,8 @@ impl Users {
         }
     }
 
-    /// Copies the decoded bytes, because a slice would keep the whole chunk alive.
+    /// Decodes the output of [`Self::put`]. The decoded bytes are copied, because a slice would
+    /// keep the whole chunk in memory.
     pub fn take(reader: &mut Reader) -> Read<Self> {
         let mut users = Self { enabled: reader.u8()? != 0, ..Self::default() };
         users.revision = reader.varint()?;

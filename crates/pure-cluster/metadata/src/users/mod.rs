@@ -1,7 +1,8 @@
 //! Stores users, roles and permissions as part of the cluster metadata.
 //!
-//! The rules are those of etcd's Auth service. A role holds permissions, a permission covers a key range of one
-//! keyspace, and the role `root` permits everything. Passwords arrive already hashed.
+//! The model follows the etcd Auth service. A user has roles, a role has permissions, and a
+//! permission covers a key range in one keyspace. The role `root` permits everything. Passwords are
+//! hashed before they reach this module.
 
 mod encode;
 
@@ -13,41 +14,44 @@ use base::{KeyspaceId, invariant};
 use bytes::Bytes;
 pub use model::Need;
 
-/// The user, and the role, that may do everything.
+/// The name of both the superuser and the role that permits everything.
 pub const ROOT: &[u8] = b"root";
 
 /// The origin of a request. A caller from the network is [`Caller::Anonymous`] until it is authenticated.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Caller {
-    /// A client that is not authenticated.
+    /// A client that has not authenticated.
     Anonymous,
-    /// A user.
+    /// An authenticated user.
     User {
-        /// Its name.
+        /// The user name.
         name: Bytes,
-        /// The auth revision ([`UsersResponse::Status`]) at which the token was issued; `u64::MAX` for a
-        /// certificate, which has none.
+        /// The auth revision ([`UsersResponse::Status`]) at which the user's token was issued, or
+        /// `u64::MAX` if the user authenticated with a certificate.
         since: u64,
     },
-    /// The holder of a token of a data model that has its own, such as Consul's. It may only send requests of such a data
-    /// model, which checks the token's rights.
+    /// A client with a token from a data model that has its own tokens, such as Consul. It may only
+    /// send requests to such a data model, which checks the token's permissions itself.
     Token {
-        /// What the audit log calls it. It is not a secret.
+        /// The name that identifies the token in the audit log. It is not a secret.
         name: Bytes,
     },
     /// A cluster node acting on its own behalf.
     Node,
-    /// A caller at the Unix socket of a node. It has the rights of `root`, with or without users.
+    /// A client on a node's Unix socket. It has the permissions of `root`, whether or not
+    /// authentication is enabled.
     Administrator,
 }
 
 impl Caller {
-    /// How entries name [`Self::Administrator`]: as `root` with a certificate, which every release reads.
+    /// The representation of [`Self::Administrator`] in log entries. It is `root` authenticated by
+    /// certificate, which every release can decode.
     pub const ROOT_BY_CERTIFICATE: Self =
         Self::User { name: Bytes::from_static(ROOT), since: u64::MAX };
 
-    /// A caller whose request ZooKeeper's or Consul's API has permitted in a cluster without users. No user can have
-    /// this name, so the request fails if authentication is enabled first.
+    /// A caller whose request was authorized by the ZooKeeper or Consul API in a cluster without
+    /// users. No real user can have this name, so the request fails if authentication is enabled
+    /// before it is applied.
     pub const PERMITTED_BY_API: Self =
         Self::User { name: Bytes::from_static(b"\0api"), since: u64::MAX };
 }
@@ -55,51 +59,55 @@ impl Caller {
 /// The users and roles of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Users {
-    /// While it is set, the user `root` has the role `root` (I240).
+    /// True if authentication is enabled. While it is, the user `root` has the role `root` (I240).
     enabled: bool,
-    /// What holds while authentication is disabled. The metadata encodes it, from cluster version 2 on.
+    /// The protection level that applies while authentication is disabled. It is encoded separately
+    /// by the metadata, from cluster version 2 on.
     pub(crate) protection: Protection,
-    /// The auth revision, which grows with every change.
+    /// The auth revision, which increases with every change.
     revision: u64,
-    /// The changes that etcd counts: all except enabling authentication and no-ops.
+    /// The number of changes as etcd counts them, which excludes no-ops and enabling
+    /// authentication.
     changes: u64,
-    /// The last revision that revoked a permission. At most `revision` (I240).
+    /// The last revision at which a permission was revoked. At most `revision` (I240).
     restricted: u64,
-    /// The token signing key, replaced whenever authentication is enabled. After a restore or the removal of a member, it
-    /// is empty until the next login.
+    /// The token signing key, which is replaced whenever authentication is enabled. After a restore
+    /// or the removal of a member, it is empty until the next login.
     secret: Bytes,
-    /// The users, by name. Each of their roles exists, or is `root` (I240).
+    /// The users, by name. Each of their roles either exists or is `root` (I240).
     pub users: BTreeMap<Bytes, User>,
-    /// The permissions of each role, by its name.
+    /// The permissions of each role, by role name.
     pub roles: BTreeMap<Bytes, BTreeMap<Scope, Access>>,
-    /// The total size of names, hashes and ranges. At most [`USERS_BYTES_MAX`] (I240).
+    /// The total size in bytes of all names, password hashes and key ranges. At most
+    /// [`USERS_BYTES_MAX`] (I240).
     pub bytes: usize,
 }
 
-/// A user.
+/// A user's credentials and roles.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct User {
     /// The password hash; `None` if the user authenticates only by certificate.
     pub password: Option<Bytes>,
-    /// The names of its roles.
+    /// The names of the roles granted to the user.
     pub roles: BTreeSet<Bytes>,
-    /// Tokens issued before this revision are invalid: they belong to an earlier password or an earlier user of that
-    /// name.
+    /// The auth revision before which tokens are invalid, because they were issued for an earlier
+    /// password or an earlier user with the same name.
     pub since: u64,
 }
 
 /// The key range that a permission covers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Scope {
-    /// The keyspace.
+    /// The keyspace that contains the range.
     pub keyspace: KeyspaceId,
-    /// The first key.
+    /// The first key in the range.
     pub key: Bytes,
-    /// The exclusive end. Empty means only `key`; a zero byte means all keys from `key` on.
+    /// The exclusive end of the range. If empty, the range contains only `key`. If it is a single
+    /// zero byte, the range contains all keys from `key` on.
     pub range_end: Bytes,
 }
 
-/// What a permission allows, with etcd's numbers.
+/// The type of access that a permission grants. The numeric values match etcd's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
@@ -109,16 +117,16 @@ pub enum Access {
     ReadWrite = 2,
 }
 
-/// A permission.
+/// Grants a type of access to a key range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Permission {
-    /// The keys that it covers.
+    /// The keys that the permission covers.
     pub scope: Scope,
-    /// What is allowed.
+    /// The type of access that is granted.
     pub access: Access,
 }
 
-/// A change of users or roles.
+/// A change to users or roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UsersChange {
     /// Enables authentication.
@@ -126,24 +134,26 @@ pub enum UsersChange {
         /// The token signing key: 32 random bytes.
         secret: Bytes,
     },
-    /// Creates `root` and enables authentication, unless users or roles were ever changed.
+    /// Creates the user `root` and enables authentication. Has no effect if users or roles have
+    /// ever been changed.
     Begin {
-        /// The hash of its password.
+        /// The password hash for `root`.
         password: Bytes,
-        /// As in `Enable`.
+        /// The token signing key, as in `Enable`.
         secret: Bytes,
     },
-    /// Sets the token signing key if authentication is enabled without one, as after a restore.
+    /// Sets the token signing key if authentication is enabled but there is no key, for example
+    /// after a restore.
     SetSecret(Bytes),
     /// Disables authentication.
     Disable,
-    /// Lowers the level of protection to [`Protection::Open`].
+    /// Lowers the protection level to [`Protection::Open`].
     Open,
-    /// Raises it to [`Protection::ClosedExceptEtcd`].
+    /// Raises the protection level to [`Protection::ClosedExceptEtcd`].
     Close,
     /// Adds a user.
     AddUser {
-        /// Its name.
+        /// The user name.
         name: Bytes,
         /// The password hash; `None` if the user authenticates only by certificate.
         password: Option<Bytes>,
@@ -152,23 +162,23 @@ pub enum UsersChange {
     DeleteUser(Bytes),
     /// Changes a user's password.
     ChangePassword {
-        /// Its name.
+        /// The user name.
         name: Bytes,
-        /// The hash.
+        /// The hash of the new password.
         password: Bytes,
     },
     /// Grants a role to a user.
     GrantRole {
-        /// The user.
+        /// The user name.
         user: Bytes,
-        /// The role.
+        /// The name of the role to grant.
         role: Bytes,
     },
     /// Revokes a role from a user.
     RevokeRole {
-        /// The user.
+        /// The user name.
         user: Bytes,
-        /// The role.
+        /// The name of the role to revoke.
         role: Bytes,
     },
     /// Adds a role.
@@ -177,16 +187,16 @@ pub enum UsersChange {
     DeleteRole(Bytes),
     /// Grants a permission to a role, replacing any with the same scope.
     GrantPermission {
-        /// The role.
+        /// The role name.
         role: Bytes,
-        /// The permission.
+        /// The permission to grant.
         permission: Permission,
     },
     /// Revokes a permission from a role.
     RevokePermission {
-        /// The role.
+        /// The role name.
         role: Bytes,
-        /// The exact scope of the permission.
+        /// The scope of the permission to revoke, which must match exactly.
         scope: Scope,
     },
 }
@@ -194,87 +204,89 @@ pub enum UsersChange {
 /// A query about users or roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UsersQuery {
-    /// Whether authentication is enabled.
+    /// Returns whether authentication is enabled.
     Status,
-    /// The roles of a user.
+    /// Returns the roles of a user.
     User(Bytes),
-    /// The names of all users.
+    /// Returns the names of all users.
     Users,
-    /// The permissions of a role in a keyspace.
+    /// Returns the permissions of a role in a keyspace.
     Role(Bytes, KeyspaceId),
-    /// The names of all roles.
+    /// Returns the names of all roles.
     Roles,
-    /// What a node needs to check a user's password. Only nodes get it.
+    /// Returns the data needed to verify a user's password. Only nodes may send this query.
     Login(Bytes),
-    /// Only checks that the caller has this permission.
+    /// Checks that the caller has the given permission, and returns no data.
     Right(Need<'static>),
-    /// Only checks that the caller may administer the whole node: it is an administrator, or the cluster is open.
+    /// Checks that the caller may administer the node, and returns no data. This requires an
+    /// administrator, unless the cluster is open.
     Administer,
 }
 
-/// The response to a change or query of users and roles.
+/// The response to a change or query about users and roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UsersResponse {
     /// The request succeeded.
     Done,
     /// The authentication status.
     Status {
-        /// Whether authentication is enabled.
+        /// True if authentication is enabled.
         enabled: bool,
-        /// 1, and 1 more for each change.
+        /// The auth revision, which starts at 1 and increases by 1 with each change.
         revision: u64,
     },
-    /// Sorted names.
+    /// A sorted list of user or role names.
     Names(Vec<Bytes>),
-    /// What a role permits, in the order of the keys.
+    /// The permissions of a role, sorted by key.
     Permissions(Vec<Permission>),
-    /// What a node needs to check a password.
+    /// The data needed to verify a password.
     Login {
-        /// The hash; none if that user has no password.
+        /// The password hash, or `None` if the user has no password.
         password: Option<Bytes>,
-        /// The auth revision to put into the token.
+        /// The auth revision to include in the token.
         revision: u64,
     },
 }
 
 impl UsersResponse {
-    /// Whether this is the status of a cluster in which no user or role was ever changed. Only there does
-    /// [`UsersChange::Begin`] have an effect.
+    /// Returns true if this is the status of a cluster in which no user or role has ever been
+    /// changed. [`UsersChange::Begin`] only has an effect in such a cluster.
     pub const fn is_untouched(&self) -> bool {
         matches!(self, Self::Status { revision: 1, .. })
     }
 }
 
-/// Why a change or query of users and roles failed.
+/// The reason why a change or query about users and roles failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UsersError {
     /// The user `root` does not exist.
     NoRoot,
-    /// The user `root` lacks the role `root`.
+    /// The user `root` does not have the role `root`.
     RootWithoutRole,
-    /// A user has no name.
+    /// The user name is empty or reserved.
     UserUnnamed,
     /// The user already exists.
     UserExists,
-    /// There is no such user.
+    /// The user does not exist.
     UserUnknown,
-    /// A role has no name.
+    /// The role name is empty or reserved.
     RoleUnnamed,
     /// The role already exists.
     RoleExists,
-    /// There is no such role.
+    /// The role does not exist.
     RoleUnknown,
     /// The user does not have that role.
     RoleNotGranted,
-    /// The role does not permit that.
+    /// The role does not have that permission.
     PermissionNotGranted,
     /// The key range is invalid, or the change would leave no administrator.
     Invalid,
-    /// Authentication is disabled, so nobody can log in.
+    /// Authentication is disabled, so logging in is not possible.
     Disabled,
-    /// A name or the total size of users and roles exceeds its limit.
+    /// A name is too long, or the total size of users and roles exceeds the limit.
     TooMany,
-    /// The configuration of a member would close the cluster again, or is not known.
+    /// The cluster cannot be opened, because a member's configuration would close it again or has
+    /// not been reported yet.
     ClosedByMember,
 }
 
@@ -301,17 +313,18 @@ enum Effect {
 }
 
 impl Users {
-    /// Whether authentication is enabled.
+    /// Returns true if authentication is enabled.
     pub const fn enabled(&self) -> bool {
         self.enabled
     }
 
-    /// The recorded level of protection.
+    /// Returns the recorded protection level.
     pub const fn protection(&self) -> Protection {
         self.protection
     }
 
-    /// Raises the level of protection. That revokes rights of anonymous callers, so it moves the fence.
+    /// Raises the protection level. This revokes permissions from anonymous callers, so it also
+    /// advances the fence.
     pub(crate) fn close(&mut self, level: Protection) {
         if level > self.protection {
             self.protection = level;
@@ -322,18 +335,21 @@ impl Users {
         }
     }
 
-    /// Grows with every change.
+    /// Returns the auth revision, which increases with every change.
     pub const fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The last revision that revoked a permission.
+    /// Returns the last revision at which a permission was revoked.
     pub const fn restricted(&self) -> u64 {
         self.restricted
     }
 
-    /// The lowest revision at which a request may have been authorized. In an open cluster without users, a
-    /// revocation forbids nothing.
+    /// Returns the fence: the lowest auth revision at which a request may have been authorized. A
+    /// request that was checked at an older revision may have missed a revocation.
+    ///
+    /// The fence is 0 in an open cluster with authentication disabled, where revocations have no
+    /// effect.
     pub const fn fence(&self) -> u64 {
         if self.enabled || !matches!(self.protection, Protection::Open) {
             self.restricted
@@ -342,12 +358,12 @@ impl Users {
         }
     }
 
-    /// Whether there never was any change of users or roles.
+    /// Returns true if users and roles have never been changed.
     pub const fn is_untouched(&self) -> bool {
         self.changes == 0
     }
 
-    /// The settings for verifying tokens.
+    /// Returns the settings needed to verify tokens.
     pub fn identity(&self) -> Identity {
         Identity { enabled: self.enabled, secret: self.secret.clone() }
     }
@@ -389,7 +405,7 @@ impl Users {
                 Ok(if before { Effect::Grants } else { Effect::Nothing })
             }
             UsersChange::Close => {
-                // It moves the revision and the fence itself.
+                // `close` advances the revision and the fence itself.
                 self.close(Protection::ClosedExceptEtcd);
                 Ok(Effect::Nothing)
             }
@@ -436,7 +452,8 @@ impl Users {
         }
     }
 
-    /// Drops all permissions for a deleted keyspace, so that a new one of that name does not inherit them.
+    /// Drops all permissions for a deleted keyspace, so that a new keyspace with the same name does
+    /// not inherit them.
     pub fn forget_keyspace(&mut self, keyspace: KeyspaceId) {
         let mut freed = 0;
         for role in self.roles.values_mut() {
@@ -462,14 +479,15 @@ impl Users {
         self.revision += 1;
     }
 
-    /// Removes the token signing key. A backup must not contain it, because it allows logging in as any user.
+    /// Removes the token signing key. A backup must not contain the key, because it allows anyone
+    /// to log in as any user.
     pub fn forget_secret(&mut self) {
         self.secret = Bytes::new();
     }
 
     fn enable(&mut self, secret: Bytes) -> Result<Effect, UsersError> {
         if self.enabled {
-            // There is none after a restore, or after the removal of a member.
+            // The key is missing after a restore, and after a member has been removed.
             let restored = self.secret.is_empty();
             if restored {
                 self.secret = secret;
@@ -545,7 +563,7 @@ impl Users {
         Ok(match before {
             None => Effect::Grants,
             Some(before) if before == access => Effect::Nothing,
-            // The new access replaces the old one.
+            // The new access type replaces the old one, and may be narrower.
             Some(_) => Effect::Revokes,
         })
     }
@@ -558,7 +576,7 @@ impl Users {
         Ok(())
     }
 
-    /// The revision that [`UsersResponse::Status`] will report after the current change.
+    /// Returns the revision that [`UsersResponse::Status`] will report after the current change.
     const fn next(&self) -> u64 {
         self.shown() + 1
     }
@@ -567,12 +585,12 @@ impl Users {
         self.changes + 1
     }
 
-    /// Protects `root` while authentication is enabled.
+    /// Rejects the removal of the user or role `root` while authentication is enabled.
     fn keep_root(&self, name: &[u8]) -> Done {
         if self.enabled && name == ROOT { Err(UsersError::Invalid) } else { Ok(()) }
     }
 
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     pub(crate) fn validate(&self) {
         let users: usize = self.users.iter().map(|(name, user)| user.bytes(name)).sum();
         let roles: usize = self.roles.keys().map(cost).sum();
@@ -592,7 +610,7 @@ impl Users {
         }
     }
 
-    /// Answers a query. The caller's right to it is checked elsewhere.
+    /// Executes a query. The caller's permission to send it is checked elsewhere.
     pub fn query(&self, query: &UsersQuery) -> Result<UsersResponse, UsersError> {
         let names = |names: &mut dyn Iterator<Item = &Bytes>| {
             UsersResponse::Names(names.cloned().collect())
@@ -633,7 +651,7 @@ impl Users {
     }
 }
 
-/// The accounted size of a name or hash, including overhead.
+/// Returns the accounted size of a name or hash in bytes, including overhead.
 const fn cost(bytes: &Bytes) -> usize {
     bytes.len() + 16
 }
@@ -651,7 +669,7 @@ impl Scope {
         cost(&self.key) + self.range_end.len()
     }
 
-    /// Whether there can be a key in it.
+    /// Returns true if the scope is a valid, non-empty key range.
     fn is_range(&self) -> bool {
         let ends = self.range_end.is_empty() || *self.range_end == [0] || self.key < self.range_end;
         !self.key.is_empty() && ends
@@ -660,7 +678,7 @@ impl Scope {
 
 fn check_name(name: &Bytes, unnamed: UsersError) -> Done {
     match name.len() {
-        // Reserved for the nodes' own requests.
+        // Names that start with a zero byte are reserved for internal requests.
         _ if name.starts_with(&[0]) => Err(unnamed),
         0 => Err(unnamed),
         1..=USER_NAME_BYTES_MAX => Ok(()),
@@ -669,7 +687,8 @@ fn check_name(name: &Bytes, unnamed: UsersError) -> Done {
 }
 
 impl UsersChange {
-    /// Whether taking rights away is its purpose. A grant may do that too, by narrowing an earlier one.
+    /// Returns true if the purpose of this change is to revoke permissions. Note that a grant can
+    /// also revoke permissions, by narrowing an earlier grant.
     #[must_use]
     pub const fn is_revocation(&self) -> bool {
         !matches!(

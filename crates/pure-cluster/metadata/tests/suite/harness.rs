@@ -1,4 +1,4 @@
-//! Builds metadata and changes for the tests.
+//! Helpers that build metadata and changes for the tests.
 
 use base::{GroupId, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
@@ -9,14 +9,15 @@ use metadata::state::{ChangeOutcome, Metadata};
 use metadata::version::{Supported, Version};
 use model::servers::{Leaving, Reconfiguration};
 
-/// The only shard of `orders`.
+/// The group of the only shard of the keyspace `orders`.
 pub(crate) const GROUP: GroupId = GroupId(2);
 
 pub(crate) fn apply(metadata: &mut Metadata, change: Change) -> Option<ChangeOutcome> {
     metadata.apply(metadata.applied().next(), Some(change))
 }
 
-/// Voters with the ids 1 to `members`, of which the first three hold `orders` with three replicas.
+/// Builds a cluster of voters with IDs 1 to `members`. The first three hold the keyspace `orders`,
+/// which has three replicas.
 pub(crate) fn cluster(version: Version, members: u64, has_automatic_replicas: bool) -> Metadata {
     let mut metadata = Metadata::default();
     for id in 1..=members {
@@ -53,7 +54,7 @@ pub(crate) fn replicate(replicas: usize) -> Change {
     Change::Replicate { keyspace: KeyspaceId::named("orders"), replicas }
 }
 
-/// Takes servers off ZooKeeper's list.
+/// Returns a change that removes servers from the ZooKeeper server list.
 pub(crate) fn unlist(numbers: &[u64]) -> Change {
     let leaving = Leaving::These(numbers.to_vec());
     let change = Reconfiguration { version: None, joining: Vec::new(), leaving };

@@ -1,4 +1,5 @@
-//! Checks the reasons that refusals give, and the cases that the enumeration of changes does not reach.
+//! Tests the errors for rejected changes, and the cases that the enumeration in `stale_changes`
+//! does not reach.
 
 use crate::harness::{GROUP, apply, cluster, keyspace, replicate, unlist};
 use base::{KeyspaceId, NodeId};
@@ -16,7 +17,7 @@ fn refusal(metadata: &Metadata, change: Change) -> Option<MemberError> {
 }
 
 #[test]
-fn a_member_that_a_drain_needs_is_removed_only_if_it_is_silent() {
+fn member_needed_by_a_drain_is_removed_only_if_unresponsive() {
     let draining = |version| cluster(version, 4, false).after(Change::Leave(NodeId(1)));
     let node = NodeId(4);
     let remove = Change::Remove { node, dead: false };
@@ -65,7 +66,7 @@ fn the_only_target_of_a_move_stays_because_it_may_be_the_only_voter() {
 }
 
 #[test]
-fn a_change_of_the_list_of_servers_counts_only_members_that_answer() {
+fn server_list_change_counts_only_responsive_members() {
     let silent = |id| Change::Silent { node: NodeId(id), on: true };
     for version in [Version::V1, Version::V2] {
         let three = cluster(version, 3, true).after(silent(3));

@@ -1,7 +1,9 @@
-//! Enumerates short sequences of changes on five members. Each change may have been planned from any earlier state.
+//! Enumerates short sequences of changes in a five-member cluster, where each change may have been
+//! planned against any earlier state.
 //!
-//! A naive model, which does not use `placement::risk`, checks that no shard loses its majority, that no repair is refused,
-//! and that a naive planner can afterwards finish every move and every departure.
+//! A naive model, independent of `placement::risk`, checks that no shard loses its majority and
+//! that no repair is rejected. It then checks that a naive planner can finish every move and every
+//! removal.
 
 use crate::harness::{GROUP, apply, cluster, join, keyspace, replicate, unlist};
 use base::{GroupId, NodeId};
@@ -19,18 +21,18 @@ enum Fault {
     RepairRefused,
     MoveStuck,
     DepartureStuck,
-    /// A member got a replica after its drain had succeeded.
+    /// A member was given a replica after its drain had completed.
     DrainUndone,
 }
 
-/// What the model knows of the group of a shard.
+/// The model's view of a shard's group.
 #[derive(Clone, Default, Debug)]
 struct Group {
-    /// Its voters when it was last at rest.
+    /// The group's voters at the last time that it was not moving.
     voters: BTreeSet<NodeId>,
-    /// Those, and all nodes that it was assigned to since.
+    /// The nodes in `voters`, plus every node that the shard has been assigned to since.
     involved: BTreeSet<NodeId>,
-    /// A recovery has taken its majority.
+    /// True if a recovery has removed a majority of the group.
     is_given_up: bool,
 }
 
@@ -38,9 +40,10 @@ struct Group {
 struct World {
     metadata: Metadata,
     groups: BTreeMap<GroupId, Group>,
-    /// How many members were removed as dead. The operator owes the cluster as many new ones.
+    /// The number of members that were removed as dead. The operator is expected to add the same
+    /// number of new members.
     deaths: u64,
-    /// What was planned in this state and in all earlier ones.
+    /// The changes that were planned in this state or any earlier one.
     planned: Vec<Change>,
     history: Vec<Change>,
 }
@@ -55,7 +58,8 @@ fn staying(metadata: &Metadata) -> Vec<NodeId> {
     metadata.members().all().filter(stays).map(|it| it.id).collect()
 }
 
-/// The naive planner's next step for a shard, if it is not where it belongs.
+/// Returns the naive planner's next step for a shard, or `None` if the shard is already placed
+/// correctly.
 fn next_step(metadata: &Metadata, shard: &Shard) -> Result<Option<Change>, Fault> {
     let group = shard.group;
     let replicas = metadata.keyspaces().of_shard(group).unwrap().replicas;
@@ -72,7 +76,7 @@ fn next_step(metadata: &Metadata, shard: &Shard) -> Result<Option<Change>, Fault
     Ok(shard.moving.then_some(Change::Settled { group, assigned: shard.assigned }))
 }
 
-/// What operators ask for, whatever the state is.
+/// Returns the changes that an operator may request in any state.
 fn requests() -> Vec<Change> {
     let mut all = vec![replicate(1), replicate(4), unlist(&[1]), unlist(&[2, 3, 4, 5]), join(6)];
     all.push(Change::Place { group: GROUP, nodes: [3, 4, 5].map(NodeId).into() });
@@ -87,7 +91,7 @@ fn requests() -> Vec<Change> {
     all
 }
 
-/// The recovery of `orders` after the loss of the members 1 and 2.
+/// Returns the change that recovers `orders` after members 1 and 2 have been lost.
 fn recovery(metadata: &Metadata) -> Option<Change> {
     let removed = vec![NodeId(1), NodeId(2)];
     let mut nodes = staying(metadata);
@@ -99,7 +103,8 @@ fn recovery(metadata: &Metadata) -> Option<Change> {
 }
 
 impl World {
-    /// Follows the metadata. Only a recovery may have taken a majority.
+    /// Updates the model from the metadata. Fails if a shard has lost its majority through anything
+    /// other than a recovery.
     fn observe(&mut self, is_recovery: bool) -> Result<(), Fault> {
         self.metadata.validate();
         self.groups.retain(|group, _| !self.metadata.keyspaces().is_gone(*group));
@@ -120,7 +125,7 @@ impl World {
         Ok(())
     }
 
-    /// Adds the changes that depend on the present state.
+    /// Plans the changes that depend on the current state.
     fn plan(&mut self) {
         let metadata = &self.metadata;
         let mut new = Vec::from_iter(recovery(metadata));
@@ -148,7 +153,7 @@ impl World {
         self.planned.extend(new);
     }
 
-    /// Whether the change is a repair that the metadata must accept.
+    /// Returns true if the change is a repair that the metadata must accept.
     fn is_due_repair(&self, change: &Change) -> bool {
         let metadata = &self.metadata;
         let can_lose = |nodes: &BTreeSet<NodeId>, lost: NodeId| {
@@ -178,7 +183,8 @@ impl World {
         }
     }
 
-    /// The world after a change; `None` if the metadata is `unchanged`.
+    /// Returns the world after applying a change, or `None` if the resulting metadata equals
+    /// `unchanged`.
     fn step(&self, change: &Change, unchanged: &Metadata) -> Result<Option<Self>, Fault> {
         let metadata = self.metadata.after(change.clone());
         if metadata == *unchanged {
@@ -200,7 +206,8 @@ impl World {
         Ok(Some(next))
     }
 
-    /// Replaces the dead members, moves every shard to members that stay, and removes the others.
+    /// Replaces the dead members, moves every shard to the members that are staying, and removes
+    /// the rest.
     fn finish(&self) -> Result<(), Fault> {
         let mut metadata = self.metadata.clone();
         for id in 0..self.deaths {
@@ -216,7 +223,7 @@ impl World {
         }
         for (id, group) in &self.groups {
             if group.is_given_up {
-                // Its holders stay until its own recovery has finished.
+                // The holders of a lost shard remain members until its recovery has finished.
                 leaving.retain(|it| !group.involved.contains(it));
                 continue;
             }
@@ -241,7 +248,7 @@ impl World {
         Ok(())
     }
 
-    /// Equal for states that differ only in the indexes of their entries.
+    /// Returns a fingerprint that is equal for states that differ only in their entry indexes.
     fn fingerprint(&self) -> Vec<u64> {
         const END: u64 = u64::MAX;
         let keyspaces = self.metadata.keyspaces();
@@ -267,7 +274,8 @@ impl World {
     }
 }
 
-/// The shortest sequence that shows each fault, among those of up to `length` changes.
+/// Explores all sequences of up to `length` changes, and returns the shortest sequence that
+/// triggers each fault.
 fn explore(metadata: Metadata, length: usize) -> BTreeMap<Fault, Vec<Change>> {
     let mut first = World { metadata, ..World::default() };
     first.observe(false).unwrap();
@@ -283,7 +291,8 @@ fn explore(metadata: Metadata, length: usize) -> BTreeMap<Fault, Vec<Change>> {
         let is_last = world.history.len() + 1 == length;
         let tried = tried.entry(world.fingerprint()).or_default();
         for change in requests.iter().chain(&world.planned) {
-            // Before the last change the way to a state matters, because it decides which stale plans can follow.
+            // States can only be deduplicated at the last step. Before that, the path to a state
+            // determines which stale plans can follow.
             let names_index = matches!(
                 change,
                 Change::Settled { .. } | Change::Followed { .. } | Change::UpdateRebuild(..)
@@ -311,7 +320,7 @@ fn explore(metadata: Metadata, length: usize) -> BTreeMap<Fault, Vec<Change>> {
         }
     }
     println!("{} states", finished.len());
-    assert!(finished.len() > 5_usize.pow(length as u32), "most changes have no effect");
+    assert!(finished.len() > 5_usize.pow(length as u32), "too few distinct states were reached");
     faults
 }
 
@@ -330,7 +339,8 @@ fn four_stale_changes_lose_no_majority_and_block_no_repair_or_move() {
     }
 }
 
-/// Release 0.1 removes a member that holds nothing yet, although a drain or a new replica needs it.
+/// Release 0.1 allows removing a member that holds no shards yet, even if a drain or a new replica
+/// depends on it.
 #[test]
 fn the_rules_of_version_1_leave_a_move_that_cannot_finish() {
     let faults = explore(cluster(Version::V1, 5, false), 3);

@@ -295,7 +295,7 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
 fn a_directory_of_an_earlier_format_is_refused_and_left_as_it_is() {
     let mut disk = load(&folder("2").join("a"));
     let error = boot(&mut disk, &options("a", 1), Time::ZERO).err().unwrap().to_string();
-    assert!(error.contains("another version of Trimaran (format 2)"), "{error}");
+    assert!(error.contains("incompatible version of Trimaran (format 2)"), "{error}");
     let DiskDone::Listed(files) = disk.perform(DiskOp::LIST) else { panic!("no list") };
     assert_eq!(files.len(), std::fs::read_dir(folder("2").join("a")).unwrap().count());
     for (name, _) in files {

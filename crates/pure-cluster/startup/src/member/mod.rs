@@ -1,4 +1,5 @@
-//! Keeps a node whose lane runs in touch with its peers, wherever they and it are now.
+//! The startup logic for a node whose lane is running. It keeps the node connected to its peers
+//! when it or they change addresses, and responds to queries from other nodes.
 
 mod moving;
 mod newcomers;
@@ -31,27 +32,30 @@ pub use peers::LinkRefusal;
 use peers::PeerTracker;
 use placement::tolerance::majority;
 
-/// After so long without a leader, a node says why its configuration cannot be obeyed.
+/// How long a node waits for a leader before it reports problems with its configuration.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
-/// A removed node that has links hears of its removal from each group, within this time.
+/// How long a connected node may take to receive its removal notices from all groups.
 const NOTICE_TIME: Duration = Duration::from_secs(2);
 
-/// A node with a running lane.
+/// The startup state of a node whose lane is running.
 #[derive(Debug)]
 pub(crate) struct RunningMember {
     pub(crate) origin: Origin,
     pub(crate) view: LaneView,
-    /// The number of the last start that is durable.
+    /// The latest start number that has been durably stored.
     pub(crate) start: u64,
     pub(crate) is_removed: bool,
-    /// Whether its lane is still fenced. After an admission that lasts until the record is stored.
+    /// True if the lane is still fenced. After a move has been admitted, this remains true until
+    /// the record is stored.
     pub(crate) is_fenced: bool,
     peers: PeerTracker,
     moving: Option<PendingMove>,
     booted: Time,
-    /// When this process has last followed a leader. From the first time on, nobody's word makes it a copy.
+    /// The last time this process was following a leader. Once it has followed one, other nodes can
+    /// no longer stop it by reporting it as a copy.
     led: Option<Time>,
-    /// The URL that the file of a peer has for this node, whose own file has a wildcard.
+    /// The URL that a peer's `zoo.cfg` lists for this node, if this node's own file only has a
+    /// wildcard address.
     offered_url: Option<String>,
 }
 
@@ -80,7 +84,7 @@ impl RunningMember {
         node
     }
 
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     pub(crate) fn validate(&self, cx: &StartContext) {
         let state = &cx.record.state;
         invariant!(I281, self.moving.is_some() || !matches!(state, StartState::Moving(_)));
@@ -88,12 +92,14 @@ impl RunningMember {
         invariant!(I281, self.start <= cx.record.start);
     }
 
-    /// Where the other members dial this one.
+    /// Returns the URLs at which other members connect to this node.
     pub(crate) fn urls<'a>(&self, cx: &'a StartContext) -> &'a [String] {
         cx.record.members.get(&self.origin.node).map_or(&[], |it| it.urls())
     }
 
-    /// As with etcd, flags that were not updated after `member update`, or that name no usable address, mean nothing.
+    /// Returns true if the node has been configured with a new address. As in etcd, the flags are
+    /// ignored if they were simply not updated after `member update`, or if they contain no usable
+    /// address.
     fn has_moved(&self, cx: &StartContext) -> bool {
         self.is_elsewhere(cx) && cx.config.peer_urls != cx.record.configured
     }
@@ -109,7 +115,8 @@ impl RunningMember {
 
     fn begin_move(&mut self, cx: &mut StartContext, urls: Vec<String>) {
         if self.view.is_healing {
-            // Its log has begun again, and it votes only after a repair.
+            // LSNs have started over in the new log, so they cannot be compared. This is safe
+            // because the node does not vote until it has been repaired.
             cx.enter(StartState::Moving(Progress { start: self.start, lsn: Lsn(u64::MAX) }));
         } else {
             cx.enter(StartState::Moving(self.progress(cx)));
@@ -117,7 +124,8 @@ impl RunningMember {
         cx.log(
             LogLevel::Info,
             format!(
-                "this member was at {}, and asks its peers whether it may run at {}",
+                "this member's peer URLs have changed from {} to {}; waiting for its peers to \
+                 accept the move",
                 self.urls(cx).join(","),
                 urls.join(",")
             ),
@@ -137,7 +145,8 @@ impl RunningMember {
         }
     }
 
-    /// A fenced lane still writes some records, which must not make its directory look newer.
+    /// Returns the progress to report to peers. It is frozen during a move, because a fenced lane
+    /// still writes some records, and those must not make the directory appear more recent.
     fn progress(&self, cx: &StartContext) -> Progress {
         match cx.record.state {
             StartState::Moving(progress) => progress,
@@ -145,18 +154,19 @@ impl RunningMember {
         }
     }
 
-    /// The address at which it waits to be admitted.
+    /// Returns the URLs at which the node is waiting to be admitted, if it is moving.
     pub(crate) fn waits_at(&self) -> Option<&[String]> {
         self.moving.as_ref().map(|it| &it.urls[..])
     }
 
-    /// Its new address, while no leader can record that.
+    /// Returns the node's new URLs, if there is currently no leader that could record them.
     pub(crate) fn unrecorded_urls<'a>(&'a self, cx: &'a StartContext) -> Option<&'a [String]> {
         let moved_to = &cx.record.members.get(&self.origin.node)?.moved_to;
         self.waits_at().or((!self.view.is_current && !moved_to.is_empty()).then_some(moved_to))
     }
 
-    /// An administrator has given a member these URLs. Returns whether this node has moved to them.
+    /// Handles an administrator's request to set a member's peer URLs. Returns true if they are the
+    /// URLs that this node has moved to.
     pub(crate) fn confirm(&mut self, cx: &StartContext, node: NodeId, urls: &[String]) -> bool {
         let is_own = node == self.origin.node
             && self.unrecorded_urls(cx).is_some_and(|own| urls.iter().all(|it| own.contains(it)));
@@ -169,7 +179,8 @@ impl RunningMember {
     pub(crate) fn introduction(&self, cx: &StartContext) -> Introduction {
         let own = cx.record.members.get(&self.origin.node);
         let urls = self.waits_at().unwrap_or(self.urls(cx)).to_vec();
-        // A peer that knew a number which a crash then undid would refuse the next move.
+        // Do not announce a start number before it is durable. If a crash rolled it back, a peer
+        // that had seen it would reject the next move.
         let is_unstored = self.is_fenced && own.is_some_and(|it| it.since > self.start);
         let announcement = Announcement {
             cluster: self.origin.cluster,
@@ -206,8 +217,11 @@ impl RunningMember {
         self.view = view;
     }
 
-    /// Whether it is the only member of a closed cluster, at an address that only its own machine reaches. An unknown caller
-    /// is then a local user. At any other address it may be a member that an emptied or restored directory does not know.
+    /// Returns true if this node is the only member of a closed cluster, and can only be reached
+    /// from the local machine.
+    ///
+    /// In that case, an unknown peer can only be a local user. At any other address, it could be a
+    /// real member that this node has forgotten because its directory was wiped or restored.
     pub(crate) fn is_standalone(&self, cx: &StartContext) -> bool {
         let may_have_lost_peers = self.view.is_healing || cx.record.state == StartState::Joining;
         (cx.config.is_closed || self.view.is_closed)
@@ -216,13 +230,14 @@ impl RunningMember {
             && !may_have_lost_peers
     }
 
-    /// Whether it has a reason to ask anybody.
+    /// Returns true if the node should send queries, because it has not seen a leader yet or is
+    /// disconnected from a peer.
     pub(crate) fn is_looking(&self, cx: &StartContext) -> bool {
         self.led.is_none()
             || cx.record.members.iter().any(|(id, it)| *id != self.origin.node && !it.is_linked)
     }
 
-    /// Asks wherever a member without a link may be.
+    /// Queries every address at which a disconnected member might be.
     pub(crate) fn ask(&mut self, cx: &mut StartContext) {
         let mut urls: BTreeSet<String> = cx.contacts();
         urls.extend(
@@ -231,7 +246,7 @@ impl RunningMember {
                 .chain(self.waits_at().unwrap_or_default())
                 .cloned(),
         );
-        // Another member may have taken an address that one has left.
+        // Include old addresses, because another member may have taken one over.
         urls.extend(cx.record.members.values().flat_map(|it| it.recorded.clone()));
         for (id, known) in &cx.record.members {
             let is_found =
@@ -248,7 +263,7 @@ impl RunningMember {
         let question = Question {
             peer_urls: self.waits_at().unwrap_or(self.urls(cx)).to_vec(),
             is_check: true,
-            // Release 0.1 answers either this, or who is at these URLs.
+            // Release 0.1 responds to either this field or `peer_urls`, but not both.
             asks_if_removed: self.moving.is_none().then_some(self.origin.node.0),
             introduction: Some(self.introduction(cx)),
             ..Question::default()
@@ -263,19 +278,22 @@ impl RunningMember {
             && other.identity().zip(cx.record.identity).is_none_or(|(one, other)| one == other)
     }
 
-    /// Whether a certificate is that of some member, or of an address in the configuration.
+    /// Returns true if the certificate is valid for a member, or for an address in the
+    /// configuration.
     fn is_trusted(&self, cx: &StartContext, credential: Credential<'_>) -> bool {
         let listed = cx.config.policy.listed.iter().flat_map(|it| &it.peer_urls);
         let known = cx.record.members.values().flat_map(|it| it.urls());
         let reported = self.moving.iter().flat_map(|it| &it.reported_urls);
-        // Anybody can answer at a plain URL, and `--initial-cluster` may still have those from before TLS.
+        // Anyone can respond at a plaintext URL, and `--initial-cluster` may still list such URLs
+        // from before TLS was enabled.
         let is_secure = |url: &String| url.starts_with("https://") || url.starts_with("unixs://");
         let needs_tls = known.clone().chain(self.waits_at().unwrap_or_default()).all(is_secure);
         let mut urls = known.chain(reported).chain(listed).chain(cx.seed_urls());
         urls.any(|url| (is_secure(url) || !needs_tls) && credential(url))
     }
 
-    /// Completes the answer. Returns a change of the members that the question asks for.
+    /// Fills in the response to a query. Returns the membership change that the query calls for, if
+    /// any.
     pub(crate) fn answer(
         &mut self,
         cx: &mut StartContext,
@@ -292,7 +310,7 @@ impl RunningMember {
                 return None;
             }
             let change = newcomers::answer(cx, &self.view, question, credential, token, answer);
-            // Release 0.1 takes any token as it comes.
+            // Release 0.1 records whatever token it receives.
             if (answer.id != 0 || question.asks_for_cluster)
                 && (self.knows_token() || caller.is_none())
             {
@@ -306,7 +324,8 @@ impl RunningMember {
         }
         answer.is_removed = self.view.removed.contains(&announcement.node);
         if self.is_standalone(cx) {
-            // It would ask at the caller's address, and an answer from there can end it.
+            // Otherwise this node would query the sender's address, and a response from there could
+            // make it exit.
             return None;
         }
         if announcement.node == self.origin.node {
@@ -345,8 +364,11 @@ impl RunningMember {
         None
     }
 
-    /// Whether an emptied founder can compare this node's token with its own flag. A node that has joined stores the default
-    /// if it received no token. A restore and `recover quorum` generate tokens that need not match any flag.
+    /// Returns true if a wiped initial member can compare this node's token with its own flag.
+    ///
+    /// That is not the case if this node joined without receiving a token and stored the default.
+    /// It is also not the case for tokens generated by a restore or by `recover quorum`, which may
+    /// not match any flag.
     fn knows_token(&self) -> bool {
         match &self.origin.token {
             ClusterToken::Configured(token) => !self.origin.has_joined || token != DEFAULT_TOKEN,
@@ -355,7 +377,8 @@ impl RunningMember {
         }
     }
 
-    /// The URL of the server with this number, for one whose own file has a wildcard.
+    /// Returns the peer URL for a server number, for a server whose own `zoo.cfg` only has a
+    /// wildcard address.
     pub(crate) fn url_of(&self, cx: &StartContext, number: u64) -> Option<String> {
         newcomers::url_of(cx, &self.view, number)
     }
@@ -380,7 +403,8 @@ impl RunningMember {
             }
             AskOutcome::Rejected(_) => {
                 probe = ProbeResult::Unverified;
-                // A member may run there, so this node must not take itself for the last one.
+                // A member may be running there, so this node must not assume that it is the last
+                // one left.
                 cx.meet(core::slice::from_ref(url));
             }
             AskOutcome::Vacant => {
@@ -389,7 +413,13 @@ impl RunningMember {
                     && self.urls(cx).contains(url)
                     && self.leaderless_for(cx) >= EXPLAIN_AFTER
                 {
-                    cx.log(LogLevel::Warning, format!("nothing listens at this member's peer URL {url}; try: advertise an address on which it listens"));
+                    cx.log(
+                        LogLevel::Warning,
+                        format!(
+                            "nothing is listening at this member's peer URL {url}; try: advertise \
+                         an address that this member listens on"
+                        ),
+                    );
                 }
                 self.peers.on_probe(cx, url, None);
             }
@@ -413,7 +443,7 @@ impl RunningMember {
         }
     }
 
-    /// Handles the answer of another process.
+    /// Handles a response from another process.
     fn on_answer(
         &mut self,
         cx: &mut StartContext,
@@ -433,7 +463,8 @@ impl RunningMember {
             return;
         }
         let is_moving = announcement.as_ref().is_some_and(|it| it.is_moving);
-        // The configuration may still name a member that was removed, and that has kept its certificate.
+        // Trust only current members. The configuration may still list a removed member that has
+        // kept its certificate.
         let is_member =
             cx.record.members.values().flat_map(|it| it.urls()).any(|it| credential(it));
         if hello.node == self.origin.node {
@@ -442,11 +473,11 @@ impl RunningMember {
                 && !is_moving
                 && (self.moving.is_some() || self.urls(cx).contains(url));
             if mutant!(RunningOriginalIgnored, is_original, false) && self.led.is_none() {
-                cx.enter(StartState::Refused(format!("the member runs at {url}")));
+                cx.enter(StartState::Refused(format!("the member is already running at {url}")));
             }
             return;
         }
-        // A node on an empty disk may have the id of one that it is to replace.
+        // A node with an empty disk may be using the ID of the member that it is about to replace.
         self.is_removed |= is_member
             && answer.is_removed
             && self.view.may_vote
@@ -459,13 +490,14 @@ impl RunningMember {
                 let process = answer.introduction.as_ref().map_or(0, |it| it.process);
                 self.peers.check(cx, &announcement, process, credential, self.view.is_current);
             }
-            // The sender may be a member with a certificate for a new address, so its objection delays the move.
-            // Only a known member may stop this node.
+            // Only a known member may stop this node. However, the sender could be a member with a
+            // certificate for a new address, so its objection still delays the move.
             let is_objection = matches!(report.check, CopyCheck::Stale | CopyCheck::Running);
             check = if is_objection && !is_member { CopyCheck::Reserved } else { report.check };
             self.on_report(cx, url, report, answer, is_member);
         } else if answer.introduction.is_none() {
-            // Release 0.1 says only that `member update` has given this member the new address.
+            // Release 0.1 only reveals whether `member update` has assigned the new address to this
+            // member.
             check = if answer.id == self.origin.node.0 {
                 CopyCheck::Expected
             } else {
@@ -510,12 +542,26 @@ impl RunningMember {
             }
         } else if is_member && self.led.is_none() && report.check == CopyCheck::Superseded {
             cx.enter(StartState::Refused(format!(
-                "{url} knows that the member has moved on with another directory"
+                "{url} reports that the member has since moved to another address with a \
+                 different data directory"
             )));
         } else if matches!(report.check, CopyCheck::Superseded | CopyCheck::Stale) {
-            cx.log(LogLevel::Warning, format!("{url} knows another directory of this member, so writes may be lost; try: stop this node, keep both directories, and run `trimaran doctor`"));
+            cx.log(
+                LogLevel::Warning,
+                format!(
+                    "{url} has seen a different data directory for this member, so writes may have \
+                 been lost; try: stop this member, keep both directories, and run `trimaran \
+                 doctor`"
+                ),
+            );
         } else if report.check == CopyCheck::Untrusted {
-            cx.log(LogLevel::Info, format!("{url} does not know this member at its new address, and the certificate does not cover the old one"));
+            cx.log(
+                LogLevel::Info,
+                format!(
+                    "{url} does not recognize this member at its new address, and the certificate \
+                 is not valid for the old address"
+                ),
+            );
         } else if cx.config.peer_urls.iter().all(|it| is_wildcard(it))
             && !answer.peer_url.is_empty()
             && !is_wildcard(&answer.peer_url)
@@ -525,7 +571,7 @@ impl RunningMember {
         }
     }
 
-    /// Ends a move if enough is known.
+    /// Completes a pending move if enough responses have arrived.
     pub(crate) fn decide(&mut self, cx: &mut StartContext) {
         let Some(moving) = &mut self.moving else { return };
         let urls = moving.urls.clone();
@@ -533,14 +579,23 @@ impl RunningMember {
             MoveDecision::Wait => {}
             MoveDecision::Refuse(why) => cx.enter(StartState::Refused(why)),
             MoveDecision::Stay => {
-                cx.log(LogLevel::Info, format!(
-                    "this member keeps its peer URLs; `trimaran member update` changes them to {}",
-                    urls.join(",")
-                ));
+                cx.log(
+                    LogLevel::Info,
+                    format!(
+                        "keeping this member's current peer URLs; run `trimaran member update` to \
+                     change them to {}",
+                        urls.join(",")
+                    ),
+                );
                 self.begin_run(cx);
             }
             MoveDecision::Admit => {
-                cx.log(LogLevel::Info, "this member is admitted; if it has left a directory at its old address, delete that".into());
+                cx.log(
+                    LogLevel::Info,
+                    "this member was admitted at its new address; delete any data directory \
+                     that remains at the old address"
+                        .into(),
+                );
                 cx.record.arrived = self.progress(cx);
                 cx.record.configured.clone_from(&cx.config.peer_urls);
                 self.begin_run(cx);
@@ -568,7 +623,8 @@ impl RunningMember {
         let is_member = |it: &Announcement| {
             cx.record.members.get(&it.node).is_none_or(|known| known.has_disk(it.incarnation))
         };
-        // An emptied peer may have founded or joined another cluster than the one in which this node votes.
+        // A wiped peer may have bootstrapped or joined a different cluster from the one that this
+        // node votes in.
         if takes_identity && self.view.may_vote && !announcement.as_ref().is_some_and(is_member) {
             return Err(LinkRefusal::UnknownIdentity);
         }
@@ -603,14 +659,23 @@ impl RunningMember {
         if is_cut_off && cx.config.policy.is_advertised && self.is_elsewhere(cx) {
             let urls = cx.config.peer_urls.join(",");
             problems.push(StartProblem {
-                what: format!("this member is configured for {urls}, but the others look for it at {}", self.urls(cx).join(",")),
-                remedy: format!("start it there; or, if this is its only and newest directory and they have a quorum, run at one of them: trimaran member update {:x} --peer-urls {urls}", self.origin.node.0),
+                what: format!(
+                    "this member is configured for {urls}, but the other members expect it at {}",
+                    self.urls(cx).join(",")
+                ),
+                remedy: format!(
+                    "start it at the expected address; or, if this is its only data directory, \
+                     the directory is up to date, and the other members have a quorum, run on \
+                     one of them: trimaran member update {:x} --peer-urls {urls}",
+                    self.origin.node.0
+                ),
             });
         }
         problems
     }
 
-    /// A file cannot take votes away: it looks the same if it is merely older than the other members.
+    /// Reports a configuration that lists too few voters to form a quorum. A configuration file
+    /// cannot remove voters, because it could simply be older than the other members.
     fn too_few_configured(&self, cx: &StartContext) -> Option<StartProblem> {
         let config = &cx.config;
         let configured = match config.policy.permission {
@@ -622,15 +687,18 @@ impl RunningMember {
         let is_stuck = self.led.is_none()
             && self.leaderless_for(cx) >= EXPLAIN_AFTER
             && cx.met().len() < configured;
-        // The first member of a cluster that has grown never named the others. If it cannot reach them, it is cut off.
+        // The first member of a cluster that grew later never listed the others. If it cannot reach
+        // them, it is partitioned rather than misconfigured.
         let named_at_first =
             cx.record.voters().into_iter().filter(|it| self.origin.lists(*it)).count();
         let has_shrunk = configured < named_at_first;
         (is_stuck && has_shrunk && (1..majority(voters)).contains(&configured)).then(|| StartProblem {
             what: format!(
-                "this member's configuration names {configured} of the cluster's {voters} voters, but a file removes no member. \
-                 Start the others, and then remove them. Only if they are gone for good: stop this node, make it a cluster \
-                 of one, which may lose their last writes, and start it again"
+                "this member's configuration lists only {configured} of the cluster's {voters} \
+                 voters, but editing the configuration does not remove members. Start the other \
+                 members, and then remove them. Only if they are permanently lost: stop this \
+                 member, convert it to a single-member cluster (which may lose the most recent \
+                 writes), and start it again"
             ),
             remedy: format!(
                 "trimaran recover quorum {} --in-place --name {} --initial-advertise-peer-urls {}",

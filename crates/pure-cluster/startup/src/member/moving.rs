@@ -1,4 +1,9 @@
-//! Decides whether a node may be its member at a new address: the state `Moving`.
+//! Decides whether a member may run at a new address. This implements the `Moving` state.
+//!
+//! The danger is a stale copy of a data directory. If A and B commit a write, and a lagging C then
+//! elects a leader together with an older copy of B, the write is lost. A node at a new address
+//! therefore stays fenced until it has heard from enough voters that one of them would know if its
+//! directory were stale.
 
 use crate::action::StartProblem;
 use crate::config::have_host_name;
@@ -14,31 +19,33 @@ use model::servers::address_of;
 use placement::tolerance::majority;
 use proto::cause::condition::AWAITS_MOVE;
 
-/// For how long an answer counts, from the time of its question.
+/// How long a response remains valid, measured from when the query was sent.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);
-/// How long a stored address may take to answer.
+/// How long to wait for a response from a known address.
 const SILENCE: Duration = Duration::from_secs(3);
-/// Heartbeats that arrive for so long are not those of a process that has ended.
+/// If a peer keeps receiving heartbeats for this long, the process that sends them must still be
+/// running.
 const RUNNING_MAX: Duration = Duration::from_secs(10);
 
-/// What is at an address.
+/// The result of probing an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ProbeResult {
     ThisProcess,
     OtherNode,
     Nothing,
-    /// A process with which no TLS handshake succeeds. It may be a member.
+    /// A process is listening, but the TLS handshake fails. It may be a member.
     Unverified,
 }
 
-/// The last answer of a member.
+/// The latest response from a member.
 #[derive(Clone, Debug)]
 pub(super) struct PeerResponse {
     pub(super) check: CopyCheck,
     pub(super) asked: Time,
-    /// Where it has answered, if it has moved too and waits.
+    /// The URL at which the member responded, if it has also moved and is waiting to be admitted.
     pub(super) waits_at: Option<String>,
-    /// Why it has rejected this node's certificate without looking at the request; empty if it has not.
+    /// The reason why the member rejected this node's certificate without processing the query.
+    /// Empty if it accepted the certificate.
     pub(super) refusal: String,
 }
 
@@ -51,7 +58,7 @@ pub(super) enum MoveDecision {
     Refuse(String),
 }
 
-/// What a node at a new address has found out.
+/// The evidence that a node at a new address has gathered so far.
 #[derive(Debug)]
 pub(super) struct PendingMove {
     me: NodeId,
@@ -59,13 +66,14 @@ pub(super) struct PendingMove {
     began: Time,
     pub(super) probes: BTreeMap<String, ProbeResult>,
     responses: BTreeMap<NodeId, PeerResponse>,
-    /// Those of the record, or of a peer that follows a leader.
+    /// The voters according to the record, or according to a peer that is following a leader.
     pub(super) voters: Vec<NodeId>,
-    /// The addresses in the metadata of that peer.
+    /// The member addresses reported by the peer that supplied `voters`.
     pub(super) reported_urls: Vec<String>,
-    /// Since when some peer hears another process of this member.
+    /// The time since which some peer has been receiving heartbeats from another process for this
+    /// member.
     running_since: Option<Time>,
-    /// Since when enough voters have no objection.
+    /// The time since which enough voters have had no objection.
     proven_since: Option<Time>,
     pub(super) is_confirmed: bool,
 }
@@ -92,13 +100,14 @@ impl PendingMove {
         }
     }
 
-    /// The name of a peer with this check.
+    /// Returns the name of a peer that responded with the given verdict.
     fn peer_reporting(&self, cx: &StartContext, check: CopyCheck) -> Option<String> {
         let (id, _) = self.responses.iter().find(|(_, it)| it.check == check)?;
         Some(name_of(cx, *id))
     }
 
-    /// A peer that rejects this node's certificate at any address, and its reason.
+    /// Returns the name of a peer that rejects this node's certificate regardless of the address,
+    /// along with its reason.
     fn rejection(&self, cx: &StartContext) -> Option<(String, &str)> {
         let (id, response) = self.responses.iter().find(|(_, it)| !it.refusal.is_empty())?;
         Some((name_of(cx, *id), &response.refusal))
@@ -112,13 +121,16 @@ impl PendingMove {
         self.running_since.is_some_and(|at| now.since(at) >= RUNNING_MAX / 2)
     }
 
-    /// A name may fail for a moment, and nobody has asked for the address of the listener in its place.
+    /// Returns true if the stored URL has a host name that must not be replaced. Name resolution
+    /// may only be failing temporarily, and the operator has not explicitly advertised the listen
+    /// address instead.
     fn keeps_name(&self, cx: &StartContext) -> bool {
         !cx.config.policy.is_advertised
             && cx.record.members.get(&self.me).is_some_and(|it| have_host_name(it.urls()))
     }
 
-    /// Whether the node's own TLS handshake fails at its new address. No link could open there.
+    /// Returns true if the node's TLS handshake with itself fails at the new address, in which case
+    /// no peer could connect there either.
     fn lacks_certificate(&self) -> bool {
         self.urls.iter().all(|url| self.probes.get(url) == Some(&ProbeResult::Unverified))
     }
@@ -132,7 +144,8 @@ impl PendingMove {
         let are_tried =
             |urls: &[String]| is_late || urls.iter().all(|url| self.probes.contains_key(url));
         let stored = cx.record.members.get(&self.me).map_or(&[][..], |it| it.urls());
-        // This permits a restart, but no move: on a cloned machine the member's name leads to the clone.
+        // Reaching this process at the stored address justifies a restart, but not a move. On a
+        // cloned machine, the member's host name resolves to the clone.
         let may_stay = self.leads_here(stored);
         if may_stay
             && (!cx.config.policy.is_advertised
@@ -141,7 +154,7 @@ impl PendingMove {
             return MoveDecision::Stay;
         }
         if let Some(peer) = self.peer_reporting(cx, CopyCheck::Stale) {
-            let why = format!("{peer} remembers a later start or write of this member");
+            let why = format!("{peer} has seen a more recent start or write from this member");
             return if are_tried(stored) { MoveDecision::Refuse(why) } else { MoveDecision::Wait };
         }
         let are_all_tried = cx.record.members.values().all(|it| are_tried(it.urls()))
@@ -152,7 +165,7 @@ impl PendingMove {
         if let Some(peer) = self.peer_reporting(cx, CopyCheck::Running) {
             if cx.now.since(*self.running_since.get_or_insert(cx.now)) >= RUNNING_MAX {
                 return MoveDecision::Refuse(format!(
-                    "{peer} hears another process of this member"
+                    "{peer} is receiving heartbeats from another process running as this member"
                 ));
             }
             return MoveDecision::Wait;
@@ -160,7 +173,8 @@ impl PendingMove {
         self.running_since = None;
         let is_proven =
             !self.keeps_name(cx) && self.unverified(cx).is_none() && self.has_enough_responses();
-        // When a partition ends, the voter that knows better may answer just after those that suffice.
+        // Wait briefly for the remaining voters. When a partition heals, a voter that would object
+        // may respond just after the others.
         self.proven_since = is_proven.then(|| self.proven_since.unwrap_or(cx.now));
         let is_proven = self
             .proven_since
@@ -180,7 +194,8 @@ impl PendingMove {
         }
     }
 
-    /// A stored address at which an original may run, while only copies may have answered.
+    /// Returns a stored address at which an original member may still be running, if all responses
+    /// so far could have come from copies.
     fn unverified<'a>(&self, cx: &'a StartContext) -> Option<&'a String> {
         if cx.record.members.len() == 1 || self.responses.values().any(|it| it.waits_at.is_none()) {
             return None;
@@ -192,7 +207,7 @@ impl PendingMove {
         })
     }
 
-    /// The other voters that have not agreed to the move.
+    /// Returns the other voters that have not agreed to the move.
     fn missing(&self) -> Vec<NodeId> {
         let agrees =
             |it: &PeerResponse| matches!(it.check, CopyCheck::NoObjection | CopyCheck::Expected);
@@ -217,7 +232,7 @@ impl PendingMove {
         )
     }
 
-    /// Why the node still waits, once that is unusual.
+    /// Explains why the node is still waiting, if it has waited unusually long.
     pub(super) fn problem(&self, cx: &StartContext, may_vote: bool) -> Option<StartProblem> {
         let is_about_to_serve = self.proven_since.is_some_and(|it| cx.now.since(it) <= SILENCE);
         if cx.now.since(self.began) <= SILENCE || is_about_to_serve {
@@ -230,62 +245,76 @@ impl PendingMove {
         );
         let why = if self.is_taken() {
             remedy = "correct the address that this member advertises".into();
-            "another node answers there".into()
+            "another server is responding at that address".into()
         } else if self.keeps_name(cx) {
             remedy = format!(
-                "make that name lead here, or restart it with --initial-advertise-peer-urls {urls}, and with that URL in --initial-cluster if you set it"
+                "make the host name resolve to this machine, or restart it with \
+                 --initial-advertise-peer-urls {urls} (and use the same URL in \
+                 --initial-cluster, if set)"
             );
-            "the host name in its peer URL does not lead to it".into()
+            "the host name in its current peer URL does not resolve to this machine".into()
         } else if self.lacks_certificate() {
             remedy = "give it a certificate for that address".into();
-            "its own TLS handshake there fails".into()
+            "the TLS handshake with itself fails at that address".into()
         } else if let Some(peer) = self
             .peer_reporting(cx, CopyCheck::Running)
             .or_else(|| self.peer_reporting(cx, CopyCheck::Reserved))
         {
-            remedy = "stop one of the two".into();
-            format!("{peer} knows of another process of this member")
+            remedy = "stop one of the two processes".into();
+            format!("{peer} reports that another process is running as this member")
         } else if let Some((peer, refusal)) = self.rejection(cx) {
             remedy = format!("give it a certificate that {peer} accepts");
             format!("{peer} rejects it because {refusal}")
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::Untrusted) {
             remedy = format!(
-                "run at another member: trimaran member update {:016x} --peer-urls {urls}; if the others have no quorum, \
-                 restart them with {urls} for this member in their --initial-cluster, zoo.cfg or retry_join",
+                "run on another member: trimaran member update {:016x} --peer-urls {urls}; if \
+                 the other members have no quorum, restart them with {urls} as this member's \
+                 address in --initial-cluster, zoo.cfg or retry_join",
                 self.me.0
             );
-            format!("its certificate is valid there, but {peer} still knows it by its old address")
+            format!(
+                "its certificate is valid for the new address, but {peer} still knows it by its \
+                 old address"
+            )
         } else if let Some(peer) = self.peer_reporting(cx, CopyCheck::OldRelease) {
             remedy = format!(
-                "its old address; or, if the others have a quorum, run there: trimaran member update {:x} --peer-urls {urls}",
+                "move it back to its old address; or, if the other members have a quorum, run \
+                 on one of them: trimaran member update {:x} --peer-urls {urls}",
                 self.me.0
             );
-            format!("{peer} runs release 0.1")
+            format!("{peer} runs release 0.1, which does not support automatic address changes")
         } else if !may_vote {
             remedy = format!(
-                "start the other members; if it still waits, run at one of them: trimaran member update {:x} --peer-urls {urls}; then start this node with an empty directory",
+                "start the other members; if this member keeps waiting, run on one of them: \
+                 trimaran member update {:x} --peer-urls {urls}; then restart this member with \
+                 an empty data directory",
                 self.me.0
             );
-            "it has moved before it had got its vote".into()
+            "it moved before it became a voter".into()
         } else {
             let missing =
                 Vec::from_iter(self.missing().into_iter().map(|id| name_of(cx, id))).join(", ");
             let doubt = match self.unverified(cx) {
                 Some(url) => format!(
-                    "the TLS handshake with {url} fails: either that member does not trust this one's certificate, or a process with other certificates runs there"
+                    "the TLS handshake with {url} fails, either because that member does not \
+                     trust this member's certificate or because a process with different \
+                     certificates is running there"
                 ),
                 None => {
                     format!(
-                        "it needs the word of {missing} that its directory is no outdated copy. If they have moved too, name their new addresses in its configuration"
+                        "it is waiting for {missing} to confirm that its data directory is not \
+                         an outdated copy. If other members have also moved, add their new \
+                         addresses to this member's configuration"
                     )
                 }
             };
             format!(
-                "{doubt}. If nothing helps, and this is the member's only and newest directory, confirm the move on its machine, without a login"
+                "{doubt}. As a last resort, if this is the member's only data directory and it \
+                 is up to date, confirm the move from its machine (no login is required)"
             )
         };
         Some(StartProblem {
-            what: format!("{AWAITS_MOVE} {urls}, and does not serve yet: {why}"),
+            what: format!("{AWAITS_MOVE} {urls}, and is not serving requests yet: {why}"),
             remedy,
         })
     }

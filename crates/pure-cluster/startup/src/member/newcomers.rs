@@ -1,5 +1,6 @@
-//! Tells a node without data which member it is. It has that node added if this member's configuration admits it
-//! (docs/decisions/0077-server-list.md).
+//! Responds to queries from nodes that have no data. The response tells the node which member it
+//! is. If it is not a member yet and this member's configuration admits it, it is added. See
+//! docs/decisions/0077-server-list.md.
 
 use crate::action::StartProblem;
 use crate::config::{AdmittedPeers, Return, are_local, overlap};
@@ -15,7 +16,8 @@ use metadata::member::ListingState::Unconfirmed;
 use model::servers::{address_of, is_wildcard};
 use node::event::{Member, MemberChange};
 
-/// Completes the answer. Returns a change of the members after which the node would get an id.
+/// Fills in the response to a node without data. Returns the membership change that is needed
+/// before the node can be given an ID, if any.
 pub(super) fn answer(
     cx: &StartContext,
     view: &LaneView,
@@ -25,7 +27,8 @@ pub(super) fn answer(
     answer: &mut Answer,
 ) -> Option<MemberChange> {
     let urls = &question.peer_urls;
-    // Until then this node's members are only those of its own file, which may never found a cluster.
+    // Until the cluster has bootstrapped, the member list only reflects this node's own
+    // configuration, and that cluster may never form.
     let wants_addition = question.number.is_some() || question.former_id.is_some();
     if question.asks_for_cluster || wants_addition && !answer.has_begun {
         return None;
@@ -37,13 +40,14 @@ pub(super) fn answer(
     if has_proven_urls && !conflicts.is_empty() {
         return resolve_conflicts(cx, view, question, token, &conflicts, answer);
     }
-    // A server that ran alone may have the wildcard that a new one has in its own file.
+    // A server that used to run standalone may be registered with the same wildcard address that a
+    // new server has in its own file.
     let lacks_address = urls.iter().all(|url| is_wildcard(url));
     let is_caller = |it: &KnownMember| {
         it.urls().iter().any(is_own) && !(lacks_address && cx.config.is_called(&it.name))
     };
     if let Some((id, caller)) = members.iter().find(|(_, it)| is_caller(it)) {
-        // Many certificates cover this member's own URL, if that is `localhost`.
+        // If this member's own URL is `localhost`, many certificates are valid for it.
         if !cx.config.is_called(&caller.name)
             && let Some(change) = correct_own_url(cx, view, question)
         {
@@ -69,36 +73,49 @@ pub(super) fn answer(
     let list = urls.join(",");
     let remedy = admission_remedy(urls);
     match question.number {
-        // `member add` would not tell a server with a wildcard in its own line which member it is.
+        // `member add` would not help here, because a server with a wildcard address in its own
+        // line could not tell which member it is.
         Some(number) if lacks_address => answer.refuse(
             &format!("this member does not know the address of server.{number}"),
             "add its line to a member's zoo.cfg, or use `reconfig -add`".into(),
         ),
         Some(number) if question.former_id.is_some() => answer.refuse(
-            &format!("no member has the peer URL {list}, and no file brings the removed server.{number} back"),
-            format!("`reconfig -add`; or, with --learner for an observer, {remedy}"),
+            &format!(
+                "no member has the peer URL {list}, and server.{number} was removed, so editing \
+                 zoo.cfg will not add it again"
+            ),
+            format!("use `reconfig -add`; or (adding --learner for an observer) {remedy}"),
         ),
         Some(number) => answer.refuse(
-            &format!("server.{number} waits to be admitted"),
-            format!("add its line to a member's zoo.cfg; or use `reconfig -add`; or, with --learner for an observer, {remedy}"),
+            &format!("server.{number} is waiting to be admitted"),
+            format!(
+                "add its line to a member's zoo.cfg; or use `reconfig -add`; or (adding \
+                 --learner for an observer) {remedy}"
+            ),
         ),
-        None if question.asks_to_join => answer.refuse("this server waits to be admitted", remedy),
+        None if question.asks_to_join => {
+            answer.refuse("this server is waiting to be admitted", remedy)
+        }
         None => answer.refuse(
             &format!("no member has the peer URL {list}"),
-            format!("for a new member, {remedy}; for one that has lost its disk, trimaran member update NAME --peer-urls {list}; then start this node with an empty directory"),
+            format!(
+                "to add a new member, {remedy}; to replace a member that has lost its disk, run \
+                 trimaran member update NAME --peer-urls {list}; then start this server with an \
+                 empty data directory"
+            ),
         ),
     }
     None
 }
 
-/// The members that have the name or the address of a Consul server that wants to join, but not both. A member with both is
-/// that server itself, on an empty disk.
+/// Returns the members that have either the name or the address of a joining Consul server, but not
+/// both. A member that has both is the same server, restarted with an empty disk.
 fn conflicts<'a>(view: &'a LaneView, question: &Question) -> Vec<&'a Member> {
     let Question { name, peer_urls, .. } = question;
     if name.is_empty() || !question.asks_to_join && question.former_id.is_none() {
         return Vec::new();
     }
-    // An initial member is listed under its address until it has reported its name.
+    // An initial member is listed under its address until it has published its name.
     let is_named = |it: &Member| it.name == *name;
     let is_placeholder = |it: &Member| peer_urls.iter().any(|url| address_of(url) == it.name);
     let is_conflict = |it: &&Member| {
@@ -107,8 +124,9 @@ fn conflicts<'a>(view: &'a LaneView, question: &Question) -> Vec<&'a Member> {
     view.members.iter().filter(is_conflict).collect()
 }
 
-/// Tells a new server which member is in its way, and evicts that member if it is dead and the server would be admitted.
-/// The server then joins like any other, under a new ID.
+/// Tells a new server which member it conflicts with. If that member is dead and the server would
+/// otherwise be admitted, returns a change that evicts the member. The server then joins normally,
+/// under a new ID.
 fn resolve_conflicts(
     cx: &StartContext,
     view: &LaneView,
@@ -121,32 +139,36 @@ fn resolve_conflicts(
     let live = conflicts.iter().find(|it| !it.is_silent);
     let member = live.or(conflicts.first())?;
     let what = if member.name == question.name { "name" } else { "address" };
-    let conflict = format!("member {:?} has this server's {what}", member.name);
+    let conflict = format!("member {:?} has the same {what} as this server", member.name);
     if live.is_some() {
         answer.refuse(
-            &format!("{conflict}, and is not known to be dead"),
-            format!("stop that member if this server replaces it; otherwise, give this server another {what}"),
+            &format!("{conflict}, and may still be running"),
+            format!(
+                "stop that member if this server replaces it; otherwise, give this server a \
+                 different {what}"
+            ),
         );
         return None;
     }
     let is_open = !cx.config.is_closed && !view.is_closed;
     let was_added = view.members.iter().any(|it| !it.has_started() && it.peer_urls == *urls);
     let is_admitted = is_open || was_added || has_credentials(cx, view, token);
-    let removal = format!("on a member's machine, trimaran member remove {:x}", member.id.0);
+    let removal = format!("on a member's machine, run trimaran member remove {:x}", member.id.0);
     if !is_admitted {
-        // The address must be free before it can be added again.
+        // The old member must be removed before its address can be added again.
         let addition = admission_remedy(urls);
         let remedy = match conflicts.iter().find(|it| overlap(&it.peer_urls, urls)) {
             Some(Member { id, .. }) => {
                 format!(
-                    "if it is permanently lost, trimaran member remove {:x}; then, {addition}",
+                    "if that member is permanently lost, run trimaran member remove {:x}; then, \
+                     {addition}",
                     id.0
                 )
             }
             None => addition,
         };
         answer.refuse(
-            &format!("this server waits to be admitted, and the unresponsive {conflict}"),
+            &format!("this server is waiting to be admitted, and the unresponsive {conflict}"),
             remedy,
         );
         return None;
@@ -155,34 +177,37 @@ fn resolve_conflicts(
         &format!("the unresponsive {conflict}, and has not been removed yet"),
         format!("if this persists, {removal}"),
     );
-    // Only a Consul cluster replaces servers by name.
+    // Only a cluster of Consul servers replaces members by name.
     let may_evict = question.asks_to_join && cx.config.policy.permission.collects();
     (may_evict && view.is_current && !view.gone.contains(&member.id))
         .then_some(MemberChange::Evict(member.id))
 }
 
-/// Whether the caller's certificate or Consul token admits it to a closed cluster. Neither does in a cluster with users.
+/// Returns true if the sender's certificate or Consul token admits it to a closed cluster. Neither
+/// is sufficient in a cluster that has users.
 fn has_credentials(cx: &StartContext, view: &LaneView, token: AclProof) -> bool {
     let is_certified = match cx.config.policy.admits {
         AdmittedPeers::Nobody => false,
         AdmittedPeers::Servers => true,
         AdmittedPeers::Hosts => !view.may_have_acls,
     };
-    // A token gives access only to Consul's data, and a cluster that is not made of Consul servers is likely to have more.
+    // A token only grants access to Consul data, and a cluster that does not consist of Consul
+    // servers probably stores other data too.
     let has_token = token == AclProof::Management && cx.config.policy.permission.collects();
     !view.may_have_users && (is_certified || has_token)
 }
 
-/// Says how an administrator admits the node at these peer URLs.
+/// Returns instructions for an administrator to admit the node at the given peer URLs.
 #[must_use]
 pub fn admission_remedy(peer_urls: &[String]) -> String {
     format!(
-        "on a member's machine, trimaran member add NAME --waiting --peer-urls {}",
+        "on a member's machine, run trimaran member add NAME --waiting --peer-urls {}",
         peer_urls.join(",")
     )
 }
 
-/// The change that admits a node which has proved its peer URLs. What it says of itself is never enough.
+/// Returns the change that admits a node whose peer URLs have been verified, if it is entitled to
+/// join. The node's own claims are never sufficient.
 fn admission(
     cx: &StartContext,
     view: &LaneView,
@@ -201,7 +226,8 @@ fn admission(
         return (policy.after_removal == Return::AtStart)
             .then_some(MemberChange::Readmit { former, peer_urls });
     }
-    // A member that has added itself under release 0.1 has written its own file, which must not admit others.
+    // A member that added itself under release 0.1 controls its own `zoo.cfg`, so that file must
+    // not admit other servers.
     if view.members.iter().any(|it| it.is_in(Unconfirmed) && cx.config.is_called(&it.name)) {
         return None;
     }
@@ -209,17 +235,19 @@ fn admission(
     (peer_urls == [line.peer_url.as_str()]).then(|| MemberChange::Admit(line.clone()))
 }
 
-/// Names the members that release 0.1 has added on their own word. They have the data already, and may serve clients, so
-/// only an operator can decide on them.
+/// Reports the members that added themselves under release 0.1 without being admitted. They already
+/// have the data and may be serving clients, so an operator has to decide what to do with them.
 pub(super) fn v1_problems(view: &LaneView) -> Vec<StartProblem> {
     let mut problems = Vec::new();
     for member in view.members.iter().filter(|it| it.is_in(Unconfirmed)) {
         let what = format!(
-            "nobody has admitted the member at {}: it has added itself under release 0.1, and can read and change everything",
+            "the member at {} was never admitted: it added itself under release 0.1, and can \
+             read and modify all data",
             member.peer_urls.join(",").escape_debug()
         );
         let remedy = format!(
-            "add its line to a voter's zoo.cfg; or check the users and ACLs after trimaran member remove {:x}",
+            "to keep it, add its line to a voter's zoo.cfg; otherwise, review the users and \
+             ACLs after running trimaran member remove {:x}",
             member.id.0
         );
         problems.push(StartProblem { what, remedy });
@@ -227,7 +255,8 @@ pub(super) fn v1_problems(view: &LaneView) -> Vec<StartProblem> {
     problems
 }
 
-/// The URL of a server in the cluster's list, or else in this node's file, unless it is a wildcard.
+/// Returns the peer URL for a server number, from the cluster's server list or else from this
+/// node's `zoo.cfg`. Wildcard addresses are skipped.
 pub(super) fn url_of(cx: &StartContext, view: &LaneView, number: u64) -> Option<String> {
     let listed =
         view.members.iter().filter(|it| it.listing.as_ref().is_some_and(|it| it.number == number));
@@ -235,8 +264,11 @@ pub(super) fn url_of(cx: &StartContext, view: &LaneView, number: u64) -> Option<
     listed.flat_map(|it| &it.peer_urls).chain(in_file).find(|url| !is_wildcard(url)).cloned()
 }
 
-/// A server that ran alone may have a peer URL at which no other node can reach it, and a wildcard in its file. The caller must
-/// be admitted, because its word may become that URL.
+/// Returns a change that corrects this member's own peer URL, if it used to run standalone with an
+/// address that other nodes cannot reach.
+///
+/// If its `zoo.cfg` only has a wildcard, the URL that the sender connected to is used. The sender
+/// must therefore already have been admitted.
 fn correct_own_url(
     cx: &StartContext,
     view: &LaneView,

@@ -1,4 +1,5 @@
-//! Remembers where the other members are and how far they have come, and judges who claims to be one of them.
+//! Tracks the addresses and progress of the other members, and verifies each process that claims to
+//! be one of them.
 
 use crate::action::{LogLevel, StartAction, StartProblem};
 use crate::config::overlap;
@@ -16,76 +17,84 @@ use core::time::Duration;
 use metadata::member::Role;
 use node::event::Progress;
 
-/// For how long a member is reserved for the address of a process that may be admitted. It is twice the time for which
-/// that process counts the answer.
+/// How long a member stays reserved for the address of a process that may be about to be admitted.
+/// This is twice as long as that process treats the response as valid.
 const RESERVATION: Duration = Duration::from_secs(6);
-/// For how long a heartbeat or a handshake shows that its process runs.
+/// How long a heartbeat or handshake counts as evidence that its sender is running.
 const HEARTBEAT_AGE_MAX: Duration = Duration::from_secs(3);
-/// For how long a copy is reported. It has ended, so it does not call again.
+/// How long a rejected copy is reported as a problem. The copy exits when it is rejected, so it
+/// will not connect again.
 const REPORT_TIME: Duration = Duration::from_secs(300);
 
-/// Why two processes have no link.
+/// The reason for rejecting a peer connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkRefusal {
-    /// One of them is not admitted.
+    /// One of the two nodes has not been admitted yet.
     Fenced,
-    /// Their clusters have the same id, and were founded apart.
+    /// The two clusters have the same ID, but were bootstrapped separately.
     OtherIdentity,
-    /// This node has yet to learn its cluster's identity, and cannot take it from an emptied peer.
+    /// This node does not know its cluster's identity yet, and cannot accept one from a peer that
+    /// has been wiped.
     UnknownIdentity,
-    /// The other one expects another disk here.
+    /// The peer expects a different data directory at this address.
     EarlierCluster,
-    /// The other one is not the process that this node takes for that member.
+    /// The peer is not the process that this node knows as that member.
     OtherProcess,
-    /// This node is the only member.
+    /// This node is the only member of its cluster.
     Standalone,
 }
 
 impl fmt::Display for LinkRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Fenced => "one of the two nodes waits to be admitted",
-            Self::OtherIdentity => "it belongs to another cluster with the same id",
-            Self::UnknownIdentity => "this node cannot tell yet whether it belongs to the same cluster",
-            Self::EarlierCluster => "it expects another disk here, so it may belong to an earlier cluster with the same id",
-            Self::OtherProcess => "another process runs as that member",
-            Self::Standalone => "this node is the only member of its cluster",
+            Self::Fenced => "one of the two members is still waiting to be admitted",
+            Self::OtherIdentity => "the peer belongs to another cluster with the same ID",
+            Self::UnknownIdentity => {
+                "this member cannot yet verify that the peer belongs to the same cluster"
+            }
+            Self::EarlierCluster => {
+                "the peer expects a different data directory at this address, so it may belong \
+                 to an earlier cluster with the same ID"
+            }
+            Self::OtherProcess => "another process is already running as that member",
+            Self::Standalone => "this server is the only member of its cluster",
         })
     }
 }
 
-/// An address from which a process has called.
+/// The URLs that a process announced, and the time of its last query.
 #[derive(Debug)]
 struct LastCall {
     urls: Vec<String>,
     at: Time,
 }
 
-/// What this process has seen of one member.
+/// The in-memory state that this process keeps about one member.
 #[derive(Debug, Default)]
 struct TrackedPeer {
-    /// The process that has last answered where the member is dialled.
+    /// The process that last responded at the member's address.
     process: Option<u64>,
     is_heard: bool,
     heard_at: Option<Time>,
-    /// When a link with it was last opened.
+    /// The last time a connection with the member was opened.
     linked_at: Option<Time>,
-    /// Whether another node was last found at its address.
+    /// True if the last probe of the member's address found a different node.
     is_displaced: bool,
     reservation: Option<LastCall>,
-    /// The process that has asked for it, and may still decide to stay where it was.
+    /// The process that requested the reservation. It may still decide to keep its old address.
     reserved_by: u64,
     copy: Option<LastCall>,
 }
 
-/// The part of a node that watches its peers. What must outlast the process is in the record.
+/// Tracks the node's peers in memory. State that must survive a restart is kept in the record
+/// instead.
 #[derive(Debug, Default)]
 pub(super) struct PeerTracker {
     members: BTreeMap<NodeId, TrackedPeer>,
 }
 
 impl PeerTracker {
-    /// Brings the record up to date.
+    /// Updates the record from a new view of the lane.
     pub(super) fn on_view(&mut self, cx: &mut StartContext, view: &LaneView, me: NodeId) {
         // After a restart or the loss of the log, the record may be ahead of the metadata.
         if view.applied >= cx.record.applied && view.members.iter().any(|it| it.id == me) {
@@ -119,7 +128,8 @@ impl PeerTracker {
         }
     }
 
-    /// A question at this URL has found another node, or `None` and a refused connection.
+    /// Handles the result of probing `url`. `probe` is the node that responded, or `None` if the
+    /// connection was refused.
     pub(super) fn on_probe(&mut self, cx: &StartContext, url: &String, probe: Option<NodeId>) {
         for (id, seen) in &mut self.members {
             if cx.record.members.get(id).is_some_and(|it| it.urls().contains(url)) {
@@ -128,7 +138,8 @@ impl PeerTracker {
         }
     }
 
-    /// Judges an announcement, and follows a member that was admitted at a new address.
+    /// Checks an announcement against what is known about the member. If the member has already
+    /// been admitted at a new address, switches to that address.
     pub(super) fn check(
         &mut self,
         cx: &mut StartContext,
@@ -147,12 +158,12 @@ impl PeerTracker {
         let configured = cx.configured_for(&known.name);
         let named = urls.iter().filter(|url| configured.contains(url));
         let is_member = known.urls().iter().chain(named).any(|url| credential(url));
-        // No link could open at an address that the certificate does not cover.
+        // No connection could be opened at an address that the certificate is not valid for.
         if !is_member || !urls.iter().any(|url| credential(url)) {
             return CopyCheck::Untrusted;
         }
         let seen = self.members.entry(announcement.node).or_default();
-        // A question from before its admission may arrive after its link.
+        // A query that was sent before the process was admitted can arrive after it has connected.
         if announcement.is_moving && seen.process == Some(process) && overlap(known.urls(), urls) {
             return CopyCheck::NoObjection;
         }
@@ -168,7 +179,8 @@ impl PeerTracker {
             return CopyCheck::NoObjection;
         }
         if mutant!(RunningOriginalIgnored, seen.is_heard, false) {
-            // With a long election timeout, or while this node's lane hangs, a process that has ended still counts as heard.
+            // A process that has exited can still appear to be alive if the election timeout is
+            // long, or if this node's lane is stalled.
             if seen.heard_at.is_none_or(|at| cx.now.since(at) > HEARTBEAT_AGE_MAX) {
                 return CopyCheck::Reserved;
             }
@@ -177,7 +189,7 @@ impl PeerTracker {
             }
             return CopyCheck::Running;
         }
-        // A process that has just opened a link may vote before its first heartbeat is seen here.
+        // A process that has just connected can vote before its first heartbeat is seen here.
         let has_new_link = seen.linked_at.is_some_and(|at| cx.now.since(at) < HEARTBEAT_AGE_MAX);
         if has_new_link || seen.is_reserved_against(urls, process, cx.now) {
             return CopyCheck::Reserved;
@@ -195,7 +207,8 @@ impl PeerTracker {
         }
     }
 
-    /// Decides on a link with a process of this cluster. `is_dialled` says that this node has opened it.
+    /// Decides whether to accept a connection with a process from this cluster. `is_dialled` is
+    /// true if this node opened the connection.
     pub(super) fn on_link(
         &mut self,
         cx: &mut StartContext,
@@ -203,7 +216,7 @@ impl PeerTracker {
         process: u64,
         is_dialled: bool,
     ) -> Result<(), LinkRefusal> {
-        // The lane has a member with another disk replaced.
+        // Accept a member with a different incarnation. The lane will have it replaced.
         let known = cx
             .record
             .members
@@ -229,13 +242,13 @@ impl PeerTracker {
         Ok(())
     }
 
-    /// Another process has called as this node itself.
+    /// Records that another process has claimed to be this member.
     pub(super) fn on_own_copy(&mut self, announcement: &Announcement, now: Time) {
         self.members.entry(announcement.node).or_default().copy =
             Some(LastCall { urls: announcement.address.urls.clone(), at: now });
     }
 
-    /// The copies that have called lately.
+    /// Reports the copies that have recently contacted this node.
     pub(super) fn problems(&self, cx: &StartContext) -> Vec<StartProblem> {
         let mut problems = Vec::new();
         for (id, known) in &cx.record.members {
@@ -243,8 +256,15 @@ impl PeerTracker {
             if let Some(LastCall { urls, .. }) = copy.filter(|it| cx.now.since(it.at) < REPORT_TIME)
             {
                 problems.push(StartProblem {
-                    what: format!("a copy of the data directory of {} was started at {}, and this member refuses it", known.name, urls.join(",").escape_debug()),
-                    remedy: "stop that process if it still runs, and do not start it on that directory again".into(),
+                    what: format!(
+                        "a copy of the data directory of {} was started at {}, and this member \
+                         rejected it",
+                        known.name,
+                        urls.join(",").escape_debug()
+                    ),
+                    remedy: "stop that process if it is still running, and do not use that \
+                         directory again"
+                        .into(),
                 });
             }
         }
@@ -262,7 +282,8 @@ impl TrackedPeer {
     }
 }
 
-/// What shows that a process runs on a copy. One at the known address is judged by its groups instead.
+/// Returns the evidence that a process is running on a copy of the data directory, if there is any.
+/// A process at the member's known address is checked by its consensus groups instead.
 fn objection(known: &KnownMember, announcement: &Announcement) -> Option<CopyCheck> {
     let is_elsewhere = !overlap(known.urls(), &announcement.address.urls);
     let mut remembered = known.progress;
@@ -274,26 +295,30 @@ fn objection(known: &KnownMember, announcement: &Announcement) -> Option<CopyChe
     } else if is_elsewhere && announcement.address.since < known.since {
         Some(CopyCheck::Superseded)
     } else {
-        // Other peers have admitted it. This node may have heard it since, if it is at its known address.
+        // Other peers have already admitted the process. If it is at its known address, this node
+        // may have seen later progress from it since.
         let is_news =
             is_elsewhere && announcement.address.since > known.since.max(known.progress.start);
         (is_news && is_behind(announcement.arrived, remembered)).then_some(CopyCheck::Stale)
     }
 }
 
-/// A start in isolation raises only one of the two numbers, so each must hold.
+/// Returns true if either component of `own` is lower than the remembered value. Both must be
+/// checked, because starting a copy in isolation raises only one of them.
 fn is_behind(own: Progress, remembered: Progress) -> bool {
     let is_behind = own.lsn < remembered.lsn || own.start > 0 && own.start < remembered.start;
     mutant!(StaleCopyAdmitted, is_behind, false)
 }
 
-/// A node that catches up passes through the earlier addresses of its peers, and would lose them there.
+/// Switches to the address in an announcement. The address is also kept outside the metadata if
+/// necessary, because a node that is catching up replays the earlier addresses of its peers, and
+/// would otherwise lose contact with them.
 fn follow_announcement(cx: &mut StartContext, announcement: &Announcement) {
     let is_unrecorded = !announcement.is_recorded || announcement.applied > cx.record.applied;
     follow(cx, announcement.node, &announcement.address, is_unrecorded);
 }
 
-/// Dials a member at this address from now on, unless a later one is known.
+/// Uses the given address for a member from now on, unless a more recent one is known.
 pub(super) fn follow(
     cx: &mut StartContext,
     node: NodeId,
@@ -301,7 +326,8 @@ pub(super) fn follow(
     is_unrecorded: bool,
 ) {
     let Some(known) = cx.record.members.get_mut(&node) else { return };
-    // With equal numbers the metadata decides, because `member update` gives no new one.
+    // If the start numbers are equal, the metadata takes precedence, because `member update` does
+    // not assign a new start number.
     let is_pending = is_unrecorded || !known.moved_to.is_empty();
     let is_later = address.since > known.since || address.since == known.since && is_pending;
     if !is_later || !are_valid(&address.urls) {
@@ -349,7 +375,8 @@ mod tests {
 
     const PEER: NodeId = NodeId(2);
 
-    /// Checks a directory at start 7 and position 10 that has moved, four seconds after time zero.
+    /// Checks the announcement of a moved directory with start number 7 and LSN 10, four seconds
+    /// after time zero.
     fn check(remembered: Progress, repaired_at: u64, tracked: TrackedPeer) -> CopyCheck {
         let known = KnownMember {
             recorded: vec!["http://old:1".into()],
@@ -386,13 +413,13 @@ mod tests {
     }
 
     #[test]
-    fn a_position_from_before_the_repair_of_a_log_shows_no_copy() {
+    fn lsn_from_before_a_log_repair_is_not_evidence_of_a_copy() {
         let remembered = Progress { start: 5, lsn: Lsn(99) };
         assert_eq!(check(remembered, 6, TrackedPeer::default()), CopyCheck::NoObjection);
         assert_eq!(check(remembered, 5, TrackedPeer::default()), CopyCheck::Stale);
     }
 
-    /// A copy was admitted in the moment in which its member came back.
+    /// Regression test: a copy was admitted at the same moment that the real member reconnected.
     #[test]
     fn a_new_link_delays_a_move() {
         let tracked = TrackedPeer { linked_at: Some(at(4)), ..TrackedPeer::default() };
@@ -400,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_heartbeat_delays_a_move_and_does_not_refuse_it() {
+    fn old_heartbeat_delays_a_move_without_rejecting_it() {
         let heard = |seconds| TrackedPeer {
             is_heard: true,
             heard_at: Some(at(seconds)),

@@ -1,4 +1,5 @@
-//! The links of a node whose metadata has no identity yet, and its answers to new servers.
+//! Tests how a member handles peer connections before it knows its cluster identity, and how it
+//! responds to new servers.
 
 use super::*;
 use crate::config::StartConfig;
@@ -45,18 +46,22 @@ fn peer_of(identity: u64) -> Introduction {
     Introduction { identity, ..Introduction::default() }
 }
 
-/// It had links to two clusters with the same flags, and could take a log from each.
+/// Regression test: a node connected to two clusters with the same flags, and could receive log
+/// entries from both.
 #[test]
-fn the_first_identity_that_a_peer_shows_excludes_all_others() {
+fn first_identity_received_from_a_peer_excludes_all_others() {
     let mut cx = context();
     let mut member = empty_member(&mut cx);
     member.on_link(&mut cx, &peer_of(7), true).unwrap();
     assert!(matches!(member.on_link(&mut cx, &peer_of(8), true), Err(LinkRefusal::OtherIdentity)));
-    assert!(matches!(cx.out[..], [StartAction::Relink]), "earlier links are compared too");
+    assert!(
+        matches!(cx.out[..], [StartAction::Relink]),
+        "existing connections must be checked again"
+    );
 }
 
 #[test]
-fn a_voter_takes_no_identity_from_an_emptied_peer() {
+fn voter_does_not_adopt_the_identity_of_a_wiped_peer() {
     let mut cx = context();
     let mut member = empty_member(&mut cx);
     member.view.may_vote = true;
@@ -67,9 +72,9 @@ fn a_voter_takes_no_identity_from_an_emptied_peer() {
     assert_eq!(cx.record.identity, None);
 }
 
-/// Any caller could tell a server with a wildcard what its address is.
+/// Regression test: any peer could set the address of a server that was configured with a wildcard.
 #[test]
-fn only_a_server_with_the_number_and_the_address_of_a_line_changes_the_members() {
+fn only_a_server_matching_a_zoo_cfg_line_changes_the_membership() {
     let mut cx = context();
     let mut view = empty_member(&mut cx).view;
     view.members =
@@ -121,7 +126,8 @@ fn a_node_that_may_have_lost_its_peers_is_not_standalone() {
     assert!(!is_standalone(|cx, _| cx.config.peer_urls = vec!["http://a:1".into()]));
 }
 
-/// The member `a` of a cluster with `b`. Its configuration still lists this URL.
+/// Builds member `a` of a cluster that also has member `b`. Its configuration still lists
+/// `outdated_url`.
 fn member_with_tls(cx: &mut StartContext, outdated_url: &str) -> RunningMember {
     cx.record.state = StartState::Member;
     let member = empty_member(cx);
@@ -133,7 +139,8 @@ fn member_with_tls(cx: &mut StartContext, outdated_url: &str) -> RunningMember {
     member
 }
 
-/// A process without a certificate, at a peer port from before TLS, could take the place of a member.
+/// Regression test: a process without a certificate could impersonate a member by listening on a
+/// peer port from before TLS was enabled.
 #[test]
 fn a_configured_plain_url_is_not_trusted_once_all_members_have_tls() {
     let mut cx = context();
@@ -144,9 +151,10 @@ fn a_configured_plain_url_is_not_trusted_once_all_members_have_tls() {
     assert!(member.is_trusted(&cx, &no_certificate));
 }
 
-/// A removed member that was still in `--initial-cluster` could have the links to any member sent to itself.
+/// Regression test: a removed member that was still listed in `--initial-cluster` could redirect
+/// any member's connections to itself.
 #[test]
-fn only_a_members_certificate_moves_a_peer_or_ends_this_node() {
+fn only_a_members_certificate_can_move_a_peer_or_stop_this_node() {
     for url in ["https://b:1", "https://removed:1"] {
         let mut cx = context();
         let mut member = member_with_tls(&mut cx, "https://removed:1");
@@ -179,9 +187,9 @@ fn only_a_members_certificate_moves_a_peer_or_ends_this_node() {
     }
 }
 
-/// Any certificate of the peer CA could make `doctor` report a copy.
+/// Regression test: any certificate from the peer CA could make `doctor` report a copy.
 #[test]
-fn only_a_trusted_certificate_shows_a_copy_of_this_member() {
+fn copy_of_this_member_is_reported_only_with_a_trusted_certificate() {
     for url in ["https://a:1", "https://stranger:1"] {
         let mut cx = context();
         let mut member = member_with_tls(&mut cx, "https://removed:1");
@@ -201,9 +209,10 @@ fn only_a_trusted_certificate_shows_a_copy_of_this_member() {
     }
 }
 
-/// A removed member that was still in `--initial-cluster` answered as the moving member, or as its peer.
+/// Regression test: a removed member that was still listed in `--initial-cluster` could stop a
+/// moving node by impersonating it or one of its peers.
 #[test]
-fn only_a_members_certificate_ends_a_moving_node() {
+fn only_a_members_certificate_can_stop_a_moving_node() {
     for url in ["https://b:1", "https://removed:1"] {
         for claimed in [NodeId(1), NodeId(2)] {
             let mut cx = context();

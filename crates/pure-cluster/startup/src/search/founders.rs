@@ -1,7 +1,8 @@
-//! Collects the founders of a cluster whose configuration gives only their number.
+//! Discovers the initial members of a cluster when the configuration only specifies how many there
+//! are.
 //!
-//! All founders need the same list. A cluster begins only once all of its founders have agreed, so lists that overlap but
-//! differ never give two clusters.
+//! All initial members need the same list. A cluster only forms once every member on its list has
+//! agreed, so two lists that overlap but differ can never produce two clusters.
 
 use crate::config::Lookup;
 use alloc::collections::BTreeSet;
@@ -12,51 +13,57 @@ use base::limits::VOTERS_MAX;
 use metadata::bootstrap::MemberSpec;
 use model::servers::address_of;
 
-/// A server that keeps `-bootstrap` may start a second cluster after the loss of its disk.
-const ONE_BY_ONE: &str = "start one with -bootstrap, and the others with only -retry-join; then give the first one \
-                          -retry-join in place of -bootstrap";
+/// Instructions for starting servers one at a time. They end by removing `-bootstrap`, because a
+/// server that keeps that flag could start a second cluster after losing its disk.
+const ONE_BY_ONE: &str = "start one server with -bootstrap and the others with only -retry-join; then replace \
+     -bootstrap with -retry-join on the first server";
 
-/// What a server does while no cluster runs.
+/// The next step for a server that has found no running cluster.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Founders {
-    /// It founds one with the servers at these peer URLs.
+    /// Bootstrap a cluster with the servers at these peer URLs.
     Known(Vec<String>),
     Wait(String),
     Refuse(String),
 }
 
-/// A founder is listed under its peer address until it tells the cluster its name.
+/// Builds the initial member list from peer URLs. Each member is named after its address until it
+/// publishes its real name.
 pub(super) fn members_at(urls: &[String]) -> Vec<MemberSpec> {
     let member =
         |url: &String| MemberSpec { name: address_of(url).into(), peer_urls: [url.clone()].into() };
     urls.iter().map(member).collect()
 }
 
-/// The seeds are the founders if they are as many as expected. If they are fewer, the servers that have answered as `new`
-/// ones count.
+/// Determines the initial members. If there are exactly as many seeds as expected, they are the
+/// initial members. If there are fewer, the list is filled up from `new`, the servers that have
+/// responded and have no cluster yet.
 pub(super) fn collect(own: &String, expected: usize, lookup: &Lookup, new: &[String]) -> Founders {
     if let Some(name) = &lookup.unresolved {
-        return Founders::Wait(format!("{name} has no address"));
+        return Founders::Wait(format!("cannot resolve {name}"));
     }
     let count = lookup.seeds.iter().filter(|it| it.endpoint.is_some()).count() + 1;
     if lookup.seeds.len() == expected && count > expected {
         return Founders::Wait(format!(
-            "this server's address, {own}, is not among the {expected} that start the cluster"
+            "this server's address, {own}, is not one of the {expected} join addresses that \
+             will bootstrap the cluster"
         ));
     }
     if count > expected || expected > VOTERS_MAX {
         return Founders::Refuse(format!(
-            "no cluster runs at the join addresses, and with this server they name {count}, not the {expected} that \
-             are to start one\n  \
-             try: on each of up to {VOTERS_MAX} first servers, list all of them in retry_join and set bootstrap_expect \
-             to their number; or {ONE_BY_ONE}"
+            "no cluster is running at the join addresses, and they list {count} servers \
+             including this one, but bootstrap_expect is {expected}\n  \
+             try: on each initial server (at most {VOTERS_MAX}), list all initial servers in \
+             retry_join and set bootstrap_expect to their number; or {ONE_BY_ONE}"
         ));
     }
     let mut all: BTreeSet<&String> =
         lookup.seeds.iter().map(|it| &it.peer_url).chain([own]).collect();
     if all.len() < count {
         return Founders::Refuse(format!(
-            "servers that start a cluster together need an IP address each, and the same ports.server\n  try: {ONE_BY_ONE}"
+            "servers that bootstrap a cluster together must have different IP addresses and the \
+             same ports.server\n  \
+             try: {ONE_BY_ONE}"
         ));
     }
     for url in new {
@@ -65,7 +72,7 @@ pub(super) fn collect(own: &String, expected: usize, lookup: &Lookup, new: &[Str
         }
     }
     if all.len() < expected {
-        return Founders::Wait(format!("{} of {expected} servers are known", all.len()));
+        return Founders::Wait(format!("found {} of {expected} expected servers", all.len()));
     }
     Founders::Known(all.into_iter().cloned().collect())
 }
@@ -87,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_get_the_same_founders_whether_they_list_themselves_or_are_called() {
+    fn listed_and_discovered_servers_yield_the_same_initial_members() {
         let all = Founders::Known([1, 2, 3].map(at).into());
         assert_eq!(founders(1, 3, &[1, 2, 3], &[4]), all);
         assert_eq!(founders(2, 3, &[1, 3], &[]), all);
@@ -96,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_waits_for_what_may_still_come() {
+    fn server_waits_while_the_initial_members_are_undetermined() {
         for found in [
             founders(1, 3, &[1, 2], &[2]),
             founders(4, 3, &[1, 2, 3], &[]),
@@ -107,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_could_give_two_clusters_or_none_is_refused() {
+    fn list_that_could_form_two_clusters_or_none_is_rejected() {
         for found in [
             founders(1, 1, &[1, 2, 3], &[]),
             founders(1, 3, &[1, 2, 3, 4, 5, 6], &[]),

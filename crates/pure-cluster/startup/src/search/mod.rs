@@ -1,4 +1,5 @@
-//! Finds a cluster for a node that is no member yet: the states `Probing`, `Joining` and `Founding`.
+//! Finds a cluster for a node that is not a member yet. This implements the `Probing`, `Joining`
+//! and `Founding` states.
 
 mod founders;
 mod place;
@@ -24,80 +25,90 @@ use node::peer::hello::Hello;
 use place::Obstacle;
 use proto::cause::condition::AWAITS_ADMISSION;
 
-/// How long a node listens for its earlier cluster before it founds one: three rounds of a member's questions.
+/// How long a node listens for an earlier cluster before it bootstraps a new one. This covers three
+/// rounds of queries from an existing member.
 const LISTEN_TIME: Duration = Duration::from_millis(1500);
-/// How long a node tries to join.
+/// How long a node tries to join before it gives up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// For how long the members may refuse a node, because they have not applied its addition yet.
+/// How long a node tolerates being rejected. The members may simply not have applied the entry that
+/// adds it yet.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a removed server asks its former peers, before it also joins like a new one.
+/// How long a removed server queries only its former peers, before it also tries to join like a new
+/// server.
 const READMISSION_TIME: Duration = Duration::from_secs(10);
 
-/// What the node was before this search.
+/// The node's role before this search began.
 #[derive(Debug)]
 pub(crate) enum Past {
     Nothing,
-    /// A member that was removed. The origin has its last peers.
+    /// The node was a member and has been removed. The origin lists its last known peers.
     Removed(Origin),
-    /// A founder, whose lane runs without a vote.
+    /// The node is an initial member whose lane is running without a vote.
     Founder(Origin),
 }
 
-/// How far a node has come in getting itself added to the cluster that its seeds list.
+/// The state of a node's request to be added to the cluster that its seeds belong to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Admission {
-    /// It has no request in progress.
+    /// No request is in progress.
     Idle,
-    /// A member has its name or its address. It asks the members to evict that one, and then starts over.
+    /// An existing member has the node's name or address. The node requests that member's eviction,
+    /// and then starts over.
     Evicting,
-    /// Its request at a client port is in flight.
+    /// A request to add the node is in flight at a client port.
     Adding,
-    /// A client port has rejected it, so it asks the members at their peer ports until one admits it.
+    /// A client port rejected the request, so the node queries the members' peer ports until one of
+    /// them admits it.
     Waiting,
 }
 
-/// A member of some cluster that has called this node. It may be looking for an earlier disk at this address.
+/// A member of some cluster that has contacted this node. It may be looking for a member that used
+/// to run at this address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Caller {
-    /// It has not answered a question yet, so this node must not bootstrap a cluster.
+    /// The member has not responded to a query yet, so this node must not bootstrap a cluster.
     Unanswered,
-    /// It has answered. If this node is one of its members, that answer has said so.
+    /// The member has responded. If this node belonged to its cluster, the response would have said
+    /// so.
     Answered,
 }
 
-/// The cluster whose peer port has accepted this node's certificate.
+/// A cluster whose peer port has accepted this node's certificate.
 #[derive(Debug)]
 struct Acceptance {
     cluster: ClusterId,
-    /// `None` until a member that knows the token has answered.
+    /// The cluster token, or `None` until a member that knows it has responded.
     token: Option<ClusterToken>,
 }
 
-/// When members first and last rejected this node.
+/// The times at which this node was first and last rejected by a member.
 #[derive(Clone, Copy, Debug)]
 struct Rejections {
     first: Time,
     last: Time,
 }
 
-/// The search of one node.
+/// The state of a node's search for its cluster.
 #[derive(Debug)]
 pub(crate) struct Search {
     past: Past,
     began: Time,
-    /// The last outcome at each client address.
+    /// The latest outcome for each seed, by client address.
     seeds: BTreeMap<String, SeedOutcome>,
-    /// The peer URLs at which new servers answer.
+    /// The peer URLs of the servers that responded and have no cluster yet.
     new_servers: BTreeSet<String>,
-    /// The members that have called, by peer URL.
+    /// The members that have contacted this node, by peer URL.
     callers: BTreeMap<String, Caller>,
     acceptance: Option<Acceptance>,
     admission: Admission,
-    /// The last refusal by a member of a running cluster, until one lists this node.
+    /// The latest rejection from a member of a running cluster. Cleared when a member lists this
+    /// node.
     pub(crate) admission_problem: Option<StartProblem>,
-    /// Whether this node has collected founders, and its seeds have begun a cluster without it.
+    /// True if this node chose a list of initial members, but its seeds bootstrapped a cluster
+    /// without it.
     is_left_out: bool,
-    /// Why the node has not joined. A rejection takes precedence over a failed call.
+    /// The reason why the node has not joined yet. A rejection takes precedence over a failed
+    /// request.
     failure: String,
     rejections: Option<Rejections>,
 }
@@ -114,7 +125,7 @@ impl Search {
             admission: Admission::Idle,
             admission_problem: None,
             is_left_out: false,
-            failure: "no member has answered".into(),
+            failure: "no member has responded".into(),
             rejections: None,
         }
     }
@@ -128,21 +139,23 @@ impl Search {
                 own.founders = origin.members.iter().flat_map(|it| it.urls.clone()).collect();
                 own.founders.sort();
             }
-            // If servers that collect passed addresses on, several of them would make lists.
+            // Only servers without `bootstrap_expect` pass addresses on. Otherwise, several servers
+            // would build competing lists.
             (Past::Nothing, MayFound::Invited) => own.contacts = cx.met(),
-            // Members that have moved may know only this address.
+            // Members that have moved may know only this address, and can find each other through
+            // it.
             _ if self.has_callers() => own.contacts = cx.met(),
             _ => {}
         }
         own
     }
 
-    /// Whether members of some cluster have called.
+    /// Returns true if a member of any cluster has contacted this node.
     pub(crate) fn has_callers(&self) -> bool {
         !self.callers.is_empty()
     }
 
-    /// Whether the seeds are to be asked.
+    /// Returns true if the node should query its seeds.
     pub(crate) fn uses_seeds(&self, now: Time) -> bool {
         match self.past {
             Past::Nothing => true,
@@ -151,7 +164,7 @@ impl Search {
         }
     }
 
-    /// Asks at every address.
+    /// Sends a query to every known address.
     pub(crate) fn ask(&mut self, cx: &mut StartContext) {
         let mut urls = cx.contacts();
         if cx.config.policy.permission.collects() {
@@ -176,7 +189,8 @@ impl Search {
         match &self.past {
             Past::Removed(origin) => question.former_id = Some(origin.node.0),
             Past::Founder(origin) if origin.token.is_restored() => question.number = None,
-            // With its number, a cluster that merely lists this node would add it.
+            // Omit the server number, or any cluster whose configuration lists this node would add
+            // it.
             Past::Nothing if !question.peer_urls.iter().all(|url| is_wildcard(url)) => {
                 question.number = None
             }
@@ -194,7 +208,8 @@ impl Search {
                     listing.members.iter().any(|it| it.peer_urls.contains(&url));
                 question.asks_for_cluster = !question.asks_to_join;
             }
-            // An ensemble that has merely called must not add this node.
+            // Do not request to be added to an ensemble that is only known because it contacted
+            // this node.
             if !cx.config.policy.listed.iter().any(|it| it.peer_urls.contains(&url))
                 && self.callers.contains_key(&url)
             {
@@ -204,7 +219,7 @@ impl Search {
         }
     }
 
-    /// A seed at which a quorum has confirmed the members.
+    /// Returns a seed that has reported a member list confirmed by a quorum, along with that list.
     fn listing(&self) -> Option<(&String, &ClusterListing)> {
         self.seeds.iter().find_map(|(endpoint, outcome)| match outcome {
             SeedOutcome::Listed(listing) => Some((endpoint, listing)),
@@ -216,9 +231,10 @@ impl Search {
         cx.lookup.is_some() && cx.endpoints().all(|it| self.seeds.contains_key(it))
     }
 
-    /// The node's cluster exists.
+    /// Records that the node's cluster already exists.
     pub(crate) fn on_heard(&self, cx: &mut StartContext) {
-        // A node that may found nothing leaves its directory empty: start scripts take any file there for a member.
+        // A node that can never bootstrap does not need the record, and leaves its directory empty.
+        // Startup scripts treat any file in it as a sign of an existing member.
         let may_found = cx.config.policy.permission != MayFound::Never;
         let is_needed = matches!(self.past, Past::Founder(_))
             || matches!(self.past, Past::Nothing) && may_found;
@@ -227,14 +243,15 @@ impl Search {
         }
     }
 
-    /// A member of this cluster expects a node here.
+    /// Handles a connection from a member of `cluster` that expects a peer at this address.
     pub(crate) fn on_called_by(&self, cx: &mut StartContext, cluster: ClusterId) {
         if matches!(self.past, Past::Nothing) && own_cluster(cx) == Some(cluster) {
             self.on_heard(cx);
         }
     }
 
-    /// Any cluster may once have had a member at this address. A node that is told where its own is asks no other.
+    /// Returns true if this node could be a member of `cluster`. Any cluster may once have had a
+    /// member at this address, so a node that has join addresses ignores unrelated clusters.
     fn may_belong_to(&self, cx: &StartContext, cluster: ClusterId) -> bool {
         let policy = &cx.config.policy;
         match &self.past {
@@ -245,7 +262,7 @@ impl Search {
         }
     }
 
-    /// Another node has asked, and has proved that these are its peer URLs.
+    /// Handles a query from another node, which has proven that it may use the peer URLs `urls`.
     pub(crate) fn on_question(
         &mut self,
         cx: &mut StartContext,
@@ -258,7 +275,14 @@ impl Search {
                     && self.listing().is_none()
                     && cx.now.since(self.began) >= REFUSAL_TIMEOUT
                 {
-                    cx.log(LogLevel::Warning, format!("the member at {} looks for a peer at this address; try: if that is this node's cluster, add that member to --join (retry_join)", urls.join(",").escape_debug()));
+                    cx.log(
+                        LogLevel::Warning,
+                        format!(
+                            "the member at {} is looking for a peer at this address; try: if this \
+                         server belongs to its cluster, add that member to --join (retry_join)",
+                            urls.join(",").escape_debug()
+                        ),
+                    );
                 }
                 return;
             }
@@ -276,7 +300,8 @@ impl Search {
         self.new_servers.remove(url);
         match outcome {
             AskOutcome::Answered { hello, answer } => self.on_answer(cx, url, hello, answer),
-            // A busy peer hangs up on a slow handshake too.
+            // A failed handshake is not necessarily a configuration error, because a busy peer also
+            // drops slow handshakes.
             AskOutcome::Rejected(why) | AskOutcome::Silent(why) => {
                 self.on_failure(cx, LogLevel::Info, url, why)
             }
@@ -289,25 +314,36 @@ impl Search {
             self.failure = format!("{address}: {why}");
         }
         match self.past {
-            Past::Nothing => cx.log(level, format!("cannot join the cluster yet: {address}: {why}")),
-            Past::Removed(_) => cx.log(level, format!("cannot come back yet: {address}: {why}")),
-            Past::Founder(_) if self.callers.get(address) == Some(&Caller::Unanswered) => cx.log(LogLevel::Warning, format!(
-                "this node founds no cluster while the member at {address} calls it and cannot be asked: {why}; try: let it reach that member, or stop that"
-            )),
-            // Its links say whom it cannot reach.
+            Past::Nothing => {
+                cx.log(level, format!("cannot join the cluster yet: {address}: {why}"))
+            }
+            Past::Removed(_) => {
+                cx.log(level, format!("cannot rejoin the cluster yet: {address}: {why}"))
+            }
+            Past::Founder(_) if self.callers.get(address) == Some(&Caller::Unanswered) => cx.log(
+                LogLevel::Warning,
+                format!(
+                    "not bootstrapping a cluster, because the member at {address} is contacting \
+                 this server but cannot be queried: {why}; try: make that member reachable from \
+                 this server, or stop it"
+                ),
+            ),
+            // The lane already logs the peers that it cannot reach.
             Past::Founder(_) => {}
         }
     }
 
     fn on_refusal(&mut self, cx: &mut StartContext, url: &str, why: &str) {
         if matches!(self.past, Past::Founder(_)) {
-            return cx.log(LogLevel::Warning, format!("cannot join the cluster of {url}: {why}"));
+            return cx.log(LogLevel::Warning, format!("cannot join the cluster at {url}: {why}"));
         }
-        // Its remedy would be wrong for a node that is about to add itself.
+        // Do not log the rejection too early. Its suggested fix would be wrong for a node that is
+        // about to add itself.
         if self.have_seeds_answered(cx) || !self.uses_seeds(cx.now) {
             self.on_failure(cx, LogLevel::Warning, url, why);
         }
-        // A node that has yet to add itself is no member, and is told so.
+        // A rejection is expected as long as the node has not added itself, so it does not count
+        // until then.
         if !cx.config.policy.has_seeds || self.listing().is_some() {
             self.failure = format!("{url}: {why}");
             let first = self.rejections.map_or(cx.now, |it| it.first);
@@ -358,7 +394,7 @@ impl Search {
                 if answer.has_begun
                     && let Some(remedy) = answer.named_remedy()
                 {
-                    let what = format!("{AWAITS_ADMISSION} to the cluster of {url}");
+                    let what = format!("{AWAITS_ADMISSION} to the cluster at {url}");
                     self.admission_problem = Some(StartProblem { what, remedy: remedy.into() });
                 }
                 self.on_refusal(cx, url, &answer.refusal);
@@ -366,7 +402,7 @@ impl Search {
         }
     }
 
-    /// A node has answered that belongs to no cluster yet.
+    /// Handles a response from a node that does not belong to a cluster yet.
     fn on_new_node(
         &mut self,
         cx: &mut StartContext,
@@ -379,7 +415,8 @@ impl Search {
             MayFound::Invited => other.founders.len(),
             _ => return,
         };
-        // A server changes only to a lower list. So a list has founded nothing if one of its servers has a lower one.
+        // A server only ever switches to a list that sorts lower. So if any server on a list has a
+        // lower one, the list cannot have formed a cluster.
         let own = self.introduction(cx).founders;
         let is_lower = own.contains(url) && !other.founders.is_empty() && other.founders < own;
         if !self.may_found(cx) && !is_lower {
@@ -394,7 +431,7 @@ impl Search {
         }
     }
 
-    /// A peer has a member at this node's address.
+    /// Handles a response from a peer whose cluster has a member at this node's address.
     fn on_listing(
         &mut self,
         cx: &mut StartContext,
@@ -412,15 +449,22 @@ impl Search {
             self.on_heard(cx);
             self.join(cx, listing, joining, token);
         } else if matches!(&self.past, Past::Founder(origin) if origin.cluster != listing.cluster) {
-            cx.log(LogLevel::Warning, format!(
-                "the cluster at {url} takes this node for one of its members, but has other peers or another token; try: if it is \
-                 this node's cluster, stop this node, empty {}, and start it with that cluster's token and present members in \
-                 --initial-cluster or zoo.cfg; otherwise remove the member there", cx.config.data_dir));
+            cx.log(
+                LogLevel::Warning,
+                format!(
+                    "the cluster at {url} has a member at this server's address, but its peers or \
+                 token do not match; try: if this server belongs to that cluster, stop it, \
+                 empty {}, and restart it with that cluster's token and current members in \
+                 --initial-cluster or zoo.cfg; otherwise, remove the member from that cluster",
+                    cx.config.data_dir
+                ),
+            );
         }
     }
 
-    /// Whether the node should join, as the member `me`, the cluster that the peer at `url` has listed. Any cluster may once
-    /// have had a member at this address, so being listed is not enough.
+    /// Returns true if the node should join the cluster reported by the peer at `url`, as the
+    /// member `me`. Being listed is not enough, because any cluster may once have had a member at
+    /// this address.
     fn is_own_cluster(
         &self,
         cx: &StartContext,
@@ -433,17 +477,19 @@ impl Search {
         match &self.past {
             Past::Removed(origin) => origin.cluster == listing.cluster && origin.node != me,
             Past::Founder(origin) if origin.cluster == listing.cluster => origin.node != me,
-            // A restored directory is the start of a new cluster.
+            // A restored directory always starts a new cluster.
             Past::Founder(origin) if origin.token.is_restored() => false,
             Past::Founder(origin) => {
-                // A cluster that merely called, and that shares only this node, may have given its machine away.
+                // If the cluster is only known because it contacted this node, and has no other
+                // peers in common, this machine may have been reassigned.
                 let is_related =
                     !self.callers.contains_key(url) || shares_peer(origin, url, listing);
                 let has_no_token = cx.config.number.is_some();
                 is_related
                     && (has_no_token || continues(&origin.token.to_string(), token, listing, me))
             }
-            // A quorum at a seed knows better than one peer.
+            // Prefer a member list confirmed by a quorum at a seed over the response of a single
+            // peer.
             Past::Nothing if cx.has_other_seeds() => {
                 let has_heard = may_only_join || !self.may_found(cx);
                 has_heard && self.have_seeds_answered(cx) && self.listing().is_none()
@@ -469,17 +515,23 @@ impl Search {
         }
         cx.joined_identity = listing.identity;
         if let Some(plan) = self.late_founder_plan(cx, &joining) {
-            // This state keeps the lane from bootstrapping a cluster, although it boots like one that would.
+            // The lane boots as an initial member, but this state prevents it from bootstrapping a
+            // cluster.
             cx.enter(StartState::Joining);
             return cx.boot(plan);
         }
-        // Nothing checks the flag of a node that joins. A wrong token would hide the cluster from an emptied founder.
+        // Do not store the configured token, which is never validated for a joining node. A wrong
+        // token would keep a wiped initial member from recognizing the cluster.
         let token = token.map_or_else(|| DEFAULT_TOKEN.into(), ToString::to_string);
         cx.boot(BootPlan::Join { joining, token: Some(token) });
     }
 
-    /// The plan for an initial member that its cluster has never seen, if the node's configuration yields that cluster.
-    /// The log does not name the initial voters, so the node must boot with their list to vote under its ID.
+    /// Returns the boot plan for an initial member that is starting late, after its cluster has
+    /// formed without ever seeing it. Applies only if the node's configuration produces that
+    /// cluster's ID.
+    ///
+    /// The log does not list the initial voters, so the node must boot with that list in order to
+    /// vote under its own ID.
     fn late_founder_plan(&self, cx: &StartContext, joining: &Joining) -> Option<BootPlan> {
         let Joining { cluster, me, members, .. } = joining;
         let permission = cx.config.policy.permission;
@@ -513,7 +565,8 @@ impl Search {
             SeedOutcome::Listed(_) => self.on_heard(cx),
             SeedOutcome::Unavailable { why, members } => {
                 self.on_failure(cx, LogLevel::Info, &endpoint, why);
-                // A founder that waits for the others has no users, and its members have published nothing.
+                // Check whether the cluster has formed. An initial member that is still waiting for
+                // the others has no users, and none of its members has published client URLs.
                 if members
                     .as_ref()
                     .is_none_or(|all| all.iter().any(|it| !it.client_urls.is_empty()))
@@ -539,12 +592,12 @@ impl Search {
             self.admission = Admission::Waiting;
             return self.ask(cx);
         }
-        // The other lists may be older than the addition.
+        // The member lists from other seeds may predate the addition.
         self.seeds.clear();
         self.on_seed(cx, endpoint, outcome);
     }
 
-    /// Joins or founds a cluster if that is possible now, or gives up.
+    /// Joins or bootstraps a cluster if that has become possible, or gives up.
     pub(crate) fn decide(&mut self, cx: &mut StartContext) {
         if self.admission == Admission::Adding || !self.uses_seeds(cx.now) {
             return;
@@ -574,7 +627,7 @@ impl Search {
             && cx.config.policy.permission.collects()
             && !cx.config.policy.has_seeds
         {
-            fail(cx, "its former peers do not take this server back\n  try: -retry-join HOST");
+            fail(cx, "this server's former peers have not readmitted it\n  try: -retry-join HOST");
         }
         if matches!(self.past, Past::Nothing) && cx.is_undecided() {
             self.maybe_give_up(cx);
@@ -585,8 +638,9 @@ impl Search {
         let policy = &cx.config.policy;
         let waited = cx.now.since(self.began);
         if policy.permission == MayFound::Never && !policy.has_seeds && cx.contacts().is_empty() {
-            let why = "--initial-cluster names no other member\n  try: the --initial-cluster that `member add` has \
-                       printed, or --join HOST:PORT with the client address of a member";
+            let why = "--initial-cluster lists no other members\n  \
+                 try: use the --initial-cluster value printed by `member add`, or --join \
+                 HOST:PORT with the client address of a member";
             fail(cx, why);
         } else if matches!(policy.permission, MayFound::Never | MayFound::OnSignal) {
             let is_rejected =
@@ -595,11 +649,16 @@ impl Search {
                 fail(cx, &self.failure);
             }
         } else if cx.record.state == StartState::Joining && waited >= REFUSAL_TIMEOUT {
-            cx.log(LogLevel::Warning, format!(
-                "this node has heard that its cluster exists, and founds no other; try: start it with --join HOST:PORT \
-                 (retry_join), the client address of a member; or, to give that cluster up, stop all its members and empty {}",
-                cx.config.data_dir
-            ));
+            cx.log(
+                LogLevel::Warning,
+                format!(
+                    "this server has learned that its cluster already exists, so it will not \
+                 bootstrap a new one; try: start it with --join HOST:PORT (retry_join), using \
+                 the client address of a member; or, to abandon that cluster, stop all of its \
+                 members and empty {}",
+                    cx.config.data_dir
+                ),
+            );
         }
     }
 
@@ -607,14 +666,15 @@ impl Search {
         matches!(self.past, Past::Nothing) && cx.record.state == StartState::Probing
     }
 
-    /// Whether a member of an earlier cluster may still call, or has called and not answered yet.
+    /// Returns true if a member of an earlier cluster may still contact this node, or has done so
+    /// and has not responded to a query yet.
     fn is_listening(&self, cx: &StartContext) -> bool {
         cx.config.policy.listens_first && cx.now.since(self.began) < LISTEN_TIME
             || self.callers.values().any(|it| *it == Caller::Unanswered)
     }
 
-    /// Whether the lane of one of several founders must wait although all of them are new. On loopback addresses
-    /// they are a cluster for development, which starts at once.
+    /// Returns true if the lane must delay bootstrapping even if all initial members are new. A
+    /// cluster on loopback addresses is assumed to be for development, and starts immediately.
     pub(crate) fn delays_founding(&self, cx: &StartContext) -> bool {
         cx.record.identity.is_none() && self.is_listening(cx) && !are_local(&cx.config.peer_urls)
     }
@@ -629,7 +689,8 @@ impl Search {
             MayFound::Listed | MayFound::OnSignal => cx.config.founders.len() <= 1,
             other => matches!(other, MayFound::Alone | MayFound::Expected(1)),
         };
-        // Several founders listen while their lanes run. A single one would serve an empty store at once.
+        // With several initial members, each listens while its lane runs without a vote. A single
+        // member has to listen before it boots, because it would immediately serve an empty store.
         let is_listening = self.is_listening(cx)
             || self.seeds.values().any(|it| !matches!(it, SeedOutcome::Unreachable(_)));
         if is_alone && is_listening {
@@ -638,7 +699,12 @@ impl Search {
         match policy.permission {
             MayFound::Listed => cx.boot(BootPlan::AsConfigured),
             MayFound::OnSignal if lookup.is_signalled => {
-                cx.log(LogLevel::Info, "no cluster can be joined, and the bootstrap signal is given: starting as an initial member".into());
+                cx.log(
+                    LogLevel::Info,
+                    "found no cluster to join and the bootstrap signal is set; starting as an \
+                     initial member"
+                        .into(),
+                );
                 cx.boot(BootPlan::AsConfigured);
             }
             MayFound::Alone => found(cx, &cx.config.peer_urls.clone()),
@@ -646,17 +712,28 @@ impl Search {
                 let new = Vec::from_iter(self.new_servers.iter().cloned());
                 match founders::collect(&cx.config.peer_urls.concat(), count, lookup, &new) {
                     Founders::Known(urls) => found(cx, &urls),
-                    Founders::Wait(why) => cx.log(LogLevel::Info, format!("no cluster runs at the join addresses; waiting: {why}")),
+                    Founders::Wait(why) => cx.log(
+                        LogLevel::Info,
+                        format!(
+                            "no cluster is running at the join addresses; waiting to bootstrap: \
+                         {why}"
+                        ),
+                    ),
                     Founders::Refuse(why) => cx.end(End::NoCluster(why)),
                 }
             }
-            MayFound::Invited if !policy.has_seeds => cx.log(LogLevel::Warning, "waiting for a server with bootstrap_expect to call; try: -retry-join HOST to join a cluster, or -bootstrap-expect N to start one".into()),
+            MayFound::Invited if !policy.has_seeds => cx.log(
+                LogLevel::Warning,
+                "waiting to be contacted by a server with bootstrap_expect; try: -retry-join \
+                 HOST to join a cluster, or -bootstrap-expect N to bootstrap one"
+                    .into(),
+            ),
             MayFound::OnSignal | MayFound::Never | MayFound::Invited => {}
         }
     }
 }
 
-/// The id of the cluster that the node would found without asking anybody.
+/// Returns the ID of the cluster that the node would bootstrap based on its configuration alone.
 fn own_cluster(cx: &StartContext) -> Option<ClusterId> {
     if cx.config.policy.permission.collects() {
         cx.config.cluster_of(&founders::members_at(&cx.config.peer_urls))
@@ -665,8 +742,9 @@ fn own_cluster(cx: &StartContext) -> Option<ClusterId> {
     }
 }
 
-/// Whether a cluster with `token` continues the one that was bootstrapped with the token `own`, even though its IDs differ
-/// from those that the flags yield. That is the case after a restore, and once the flags have other addresses.
+/// Returns true if a cluster with `token` is the continuation of the one that was bootstrapped with
+/// the token `own`, even though its IDs differ from those that the flags produce. This happens
+/// after a restore, or when the addresses in the flags have changed.
 fn continues(
     own: &str,
     token: Option<&ClusterToken>,
@@ -681,14 +759,15 @@ fn continues(
     }
 }
 
-/// Whether another of the directory's initial members is the peer at `url`, or is in its listing.
+/// Returns true if one of the directory's other initial members is at `url` or appears in
+/// `listing`.
 fn shares_peer(origin: &Origin, url: &str, listing: &ClusterListing) -> bool {
     let listed = listing.members.iter().flat_map(|it| &it.peer_urls);
     let others = origin.members.iter().filter(|it| it.id != origin.node);
     others.flat_map(|it| &it.urls).any(|own| own == url || listed.clone().any(|it| it == own))
 }
 
-/// The plan that bootstraps a cluster of the servers at these peer URLs.
+/// Returns the plan for bootstrapping a cluster from the servers at the given peer URLs.
 fn founding_plan(cx: &StartContext, urls: &[String]) -> BootPlan {
     let listed_as = String::from(address_of(&cx.config.peer_urls.concat()));
     BootPlan::Found { members: founders::members_at(urls), listed_as }

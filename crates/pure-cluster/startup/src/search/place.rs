@@ -1,4 +1,4 @@
-//! Finds a node's place among the members of a cluster.
+//! Matches a joining node against the members of a cluster.
 
 use crate::config::{StartConfig, are_local, overlap};
 use crate::message::ClusterListing;
@@ -7,25 +7,28 @@ use alloc::string::{String, ToString};
 use metadata::version::Supported;
 use node::event::{Joining, Member};
 
-/// Why a node cannot join a cluster as it is.
+/// The reason why a node cannot currently join a cluster.
 #[derive(Debug)]
 pub(super) enum Obstacle {
-    /// A member has the node's name or its address, but not both. That ends when the member is removed.
+    /// A member has either the node's name or its address, but not both. Removing that member
+    /// resolves the conflict.
     Conflict(String),
-    /// The node's version or configuration has to change.
+    /// The node's release or configuration is incompatible with the cluster.
     Incompatible(String),
 }
 
 impl Obstacle {
-    /// The explanation for the operator, with a suggested fix.
+    /// Returns the explanation for the operator, including a suggested fix.
     pub(super) fn message(&self) -> &str {
         let (Self::Conflict(message) | Self::Incompatible(message)) = self;
         message
     }
 }
 
-/// The member that this node is to be: one that was added and never started, or one that has lost its disk. `None` if the
-/// node can be added. `endpoint` is a client address of the cluster, for the remedy.
+/// Returns the member whose place this node should take: one that was added but never started, or
+/// one that has lost its disk. Returns `None` if the node needs to be added as a new member.
+///
+/// `endpoint` is a client address of the cluster, for use in suggested commands.
 pub(super) fn find(
     config: &StartConfig,
     listing: &ClusterListing,
@@ -61,31 +64,34 @@ pub(super) fn find(
     }
 }
 
-/// A node takes the place of a member that has run before only with both its name and its peer URL.
+/// Builds the error for a name or address conflict. A node can only take the place of a member that
+/// has already run if it has both the same name and the same peer URL.
 fn taken(Member { id, name, .. }: &Member, what: &str, endpoint: &str) -> Obstacle {
     Obstacle::Conflict(format!(
-        "member {name:?} has this node's {what} and has already been started\n  \
-         try: trimaran --endpoints {endpoint} member remove {:x}, if it is permanently lost; otherwise another \
-         name and address for this node",
+        "member {name:?} has the same {what} as this server and has already been started\n  \
+         try: trimaran --endpoints {endpoint} member remove {:x}, if that member is permanently \
+         lost; otherwise, give this server a different name and address",
         id.0
     ))
 }
 
-/// Rejects a mix of loopback and other peer URLs: such a member would count in quorums but be unreachable.
+/// Rejects a mix of loopback and non-loopback peer URLs, which would create a member that counts
+/// towards quorums but is unreachable.
 fn check_reach(members: &[Member], own: &[String]) -> Result<(), String> {
     let are_all_local = members.iter().all(|it| are_local(&it.peer_urls));
     if are_local(own) && !are_all_local {
         return Err(format!(
-            "the members would look for this node at {}, which is a loopback address\n  \
+            "the other members cannot reach this server at {}, which is a loopback address\n  \
              try: --insecure --listen-peer-urls http://ADDRESS:2380 --listen-client-urls \
-             http://ADDRESS:2379, with an address of this machine",
+             http://ADDRESS:2379, where ADDRESS is an address of this machine",
             own.join(",")
         ));
     }
     match members.first() {
         Some(Member { name, peer_urls, .. }) if are_all_local && !are_local(own) => Err(format!(
-            "this node would look for member {name:?} at {}, which is a loopback address\n  \
-             try: start {name} again with --insecure --listen-peer-urls http://ADDRESS:2380, its machine's address",
+            "this server cannot reach member {name:?} at {}, which is a loopback address\n  \
+             try: restart {name} with --insecure --listen-peer-urls http://ADDRESS:2380, where \
+             ADDRESS is an address of its machine",
             peer_urls.join(",")
         )),
         _ => Ok(()),

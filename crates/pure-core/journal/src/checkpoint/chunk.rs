@@ -1,5 +1,7 @@
-//! The chunk file format: the common file header, then the payload. The header names the cluster and the group, but
-//! not the node that wrote it. An encrypted payload is bound to the header and the chunk's id.
+//! The format of chunk files: the common file header, followed by the payload.
+//!
+//! The header identifies the cluster and the group, but not the node that wrote the file. If the
+//! payload is encrypted, the header and the chunk ID are authenticated along with it.
 
 use super::contents::Chunk;
 use super::slot::SlotFiles;
@@ -15,7 +17,7 @@ use base::limits::{CHUNK_BYTES_MAX, DISK_FILE_BYTES_MAX};
 use base::{ChunkId, invariant};
 use bytes::Bytes;
 
-/// The size of a chunk file's header.
+/// The size of a chunk file's header, in bytes.
 pub const CHUNK_HEAD_BYTES: usize = 64;
 
 const MAGIC: &[u8; 8] = b"TRIMCHNK";
@@ -23,20 +25,22 @@ const CRC_AT: usize = CHUNK_HEAD_BYTES - 4;
 
 const _: () = assert!(
     sealed_bytes(CHUNK_BYTES_MAX) + CHUNK_HEAD_BYTES <= DISK_FILE_BYTES_MAX,
-    "a chunk is one file"
+    "a chunk must fit in a single file"
 );
 
-/// Why a chunk file is invalid.
+/// An error from validating a chunk file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChunkError {
-    /// The file is corrupt.
-    #[error("the chunk is damaged: its {what} does not fit")]
+    /// The file is damaged.
+    #[error("the chunk is damaged: invalid {what}")]
     Damaged {
         /// The part that failed validation.
         what: &'static str,
     },
-    /// It belongs to another cluster or group.
-    #[error("the chunk belongs elsewhere: its {what} is {got}, not {expected}")]
+    /// The file belongs to another cluster or group.
+    #[error(
+        "the chunk belongs to another cluster or group: its {what} is {got}, expected {expected}"
+    )]
     Foreign {
         /// The field that differs.
         what: &'static str,
@@ -45,12 +49,12 @@ pub enum ChunkError {
         /// The value in the file.
         got: u64,
     },
-    /// A newer build wrote it.
+    /// The file was written by a newer release.
     #[error("the chunk was written by a newer version ({what} {got})")]
     Newer {
         /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
 }
@@ -61,15 +65,19 @@ impl From<CodecError> for ChunkError {
     }
 }
 
-/// The key of the chunk with this name. For a plain one that is an arbitrary number.
+/// Extracts the key ID from the name of a chunk file. The result is meaningless if the chunk is not
+/// encrypted.
 pub(crate) fn key_of_chunk(name: &str) -> Option<KeyId> {
     let (_, id) = name.rsplit_once('-')?;
     u64::from_str_radix(id.get(..2 * size_of::<KeyId>())?, 16).ok().map(KeyId)
 }
 
 impl SlotFiles {
-    /// The name of a chunk's file. An encrypted one has the id of its key and a keyed hash in place of its own id, so that
-    /// names do not show which contents are equal.
+    /// Returns the file name of a chunk.
+    ///
+    /// The name normally contains the chunk ID, which is a hash of the contents. An encrypted chunk
+    /// is named after its key ID and a keyed hash instead, so that file names do not reveal which
+    /// chunks are equal.
     #[must_use]
     pub fn chunk_name(&self, id: ChunkId) -> String {
         self.name_with(&format!("state-{}-{}-", self.group.0, self.slot.letter()), id)
@@ -83,13 +91,14 @@ impl SlotFiles {
         format!("{prefix}{id}.chunk")
     }
 
-    /// Returns the operation that writes a chunk. It is idempotent, because the name determines the payload.
+    /// Returns the operation that writes a chunk. Repeating it is harmless, because a given file
+    /// name always has the same payload.
     #[must_use]
     pub fn write_chunk(&self, id: ChunkId, plain: &Bytes) -> DiskOp {
         DiskOp::Replace { file: self.chunk_name(id), content: self.encode_chunk(id, plain) }
     }
 
-    /// The header of a chunk's file.
+    /// Encodes the header of a chunk file.
     pub(super) fn chunk_head(&self, plain_bytes: u32) -> Vec<u8> {
         let mut out = Vec::with_capacity(CHUNK_HEAD_BYTES);
         put_needs(MAGIC, Needs { features: 0, key: self.key.id() }, self.owner.cluster, &mut out);
@@ -100,7 +109,12 @@ impl SlotFiles {
     }
 
     pub(super) fn encode_chunk(&self, id: ChunkId, plain: &Bytes) -> Bytes {
-        invariant!(I38, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {} bytes", plain.len());
+        invariant!(
+            I38,
+            plain.len() <= CHUNK_BYTES_MAX,
+            "the chunk is too large: {} bytes",
+            plain.len()
+        );
         let mut out = self.chunk_head(plain.len() as u32);
         out.reserve_exact(self.payload_bytes(plain.len()));
         match self.key.secret() {
@@ -110,7 +124,7 @@ impl SlotFiles {
         out.into()
     }
 
-    /// Reads the whole file of a chunk.
+    /// Returns the operation that reads an entire chunk file.
     #[must_use]
     pub fn read_chunk(&self, chunk: &Chunk) -> DiskOp {
         DiskOp::Read {
@@ -120,7 +134,7 @@ impl SlotFiles {
         }
     }
 
-    /// Bytes of the file of a chunk.
+    /// Returns the size of a chunk's file in bytes, including the header.
     #[must_use]
     pub fn file_bytes(&self, chunk: &Chunk) -> u64 {
         (CHUNK_HEAD_BYTES + self.payload_bytes(chunk.bytes as usize)) as u64
@@ -130,9 +144,11 @@ impl SlotFiles {
         if self.key.secret().is_some() { sealed_bytes(plain) } else { plain }
     }
 
-    /// Validates a chunk file against the chunk's id and returns its payload; a plain one is not copied. Never panics.
+    /// Verifies a chunk file against the chunk ID and returns the payload. An unencrypted payload
+    /// is not copied. Never panics.
     ///
-    /// A wrong tag is damage: the manifest has shown that the key is right.
+    /// An authentication failure is reported as damage. It cannot be caused by a wrong key, because
+    /// the same key has already opened the manifest.
     pub fn open_chunk(&self, chunk: &Chunk, file: &Bytes) -> Result<Bytes, ChunkError> {
         let mut reader = Reader::new(file.clone());
         let head = reader.take(CHUNK_HEAD_BYTES)?;

@@ -1,4 +1,4 @@
-//! The description of a checkpoint: its log position and its list of chunks.
+//! The description of a checkpoint: its position in the log and the chunks that it consists of.
 
 use alloc::vec::Vec;
 use base::checksum::content_id;
@@ -11,43 +11,48 @@ const FORMAT: u16 = 3;
 /// The encoded size of one entry in the chunk list.
 const LISTED_BYTES: usize = 36;
 
-/// One chunk, as a manifest lists it.
+/// A reference to a chunk, as stored in a manifest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Chunk {
     /// The hash of the payload.
     pub id: ChunkId,
-    /// The size of the payload.
+    /// The size of the payload in bytes.
     pub bytes: u32,
 }
 
 impl Chunk {
-    /// The chunk with this payload.
+    /// Computes the ID and size of the chunk with the given payload.
     #[must_use]
     pub fn of(plain: &[u8]) -> Self {
         Self { id: content_id(plain), bytes: u32::try_from(plain.len()).unwrap_or(u32::MAX) }
     }
 }
 
-/// The description of a checkpoint. It is identical on every replica of the group, except for where large values are.
+/// The description of a checkpoint.
+///
+/// All replicas of a group produce the same description for the same log index, except that they
+/// may store large values in different chunks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contents {
-    /// The group.
+    /// The group whose state the checkpoint holds.
     pub group: GroupId,
-    /// The last entry that is in the state.
+    /// The index of the last entry that was applied to the state.
     pub index: Index,
-    /// The ballot of that entry.
+    /// The ballot of the entry at `index`.
     pub ballot: Ballot,
-    /// The log time of that entry.
+    /// The log time of the entry at `index`.
     pub log_time: u64,
-    /// The chunks of the state, in order. With `values`, at most [`CHUNKS_MAX`].
+    /// The chunks that make up the state, in order. `chunks` and `values` together have at most
+    /// [`CHUNKS_MAX`] elements.
     pub chunks: Vec<Chunk>,
-    /// The chunks of its large values, which belong to neither slot ([`super::ValueFiles`]).
+    /// The chunks that hold large values. They are shared by both slots; see [`super::ValueFiles`].
     pub values: Vec<Chunk>,
-    /// The group's data model, as numbered by `any-model`; 0 for the metadata group.
+    /// The group's data model, as numbered by the `any-model` crate, or 0 for the metadata group.
     pub service: u8,
-    /// The group's protocol, as numbered by `consensus`.
+    /// The group's consensus protocol, as numbered by the `consensus` crate.
     pub protocol: u8,
-    /// The group's membership at that entry, encoded as in membership entries; empty if not recorded.
+    /// The group's membership as of `index`, in the same encoding as a membership entry. Empty if
+    /// it was not recorded.
     pub members: Bytes,
 }
 
@@ -72,7 +77,8 @@ impl Contents {
         out.into()
     }
 
-    /// Decodes the contents. Never panics; the size of the input bounds the allocation.
+    /// Decodes a description. Never panics, and never allocates more than the size of the input
+    /// justifies.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u16()?;
@@ -96,24 +102,24 @@ impl Contents {
         Ok(Self { group, index, ballot, log_time, chunks, values, service, protocol, members })
     }
 
-    /// Fails if [`Contents::decode`] would refuse their encoding.
+    /// Returns an error if [`Contents::decode`] would reject the encoding of this value.
     pub fn check(&self) -> Result<(), CodecError> {
         Self::decode(self.encode()).map(drop)
     }
 
-    /// The content hash: checkpoints with equal ids are identical.
+    /// Returns the hash of the encoded description. Two checkpoints with the same ID are identical.
     #[must_use]
     pub fn id(&self) -> ChunkId {
         content_id(&self.encode())
     }
 
-    /// The total payload size of `values`.
+    /// Returns the total payload size of `values`, in bytes.
     #[must_use]
     pub fn value_bytes(&self) -> u64 {
         self.values.iter().map(|chunk| u64::from(chunk.bytes)).sum()
     }
 
-    /// The total payload size of `chunks`.
+    /// Returns the total payload size of `chunks`, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum()

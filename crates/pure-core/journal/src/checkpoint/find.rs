@@ -1,9 +1,13 @@
-//! Finds the checkpoints in a data directory, and the files that no checkpoint needs.
+//! Finds the checkpoints in a data directory, and the files that are no longer part of any
+//! checkpoint.
 //!
-//! A crash can leave chunks without a manifest, and a bad disk can leave a manifest without its chunks. Only a manifest
-//! makes a checkpoint, so a removal deletes the manifests first, and a missing chunk means damage. The caller may pass
-//! over a damaged checkpoint. But a manifest of another node or of a newer release, or a forged one, stops the start: a
-//! repair would discard data that may be good.
+//! A checkpoint exists only if its manifest does. Manifests are written after their chunks and
+//! deleted before them, so a crash can leave chunks without a manifest, but a manifest with a
+//! missing chunk always indicates damage.
+//!
+//! The caller may skip a damaged checkpoint. However, a manifest that is forged, belongs to another
+//! node or was written by a newer release prevents the node from starting, because a repair would
+//! discard data that may be intact.
 
 use super::contents::{Chunk, Contents};
 use super::manifest::{self, Manifest, manifest_name, manifest_of};
@@ -27,55 +31,56 @@ use core::cmp::Reverse;
 /// The name prefix of all checkpoint files.
 const PREFIX: &str = "state-";
 
-/// Files that one operation removes.
+/// The maximum number of files to remove in one disk operation.
 const REMOVED_AT_ONCE: usize = 256;
 
-/// A checkpoint found on disk. Only the existence and length of its chunks are checked here; their content is checked
-/// when they are opened.
+/// A checkpoint found on disk. Its chunk files have only been checked for existence and length.
+/// Their contents are verified when they are read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FoundCheckpoint {
     /// A usable checkpoint.
     Good {
-        /// Its slot.
+        /// The slot that holds the checkpoint.
         slot: Slot,
-        /// The key of its files.
+        /// The data key that the checkpoint's files are encrypted with.
         key: DataKey,
         /// See [`SlotFiles::installed`].
         installed: Option<Index>,
-        /// Its log position and chunks.
+        /// The checkpoint's log position and chunks.
         contents: Contents,
     },
-    /// An unusable checkpoint.
+    /// A checkpoint that cannot be used.
     Damaged {
-        /// Its slot.
+        /// The slot that holds the checkpoint.
         slot: Slot,
-        /// The file that is wrong: the manifest, or a chunk that it lists.
+        /// The name of the damaged file, which is either the manifest or one of its chunks.
         file: String,
-        /// What is wrong with it.
+        /// The defect that was found in the file.
         why: FileDefect,
     },
 }
 
-/// What is wrong with a file of a checkpoint.
+/// A defect in one of a checkpoint's files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FileDefect {
-    /// The manifest is malformed or corrupt.
-    #[error("it is damaged ({0})")]
+    /// The manifest is malformed or fails its checksum.
+    #[error("the file is damaged ({0})")]
     Manifest(CodecError),
     /// The group in the manifest differs from the group in its file name.
-    #[error("it is not what its name says")]
+    #[error("the file belongs to a different group than its name indicates")]
     Misnamed,
-    /// The manifest names a key that the node does not have, so it is from another time.
-    #[error("it is under the unknown data key {0}")]
+    /// The manifest is encrypted with a key that is not in the node's keyring, so the two files
+    /// date from different times.
+    #[error("the file is encrypted with the unknown data key {0}")]
     Key(KeyId),
     /// The chunk file is missing.
-    #[error("it is not there")]
+    #[error("the file is missing")]
     Missing,
-    /// The manifest lists a chunk of values that has no file of the right length.
-    #[error("a chunk of its large values is missing")]
+    /// The manifest lists a large-value chunk for which there is no file of the expected length.
+    #[error("a chunk that holds large values is missing")]
     ValuesMissing,
     /// The chunk file has the wrong length.
-    #[error("it has {got} bytes, not {expected}")]
+    #[error("the file has {got} bytes, expected {expected}")]
     Length {
         /// The expected length in bytes.
         expected: u64,
@@ -84,19 +89,19 @@ pub enum FileDefect {
     },
 }
 
-/// Why the checkpoints of a directory cannot be used at all. Nothing was changed.
+/// An error that makes all checkpoints in a directory unusable. The checkpoints are left unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// A manifest has a different owner.
+    /// A manifest belongs to another cluster, node or incarnation.
     #[error(
-        "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; start with \
-         the data directory of this node"
+        "{file} belongs to another data directory: its {what} is {got}, expected {expected}; \
+         start this member with its own data directory"
     )]
     Foreign {
-        /// The manifest's file.
+        /// The file name of the manifest.
         file: String,
         /// The field that differs: `cluster id`, `node id` or `incarnation`.
         what: &'static str,
@@ -105,19 +110,22 @@ pub enum CheckpointError {
         /// The value in the file.
         got: u64,
     },
-    /// A manifest is intact, and its authentication tag is wrong.
-    #[error("{0} was changed by somebody without the key; restore the file, or {REJOIN}")]
+    /// A manifest has a valid checksum but fails authentication.
+    #[error(
+        "{0} failed authentication and may have been tampered with; restore the file, or \
+         {REJOIN}"
+    )]
     Forged(String),
-    /// A newer build wrote a manifest.
+    /// A manifest was written by a newer release.
     #[error(
         "{file} was written by a newer version ({what} {got}); start that version or a later one"
     )]
     Newer {
-        /// The manifest's file.
+        /// The file name of the manifest.
         file: String,
         /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
 }
@@ -126,7 +134,8 @@ fn name_prefix(group: GroupId) -> String {
     format!("{PREFIX}{}-", group.0)
 }
 
-/// The group of the manifest or chunk that has exactly this name.
+/// Parses the name of a manifest or chunk file and returns its group. Returns `None` for any other
+/// file.
 pub(crate) fn group_of(name: &str) -> Option<GroupId> {
     manifest_of(name)
         .or_else(|| chunk_of(name))
@@ -134,7 +143,8 @@ pub(crate) fn group_of(name: &str) -> Option<GroupId> {
         .or_else(|| group_of_values(name))
 }
 
-/// The group of the chunk of values that has exactly this name.
+/// Parses the name of a large-value chunk file and returns its group. Returns `None` for any other
+/// file.
 #[must_use]
 pub fn group_of_values(name: &str) -> Option<GroupId> {
     let (start, rest) = name.split_once("-values-")?;
@@ -142,7 +152,7 @@ pub fn group_of_values(name: &str) -> Option<GroupId> {
     name.starts_with(&values::name_prefix(group, copy)).then_some(group)
 }
 
-/// The group and the slot of the chunk that has exactly this name.
+/// Parses the name of a chunk file and returns its group and slot.
 pub(crate) fn chunk_of(name: &str) -> Option<(GroupId, Slot)> {
     let (place, id) = name.strip_suffix(".chunk")?.rsplit_once('-')?;
     let is_id = id.len() == 2 * size_of::<ChunkId>()
@@ -162,9 +172,11 @@ pub fn list_all() -> DiskOp {
     DiskOp::List { begins: PREFIX.into() }
 }
 
-/// Returns the operations that remove all checkpoints of these groups. Manifests go first, so that none is left
-/// without its chunks. Removals are batched: many small groups need few operations, and other work can run between
-/// the operations for a large group.
+/// Returns the operations that remove all checkpoints of the given groups.
+///
+/// Manifests are removed first, so that a crash never leaves a manifest without its chunks. Files
+/// are removed in batches, which keeps the number of operations low for many small groups, and lets
+/// other work run while a large group is being removed.
 #[must_use]
 pub fn forget(files: &[(String, u64)], groups: &BTreeSet<GroupId>) -> Vec<DiskOp> {
     let names = files.iter().map(|(name, _)| name);
@@ -174,20 +186,24 @@ pub fn forget(files: &[(String, u64)], groups: &BTreeSet<GroupId>) -> Vec<DiskOp
     [&manifests, &chunks].into_iter().flat_map(|all| remove(all)).collect()
 }
 
-/// Returns the operations that remove the chunks in the [`list`] of a group, unless it has a manifest.
+/// Returns the operations that remove a group's chunks, or nothing if the group has a manifest.
+/// `files` is the result of [`list`].
 #[must_use]
 pub fn discard(files: &[(String, u64)], group: GroupId) -> Vec<DiskOp> {
     let has_manifest = files.iter().any(|(name, _)| manifest_of(name).is_some());
     if has_manifest { Vec::new() } else { forget(files, &[group].into()) }
 }
 
-/// Returns the operations that remove these files, with one sync per batch.
+/// Returns the operations that remove the given files in batches, with one sync per batch.
 pub fn remove(files: &[String]) -> impl Iterator<Item = DiskOp> {
     files.chunks(REMOVED_AT_ONCE).map(|files| DiskOp::Remove { files: files.to_vec() })
 }
 
-/// Returns each group's checkpoints, newest first. Corrupt ones come before all others, because their index is
-/// unknown. Also removes chunks left by a crash during the creation or deletion of a shard.
+/// Returns the checkpoints of each group, newest first. Damaged checkpoints are sorted to the
+/// front, because their index is unknown.
+///
+/// Also removes any chunks that were left behind by a crash while a shard was being created or
+/// deleted.
 pub fn find(
     disk: &mut dyn Disk,
     owner: &Owner,
@@ -207,7 +223,8 @@ pub fn find(
     }
     let values = ValueFiles::new(*owner, keys);
     for (group, all) in &mut found {
-        // A node does without missing values, and asks its peers for them, unless it can start from a complete checkpoint.
+        // A node can start with large values missing and fetch them from its peers. It only does so
+        // if no complete checkpoint is available.
         let lacks = |one: &FoundCheckpoint| match one {
             FoundCheckpoint::Good { slot, contents, .. } => {
                 contents.values.iter().any(|it| !values.has(&files, *group, *it)).then_some(*slot)
@@ -230,8 +247,10 @@ pub fn find(
     Ok(found)
 }
 
-/// The shards that have chunks but no manifest. Nothing else would remove these chunks: the metadata and default
-/// groups clean up at their next checkpoint, but these shards may never write one.
+/// Returns the shards that have chunks but no manifest.
+///
+/// The metadata group and the default group remove such chunks when they write their next
+/// checkpoint. These shards may never write another one, so their chunks would stay forever.
 fn orphans(files: &[(String, u64)], manifests: &[(GroupId, Slot)]) -> BTreeSet<GroupId> {
     let known: BTreeSet<GroupId> = manifests.iter().map(|(group, _)| *group).collect();
     let groups = files.iter().filter_map(|(name, _)| group_of(name));
@@ -239,7 +258,7 @@ fn orphans(files: &[(String, u64)], manifests: &[(GroupId, Slot)]) -> BTreeSet<G
 }
 
 impl FoundCheckpoint {
-    /// The checkpoint's index, or the maximum if it is unknown.
+    /// Returns the checkpoint's index, or the maximum index if the checkpoint is damaged.
     const fn index(&self) -> Index {
         match self {
             Self::Good { contents, .. } => contents.index,
@@ -257,7 +276,8 @@ fn check_slot(
     listing: &[(String, u64)],
 ) -> Result<FoundCheckpoint, CheckpointError> {
     let file = manifest_name(group, slot);
-    // Sync before reading: a crashed process may have left the file in the page cache only.
+    // Sync before reading, because a process that crashed may have left the file only in the page
+    // cache.
     disk.sync(DiskOp::Write { file: file.clone(), offset: 0, parts: Vec::new() })?;
     let content = disk.read(&file, DISK_FILE_BYTES_MAX as u64 + 1)?;
     let (file_owner, manifest) = match manifest::decode(&content, keys) {
@@ -309,7 +329,8 @@ fn wrong_file(
 }
 
 impl SlotFiles {
-    /// Returns the chunk files in this slot that are not those of `chunks` under this key.
+    /// Returns the obsolete chunk files in this slot: those that are not listed in `chunks`, or
+    /// that use a different key.
     #[must_use]
     pub fn leftovers(&self, files: &[(String, u64)], chunks: &[Chunk]) -> Vec<String> {
         let needed: BTreeSet<String> =

@@ -1,4 +1,5 @@
-//! The manifest file format: the common file header, then the checkpoint's contents, which may be encrypted.
+//! The format of manifest files: the common file header, followed by the checkpoint's description,
+//! which may be encrypted.
 
 use super::contents::Contents;
 use super::slot::{Slot, SlotFiles};
@@ -17,16 +18,16 @@ use base::{GroupId, Index, invariant};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMCKPT";
-/// The feature bit of a manifest that has [`SlotFiles::installed`] before its contents.
+/// Feature bit: the manifest stores [`SlotFiles::installed`] before the description.
 const FEATURE_INSTALLED: u64 = 1;
 
-/// The name of a manifest's file.
+/// Returns the file name of the manifest for a group and slot.
 #[must_use]
 pub fn manifest_name(group: GroupId, slot: Slot) -> String {
     format!("state-{}-{}.manifest", group.0, slot.letter())
 }
 
-/// The group and the slot of the manifest that has this name, if it is one.
+/// Parses the name of a manifest file and returns its group and slot.
 pub(crate) fn manifest_of(name: &str) -> Option<(GroupId, Slot)> {
     let (group, _) = name.strip_prefix("state-")?.strip_suffix(".manifest")?.split_once('-')?;
     let group = GroupId(group.parse().ok()?);
@@ -35,8 +36,8 @@ pub(crate) fn manifest_of(name: &str) -> Option<(GroupId, Slot)> {
 }
 
 impl SlotFiles {
-    /// Returns the operation that commits a checkpoint, replacing the previous one in the slot. All its chunks must
-    /// already be durable, and the contents must pass [`Contents::check`].
+    /// Returns the operation that commits a checkpoint, replacing the previous checkpoint in the
+    /// slot. All chunks must already be durable, and `contents` must pass [`Contents::check`].
     #[must_use]
     pub fn write_manifest(&self, contents: &Contents) -> DiskOp {
         let content = encode(&self.owner, &self.key, self.installed, contents);
@@ -44,7 +45,8 @@ impl SlotFiles {
     }
 }
 
-/// Returns the operation that writes the first checkpoints of new replicas to slot A. They have no chunks.
+/// Returns the operation that writes the initial checkpoints of new replicas to slot A. These
+/// checkpoints have no chunks.
 #[must_use]
 pub fn write_first_manifests(owner: &Owner, key: &DataKey, all: &[Contents]) -> DiskOp {
     let file = |it: &Contents| (manifest_name(it.group, Slot::A), encode(owner, key, None, it));
@@ -72,16 +74,16 @@ fn encode(owner: &Owner, key: &DataKey, installed: Option<Index>, contents: &Con
     out.into()
 }
 
-/// What follows the header of an intact manifest.
+/// The result of opening a manifest whose checksum is valid.
 pub(crate) enum Manifest {
     Readable {
         key: DataKey,
         installed: Option<Index>,
         contents: Contents,
     },
-    /// It names a key that the keyring lacks.
+    /// The manifest is encrypted with a key that is not in the keyring.
     UnknownKey(KeyId),
-    /// Its authentication tag is wrong.
+    /// The manifest failed authentication.
     Forged,
 }
 

@@ -4,24 +4,25 @@ use crate::format::keyring::DataKey;
 use crate::format::record::Owner;
 use base::{GroupId, Index};
 
-/// The files of one checkpoint. Its manifest and all its chunks are under one key.
+/// Identifies the files of one checkpoint. The manifest and all chunks use the same data key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotFiles {
-    /// The owner of the directory.
+    /// The owner of the data directory.
     pub owner: Owner,
-    /// The group.
+    /// The group whose state the checkpoint holds.
     pub group: GroupId,
-    /// Its slot.
+    /// The slot that holds the checkpoint.
     pub slot: Slot,
-    /// Its key.
+    /// The data key that the files are encrypted with.
     pub key: DataKey,
-    /// What the manifest records: the index of the last checkpoint that the replica has installed from a peer, which may
-    /// be this one, or zero. `None` if it records nothing, as at cluster version 1.
+    /// The index of the most recent checkpoint that this replica installed from a peer (possibly
+    /// this checkpoint), or zero if it never installed any. It is stored in the manifest. `None` if
+    /// the manifest does not record it, which is the case at cluster version 1.
     pub installed: Option<Index>,
 }
 
-/// The location of a checkpoint. The two retained checkpoints use different slots and share no file, so one bad
-/// sector cannot destroy both.
+/// One of the two locations for a group's checkpoints. The slots have no files in common, so a
+/// single bad sector cannot destroy both checkpoints.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[expect(missing_docs, reason = "the slots differ only in their names")]
 pub enum Slot {
@@ -30,10 +31,10 @@ pub enum Slot {
 }
 
 impl Slot {
-    /// Every slot that a group can have a checkpoint in.
+    /// Both slots.
     pub const ALL: [Self; 2] = [Self::A, Self::B];
 
-    /// The other slot.
+    /// Returns the other slot.
     #[must_use]
     pub const fn other(self) -> Self {
         match self {
@@ -42,7 +43,7 @@ impl Slot {
         }
     }
 
-    /// The slot's letter in file names.
+    /// Returns the letter that stands for the slot in file names.
     pub(super) const fn letter(self) -> char {
         match self {
             Self::A => 'a',

@@ -1,5 +1,8 @@
-//! The files of chunks of large values. They outlive checkpoints, so they belong to neither slot: each has one or two copies, and
-//! both manifests list it. A copy has the format of any other chunk, and a part of it can be read alone.
+//! The chunk files that hold large values.
+//!
+//! These chunks outlive individual checkpoints, so they do not belong to a slot. Each is stored in
+//! one or two copies and is listed by both manifests. The files have the same format as other
+//! chunks, and part of a file can be read without reading the rest.
 
 use super::chunk::{CHUNK_HEAD_BYTES, ChunkError};
 use super::contents::Chunk;
@@ -16,37 +19,42 @@ use base::cipher::{SALT_BYTES, sealed_part};
 use bytes::Bytes;
 use core::ops::Range;
 
-/// The start of the names of one copy of a group's chunks.
+/// Returns the file name prefix for one copy of a group's large-value chunks.
 pub(super) fn name_prefix(group: GroupId, copy: Slot) -> String {
     format!("state-{}-values-{}-", group.0, copy.letter())
 }
 
-/// Where the chunks of values in a data directory may be.
+/// Locates the large-value chunks in a data directory.
+///
+/// A chunk is stored in one or two copies. During a key rotation, it may also still be encrypted
+/// with a former key, so there are several file names to try.
 #[derive(Clone, Debug)]
 pub struct ValueFiles {
     owner: Owner,
-    /// The current key first.
+    /// The data keys, starting with the current key.
     keys: Arc<[DataKey]>,
 }
 
 impl ValueFiles {
-    /// The files of a directory with these keys. A former one is only read with, so it does not count as in use.
+    /// Creates a locator for a directory with the given keys. It uses former keys only for reading,
+    /// so it does not count towards [`Keyring::is_former_in_use`].
     #[must_use]
     pub fn new(owner: Owner, keys: &Keyring) -> Self {
         Self { owner, keys: keys.for_reading().collect() }
     }
 
-    /// The two files that a chunk may have under the current key. A single copy is in the first.
+    /// Returns the two possible files of a chunk under the current key. If there is only one copy,
+    /// it is in the first file.
     pub fn current(&self, group: GroupId, chunk: Chunk) -> impl Iterator<Item = ChunkFile> {
         self.all(group, chunk).take(Slot::ALL.len())
     }
 
-    /// The files that it may still have under former keys.
+    /// Returns the possible files of a chunk under former keys.
     pub fn former(&self, group: GroupId, chunk: Chunk) -> impl Iterator<Item = ChunkFile> {
         self.all(group, chunk).skip(Slot::ALL.len())
     }
 
-    /// All files that it may have, in the order in which to try them.
+    /// Returns all possible files of a chunk, in the order in which they should be tried.
     pub fn all(&self, group: GroupId, chunk: Chunk) -> impl Iterator<Item = ChunkFile> {
         self.keys.iter().flat_map(move |key| {
             Slot::ALL.into_iter().map(move |slot| {
@@ -61,7 +69,7 @@ impl ValueFiles {
         })
     }
 
-    /// Whether a listing of the directory, which is sorted, has some file of a chunk.
+    /// Returns true if the sorted directory listing contains at least one copy of the chunk.
     #[must_use]
     pub fn has(&self, listing: &[(String, u64)], group: GroupId, chunk: Chunk) -> bool {
         self.all(group, chunk).any(|file| file.is_in(listing))
@@ -69,14 +77,14 @@ impl ValueFiles {
 }
 
 impl SlotFiles {
-    /// The file of a chunk in this slot.
+    /// Returns the file that stores the chunk in this slot.
     #[must_use]
     pub fn file(&self, chunk: Chunk) -> ChunkFile {
         ChunkFile { files: self.clone(), chunk, name: self.chunk_name(chunk.id) }
     }
 }
 
-/// One file that may hold a chunk.
+/// A possible location of a chunk. The file may or may not exist.
 #[derive(Clone, Debug)]
 pub struct ChunkFile {
     files: SlotFiles,
@@ -85,13 +93,13 @@ pub struct ChunkFile {
 }
 
 impl ChunkFile {
-    /// Its name.
+    /// Returns the file name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether a listing of the directory, which is sorted, has it with the right size.
+    /// Returns true if the sorted directory listing contains this file with the expected size.
     #[must_use]
     pub fn is_in(&self, listing: &[(String, u64)]) -> bool {
         let found = listing
@@ -101,7 +109,7 @@ impl ChunkFile {
         found.is_some_and(|(_, bytes)| *bytes == self.files.file_bytes(&self.chunk))
     }
 
-    /// Writes it.
+    /// Returns the operation that writes the chunk to this file.
     #[must_use]
     pub fn write(&self, plain: &Bytes) -> DiskOp {
         DiskOp::Replace {
@@ -110,18 +118,18 @@ impl ChunkFile {
         }
     }
 
-    /// Reads all of it.
+    /// Returns the operation that reads the entire file.
     #[must_use]
     pub fn read(&self) -> DiskOp {
         self.read_range(0..self.files.file_bytes(&self.chunk) as usize)
     }
 
-    /// Verifies what [`Self::read`] gave, and returns the payload.
+    /// Verifies the result of [`Self::read`] and returns the payload.
     pub fn open(&self, file: &Bytes) -> Result<Bytes, ChunkError> {
         self.files.open_chunk(&self.chunk, file)
     }
 
-    /// The reads for a part of the payload.
+    /// Returns the operations that read a byte range of the payload.
     #[must_use]
     pub fn read_part(&self, part: &Range<usize>) -> Vec<DiskOp> {
         let in_payload = |it: Range<usize>| {
@@ -133,7 +141,8 @@ impl ChunkFile {
         }
     }
 
-    /// That part, from the results of these reads. A plain one is not verified, and may be short.
+    /// Extracts the byte range from the results of [`Self::read_part`]. If the chunk is not
+    /// encrypted, the bytes are not verified and may be fewer than requested.
     #[must_use]
     pub fn open_part(&self, part: &Range<usize>, results: &[Bytes]) -> Option<Bytes> {
         match (self.files.key.secret(), results) {

@@ -1,7 +1,7 @@
-//! The identity file `node.id`, which records the node that owns a data directory.
+//! The identity file, `node.id`, which records the cluster and node that own a data directory.
 //!
-//! It is written once, after the log is created and before the node participates in any group. A directory with an
-//! identity but no log has therefore lost its log.
+//! The file is written once, after the log has been created and before the node takes part in any
+//! group. A directory that has an identity but no log must therefore have lost its log.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::REJOIN;
@@ -15,22 +15,24 @@ use base::codec::{Codec, CodecError, Fixed, Writer};
 use base::limits::DISK_OP_BYTES_MAX;
 use bytes::Bytes;
 
-/// The name of the file.
+/// The name of the identity file.
 pub const FILE: &str = "node.id";
 
-/// The marker file that exists while the node may not vote: its data directory is new, and the node had, or may have
-/// had, an earlier one.
+/// The name of the marker file that prevents a node from voting. It exists while the data directory
+/// is new and the node had, or may have had, an earlier one.
 pub const NON_VOTING_FILE: &str = "node.mute";
 
-/// The identity that the directory is about to get. While it exists, all logs and checkpoints are void.
+/// The name of the file that holds the directory's next identity while the identity is being
+/// replaced. As long as it exists, all logs and checkpoints are invalid.
 pub const NEXT_FILE: &str = "node.next";
 
 const MAGIC: &[u8; 8] = b"TRIMARAN";
 
-/// Feature bit: the cluster has flexible or weighted quorums, which only releases before 0.3 support.
+/// Feature bit: the cluster uses flexible or weighted quorums, which were removed in release 0.3.
 const QUORUMS: u64 = 1;
 
-/// Feature bit: the node joined an existing cluster. The members are those at that time, not the initial ones.
+/// Feature bit: the node joined an existing cluster, so the file lists the members at the time it
+/// joined rather than the initial members.
 const JOINED: u64 = 2;
 
 /// The owner of a data directory and the initial configuration of its cluster.
@@ -44,49 +46,51 @@ pub struct Identity {
     pub bootstrap: Bootstrap,
 }
 
-/// The configuration given to every initial member, from which it computes the first era.
+/// The configuration that every initial member starts with. Each of them derives the first era from
+/// it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Bootstrap {
-    /// Tells clusters with the same members apart.
+    /// The cluster token, which distinguishes clusters that have the same members.
     pub token: Bytes,
-    /// The number of the first era's protocol.
+    /// The consensus protocol of the first era, as numbered by the `consensus` crate.
     pub protocol: u8,
-    /// The first members, in ascending order of their ids.
+    /// The initial members, sorted by ID.
     pub members: Vec<Member>,
-    /// Whether the node joined later. If so, `members` are the members at that time.
+    /// True if the node joined an existing cluster. In that case, `members` lists the members at
+    /// the time it joined.
     pub joined: bool,
 }
 
-/// One of the first members.
+/// An initial member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Member {
     pub node: NodeId,
     pub name: String,
-    /// Where the other nodes reach it.
+    /// The URLs at which other nodes connect to this member.
     pub peer_urls: Vec<String>,
 }
 
 base::record!(Member { node: Fixed, name, peer_urls });
 
-/// Why the identity cannot be used. Nothing was changed.
+/// An error from loading or storing the identity. The data directory is left unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The file has the wrong magic number.
-    #[error("{FILE} is not of this program: choose another directory")]
+    #[error("{FILE} was not written by Trimaran; choose a different data directory")]
     NotOurs,
-    /// An older or newer build wrote it.
+    /// The file was written by an incompatible older or newer release.
     #[error(
-        "{FILE} was written by another version of Trimaran ({what} {got}), which this one cannot \
-         read; start that version instead"
+        "{FILE} was written by an incompatible version of Trimaran ({what} {got}); start that \
+         version instead"
     )]
     OtherVersion {
         /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
     /// The cluster was created with `--quorums` or `--votes`.
@@ -96,27 +100,27 @@ pub enum IdentityError {
     )]
     FlexibleQuorums,
     /// The checksum does not match, or a field is invalid.
-    #[error("{FILE} is damaged ({0}): restore it, or {REJOIN}")]
+    #[error("{FILE} is damaged ({0}); restore the file, or {REJOIN}")]
     Damaged(CodecError),
 }
 
-/// Marks the node as non-voting. Called before its identity is stored.
+/// Marks the node as non-voting. Must be called before the identity is stored.
 pub fn mark_non_voting(disk: &mut dyn Disk, owner: &Owner) -> Result<(), IdentityError> {
     let content = Bytes::from(owner.incarnation.0.to_le_bytes().to_vec());
     Ok(disk.sync(DiskOp::Replace { file: NON_VOTING_FILE.into(), content })?)
 }
 
-/// Whether the non-voting marker file exists. Its content is ignored.
+/// Returns true if the non-voting marker file exists, regardless of its contents.
 pub fn is_non_voting(disk: &mut dyn Disk) -> Result<bool, IdentityError> {
     Ok(disk.list()?.iter().any(|(name, _)| name == NON_VOTING_FILE))
 }
 
-/// The identity of the directory; `None` if it has none yet.
+/// Reads the identity of the directory. Returns `None` if it does not have one yet.
 pub fn load(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     load_file(disk, FILE)
 }
 
-/// The identity in [`NEXT_FILE`], if that exists.
+/// Reads the identity in [`NEXT_FILE`]. Returns `None` if that file does not exist.
 pub fn load_next(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     load_file(disk, NEXT_FILE)
 }
@@ -133,7 +137,7 @@ pub fn store_next(disk: &mut dyn Disk, identity: &Identity) -> Result<(), Identi
     Ok(disk.sync(DiskOp::Replace { file: NEXT_FILE.into(), content: encode(identity) })?)
 }
 
-/// Makes [`NEXT_FILE`] the identity file. The log of the new identity must exist.
+/// Renames [`NEXT_FILE`] to the identity file. The log for the new identity must already exist.
 pub fn adopt_next(disk: &mut dyn Disk) -> Result<(), IdentityError> {
     Ok(disk.sync(DiskOp::Rename { from: NEXT_FILE.into(), to: FILE.into() })?)
 }

@@ -1,7 +1,10 @@
-//! Opens the keys of a data directory, before anything else is read or changed: a wrong key must never pass for damage.
+//! Loads the encryption keys of a data directory. This happens before any other file is read or
+//! modified.
 //!
-//! A node quarantines a damaged log and repairs it from its peers, so a mistaken key could make it give up good data. A
-//! missing or wrong master key, or a missing or unusable key file, is therefore an error that changes nothing.
+//! A wrong key must never be mistaken for damage. A node quarantines a damaged log and repairs it
+//! from its peers, so a misconfigured key could otherwise make it discard intact data. If the
+//! master key is missing or wrong, or the key file is missing or unusable, loading fails and the
+//! directory is left unchanged.
 
 use crate::directory::{lost, names};
 use crate::disk::{Disk, DiskError, DiskOp};
@@ -11,34 +14,30 @@ use crate::format::segment::{self, HEAD_BYTES};
 use alloc::string::String;
 use base::cipher::{KeyId, MasterKeys, UnsealError};
 
-/// Why the keys of a directory cannot be used. Nothing was changed.
+/// An error from loading the keys. The data directory is left unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeysError {
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The master key is missing or wrong.
-    #[error("the data directory cannot be opened, and is unchanged: {0}")]
+    #[error("cannot open the data directory (no files were changed): {0}")]
     Locked(UnsealError),
     /// Neither copy in the key file is usable.
-    #[error(
-        "{FILE}, which has the keys of all other files, cannot be used: {0}; restore that file, or {REJOIN}"
-    )]
+    #[error("cannot load the data keys from {FILE}: {0}; restore that file, or {REJOIN}")]
     Unusable(UnsealError),
-    /// The key file is gone.
-    #[error(
-        "{0} is encrypted, and {FILE}, which has its key, is missing; restore that file, or {REJOIN}"
-    )]
+    /// The log is encrypted, but the key file is missing.
+    #[error("{0} is encrypted, but the key file {FILE} is missing; restore that file, or {REJOIN}")]
     Missing(String),
 }
 
-/// The operation that stores these keys. A plain directory needs none.
+/// Returns the operation that writes the key file, or `None` if the directory is not encrypted.
 #[must_use]
 pub fn write(keys: &Keyring) -> Option<DiskOp> {
     Some(DiskOp::Replace { file: FILE.into(), content: keys.encode()? })
 }
 
-/// Checks that these master keys open the content of a key file.
+/// Checks that the contents of a key file can be decrypted with the given master keys.
 pub fn check(file: &[u8], master: Option<&MasterKeys>) -> Result<(), KeysError> {
     decode(file, master).map(drop)
 }
@@ -50,13 +49,15 @@ fn decode(file: &[u8], master: Option<&MasterKeys>) -> Result<Decoded, KeysError
     })
 }
 
-/// Reads the keys of a directory, and changes nothing. One that is plain stays so.
+/// Reads the keys of a directory without modifying it. An unencrypted directory stays unencrypted.
 pub fn read(disk: &mut dyn Disk, master: Option<&MasterKeys>) -> Result<Keyring, KeysError> {
     Ok(find(disk, master)?.map(|it| it.keys).unwrap_or_default())
 }
 
-/// Reads the keys of a directory for a node that will write to it. If there is a master key, they are then stored under
-/// that one, and a directory that was plain has a data key.
+/// Loads the keys for a node that is going to write to the directory.
+///
+/// If a master key is given, the key file is re-encrypted with it where necessary, and a directory
+/// that was unencrypted gets its first data key.
 pub fn open(disk: &mut dyn Disk, master: Option<&MasterKeys>) -> Result<Keyring, KeysError> {
     let found = find(disk, master)?;
     let Some(MasterKeys { current: master, .. }) = master else { return Ok(Keyring::default()) };
@@ -71,7 +72,8 @@ pub fn open(disk: &mut dyn Disk, master: Option<&MasterKeys>) -> Result<Keyring,
         None => Keyring::new(master),
     };
     match (write(&wanted).map(|op| disk.sync(op)), found) {
-        // A full disk must not keep a node from starting. Its status shows the old master key.
+        // A full disk must not prevent the node from starting. It keeps using the old master key,
+        // which its status will show.
         (Some(Err(why)), Some(found)) if why.full => Ok(found.keys),
         (Some(Err(why)), _) => Err(why.into()),
         _ => Ok(wanted),

@@ -1,12 +1,39 @@
-//! Quarantines a log that lost durable records: its files are renamed but not modified, and the lane starts a new log
-//! without votes or entries.
+//! Quarantines a damaged log, so that the node can be repaired from its peers.
 //!
-//! Such a log may have lost votes and acknowledged entries, so the node must not vote until its peers have repaired it.
-//! The new log looks healthy, so a marker file remembers the loss across restarts.
+//! When [recovery](mod@crate::recover) finds that durable records are unreadable, the node may have
+//! forgotten votes that it cast and entries that it acknowledged. It cannot tell which, because an
+//! unreadable record reveals neither its group nor its kind. Voting with the remainder of the log
+//! could elect two leaders in one term, or a leader that is missing committed entries. Consensus
+//! does tolerate a replica that has stopped, so the node acts like one, as far as quorums are
+//! concerned, until it has caught up.
 //!
-//! The marker file is written first and removed last. Segments are renamed oldest first, then the floor file and the
-//! durable position. After a crash at any point the remaining log lacks its start, so it is still corrupt and is
-//! quarantined again.
+//! # Repair
+//!
+//! This module implements the first and last steps. The `node` crate drives the rest.
+//!
+//! 1. [`quarantine`] writes [`MARK_FILE`] and adds the prefix `lost-` to the names of the log
+//!    files. Their contents are not modified.
+//! 2. The node starts an empty log, and each group resumes from its newest intact checkpoint. The
+//!    new log looks healthy, so the marker file is what records the loss across restarts.
+//! 3. While the marker exists, the node's replicas are non-voting. They receive entries and
+//!    checkpoints from their leaders, but do not vote or campaign, and do not count towards any
+//!    quorum.
+//! 4. A replica is repaired once all other replicas have reported their terms (a majority must be
+//!    voting), it follows a leader whose term is at least as high as all of those, and it has
+//!    stored that leader's log. Any promise that it may have forgotten is then superseded.
+//! 5. When all replicas are repaired, each durably records a vote in its current term, so that it
+//!    cannot vote twice. Then [`forget`] removes the quarantined files and the marker, and the node
+//!    votes again.
+//!
+//! A node that is the only voter has no peers to be repaired from, and refuses to start instead. If
+//! a majority is damaged, no leader can be elected and an operator has to recover the cluster. The
+//! quarantined files are kept for that case; see [`crate::recover::fragments`].
+//!
+//! # Crash safety
+//!
+//! The marker is written first and removed last. Segments are renamed oldest first, followed by the
+//! floor file and the durable position file. If the node crashes partway through, the remaining log
+//! is missing its beginning, so the next start finds it damaged and resumes the quarantine.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::segment;
@@ -17,28 +44,29 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// The marker file that exists from the loss of durable records until the node is repaired.
+/// The name of the marker file that exists from the moment damage is detected until the node has
+/// been repaired.
 pub const MARK_FILE: &str = "node.healing";
 
-/// The marker file of a node that has stopped because a quorum contradicts its committed entries. Only an operator
-/// removes it.
+/// The name of the marker file that a node writes when it stops serving because a quorum
+/// contradicts its committed entries. It is only ever removed by an operator.
 pub const DIVERGED_FILE: &str = "node.diverged";
 
-/// An upper bound on the length of the description in the marker file.
+/// The maximum number of bytes to read from a marker file.
 const MARK_BYTES_MAX: u64 = 4096;
 
-/// Returns the description of the loss if the node awaits repair. The existence of the marker file decides that,
-/// whatever its content.
+/// Returns a description of the damage if the node is waiting to be repaired. Only the existence of
+/// the marker file matters, so the description may be empty.
 pub fn marked(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
     read_marker(disk, MARK_FILE)
 }
 
-/// Returns why the node has stopped, if [`DIVERGED_FILE`] exists.
+/// Returns the reason why the node stopped serving, if [`DIVERGED_FILE`] exists.
 pub fn diverged(disk: &mut dyn Disk) -> Result<Option<String>, DiskError> {
     read_marker(disk, DIVERGED_FILE)
 }
 
-/// The operation that writes a marker file with its description.
+/// Returns the operation that writes a marker file containing the given description.
 #[must_use]
 pub fn write_marker(file: &str, why: &str) -> DiskOp {
     DiskOp::Replace { file: file.into(), content: Bytes::copy_from_slice(why.as_bytes()) }
@@ -52,11 +80,12 @@ fn read_marker(disk: &mut dyn Disk, file: &str) -> Result<Option<String>, DiskEr
     Ok(Some(String::from_utf8_lossy(&text).into_owned()))
 }
 
-/// Writes the marker file and quarantines the lane's log files. An earlier marker and earlier quarantined files are
-/// kept.
+/// Writes the marker file and quarantines the lane's log files. An existing marker and previously
+/// quarantined files are kept.
 ///
-/// A log that is damaged again during its repair may have the only copy of some entries too. Its segments get the numbers
-/// after those that are already quarantined, because their own may be taken. Readers find the real number in the head.
+/// If the new log is damaged again during the repair, it may also hold the only copy of some
+/// entries. Its segment numbers may collide with those already in quarantine, so its files are
+/// renumbered to follow them. The original number is still available in each segment's header.
 pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskError> {
     if !base::mutant!(DataLossNotMarked, marked(disk)?.is_some(), true) {
         disk.sync(write_marker(MARK_FILE, why))?;
@@ -84,7 +113,7 @@ pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskE
     Ok(())
 }
 
-/// Whether this is a file of some lane's log.
+/// Returns true if `name` is a log file of any lane.
 pub(crate) fn is_log(name: &str) -> bool {
     let lane = name.strip_prefix("wal-").and_then(|rest| rest.split(['-', '.']).next());
     lane.and_then(|lane| lane.parse().ok()).is_some_and(|lane| {
@@ -94,12 +123,13 @@ pub(crate) fn is_log(name: &str) -> bool {
     })
 }
 
-/// Whether [`quarantine`] gives files this name.
+/// Returns true if `name` is a file that was renamed by [`quarantine`].
 pub(crate) fn is_quarantined(name: &str) -> bool {
     name.strip_prefix(QUARANTINE_PREFIX).is_some_and(is_log)
 }
 
-/// Returns the operations, in order, that remove the quarantined files and the marker after repair.
+/// Returns the operations that remove the quarantined files and then the marker, once the repair is
+/// complete. They must be performed in order.
 #[must_use]
 pub fn forget(files: &[(String, u64)]) -> Vec<DiskOp> {
     let quarantined = files.iter().map(|(name, _)| name).filter(|name| is_quarantined(name));

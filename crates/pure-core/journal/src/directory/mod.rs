@@ -1,4 +1,5 @@
-//! The data directory as a whole: whose it is, which files belong to a node, and what it has lost.
+//! Manages the data directory as a whole: its owner, its keys, the files that belong to it, and
+//! quarantined logs.
 //!
 //! May use `disk`, `format`, `wal` and `checkpoint`.
 

@@ -1,21 +1,24 @@
-//! Tells the files that a node makes from everything else in its data directory. Only the former may be removed.
+//! Recognizes the files that a node creates in its data directory. A node must never remove any
+//! other file.
 
 use crate::checkpoint;
 use crate::directory::{identity, lost};
 use crate::disk::{Disk, DiskError, DiskOp, RESERVE_FILE};
 use crate::format::keyring;
 
-/// The files that say whose directory it is, whether that node may vote, and which keys it has.
+/// The files that record the directory's owner, whether the node may vote, and its keys.
 const IDENTITY_FILES: [&str; 4] =
     [identity::FILE, identity::NEXT_FILE, identity::NON_VOTING_FILE, keyring::FILE];
 
-/// The marker of a new cluster that watches for an earlier cluster with its id.
+/// The name of the marker file that shows that a cluster was bootstrapped recently, and is still
+/// watching for an earlier cluster with the same ID.
 pub const BOOTSTRAPPED_FILE: &str = "node.bootstrapped";
 
-/// Says how far the files of a ZooKeeper went when they were imported into this directory.
+/// The name of the file that records how far the ZooKeeper data went when it was imported into this
+/// directory.
 pub const IMPORTED_FILE: &str = "node.imported";
 
-/// Whether a node makes files of exactly this name.
+/// Returns true if `name` is a file that a node creates.
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     IDENTITY_FILES.contains(&name)
@@ -24,12 +27,13 @@ pub fn is_own(name: &str) -> bool {
         || has_data(name)
 }
 
-/// Whether this is a file of a log or a checkpoint.
+/// Returns true if `name` is a log file or a checkpoint file.
 pub(crate) fn has_data(name: &str) -> bool {
     lost::is_log(name) || lost::is_quarantined(name) || checkpoint::group_of(name).is_some()
 }
 
-/// Removes all files of a node except its identities, its keys and its non-voting marker.
+/// Removes all of the node's files, except for the identity files, the key file and the non-voting
+/// marker.
 pub fn remove_data(disk: &mut dyn Disk) -> Result<(), DiskError> {
     let names = disk.list()?.into_iter().map(|(name, _)| name);
     let files = names.filter(|name| is_own(name) && !IDENTITY_FILES.contains(&name.as_str()));

@@ -1,5 +1,9 @@
-//! Finds the checkpoints and quarantined logs that are not under the current data key. It asks the disk, not the node's
-//! memory, so it also finds what a crash or an abandoned fetch has left. The log knows its own files.
+//! Finds the checkpoints and quarantined logs that still have to be rewritten or removed before a
+//! key rotation is complete.
+//!
+//! The survey scans the directory instead of relying on in-memory state, so it also finds files
+//! left behind by a crash or an abandoned fetch. It does not cover the live log, which tracks its
+//! own files.
 
 use crate::checkpoint::{Slot, chunk_of, group_of_values, key_of_chunk, manifest_of};
 use crate::directory::{lost, names};
@@ -11,45 +15,46 @@ use alloc::vec::Vec;
 use base::GroupId;
 use base::cipher::KeyId;
 
-/// What a survey has found.
+/// The result of a [`Survey`].
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Findings {
-    /// The slots that have a file under another key.
+    /// The checkpoint slots that contain a file that does not use the current key.
     pub slots: BTreeSet<(GroupId, Slot)>,
-    /// The groups that have a chunk of values under another key.
+    /// The groups that have a large-value chunk that does not use the current key.
     pub values: BTreeSet<GroupId>,
-    /// Bytes of all those files.
+    /// The total size of the files counted in `slots` and `values`, in bytes.
     pub checkpoint_bytes: u64,
-    /// Bytes of quarantined logs, which stay until the node is repaired.
+    /// The total size of the quarantined logs, in bytes. They are kept until the node is repaired.
     pub quarantined_bytes: u64,
-    /// Bytes of all files of logs and checkpoints.
+    /// The total size of all log and checkpoint files, in bytes.
     pub total_bytes: u64,
 }
 
-/// A survey in progress. It lists the directory, and then reads the start of each manifest.
+/// A survey in progress. It first lists the directory, and then reads the header of each manifest.
 #[derive(Clone, Debug)]
 pub struct Survey {
     current: KeyId,
-    /// With their sizes. `None` until the directory is listed.
+    /// The names and sizes of the manifests that have not been read yet. `None` until the directory
+    /// has been listed.
     unread: Option<Vec<(String, u64)>>,
     findings: Findings,
 }
 
 impl Survey {
-    /// Looks for files that are not under this key.
+    /// Starts a survey for files that do not use the key `current`.
     #[must_use]
     pub fn new(current: KeyId) -> Self {
         Self { current, unread: None, findings: Findings::default() }
     }
 
-    /// The next operation, or `None` at the end.
+    /// Returns the next operation to perform, or `None` if the survey is complete.
     #[must_use]
     pub fn next_op(&self) -> Option<DiskOp> {
         let Some(unread) = &self.unread else { return Some(DiskOp::LIST) };
         Some(DiskOp::Read { file: unread.last()?.0.clone(), offset: 0, length: OWNER_HEADER_BYTES })
     }
 
-    /// Takes the list of the directory.
+    /// Handles the directory listing.
     pub fn on_listed(&mut self, mut files: Vec<(String, u64)>) {
         for (name, bytes) in files.iter().filter(|(name, _)| names::has_data(name)) {
             self.findings.total_bytes += bytes;
@@ -67,7 +72,7 @@ impl Survey {
         self.unread = Some(files);
     }
 
-    /// Takes the start of a manifest, which is empty if it cannot be read.
+    /// Handles the header of a manifest. `begin` is empty if the file could not be read.
     pub fn on_read(&mut self, begin: &[u8]) {
         if let Some((name, bytes)) = self.unread.as_mut().and_then(Vec::pop)
             && key_in(begin) != Some(self.current)
@@ -83,7 +88,7 @@ impl Survey {
         }
     }
 
-    /// The result, once [`Self::next_op`] has nothing left.
+    /// Returns the result. Call this after [`Self::next_op`] has returned `None`.
     #[must_use]
     pub fn finish(self) -> Findings {
         self.findings

@@ -1,7 +1,10 @@
-//! Disk operations as data. The real and the simulated disk implement the same few operations, and all access to a
-//! data directory goes through them.
+//! The interface to the disk.
 //!
-//! This folder uses no other.
+//! All access to a data directory is expressed as a [`DiskOp`] value, which the caller performs and
+//! completes with a [`DiskDone`]. The real disk and the simulated disk implement the same small set
+//! of operations, so the simulator exercises the same storage code as production.
+//!
+//! This module does not depend on any other module of the crate.
 
 pub mod view;
 
@@ -11,69 +14,75 @@ use alloc::vec::Vec;
 use base::limits::DISK_FILE_BYTES_MAX;
 use bytes::Bytes;
 
-/// Holds space for the work that frees a full disk, and has no content. It is hidden, because release 0.1 refuses a directory
-/// with any other file that it does not know.
+/// The name of a placeholder file that reserves the space needed to recover from a full disk. The
+/// file is hidden because release 0.1 rejects a directory that contains any other unknown file.
 pub const RESERVE_FILE: &str = ".reserve";
 
-/// One operation inside a data directory. Names are plain file names, no paths.
+/// An operation on a data directory. Files are identified by name only, never by path.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskOp {
-    /// Lists the names and sizes of the files with a name prefix, sorted by name.
+    /// Lists the names and sizes of the files whose names start with a prefix, sorted by name.
     List {
-        /// The prefix; empty for all files.
+        /// The prefix. An empty prefix matches all files.
         begins: String,
     },
-    /// Asks the file system how much space it has.
+    /// Queries the size and free space of the file system.
     Measure,
-    /// Reads `length` bytes at `offset`: fewer at the end of the file, none if the file does not exist.
+    /// Reads `length` bytes at `offset`. Returns fewer bytes at the end of the file, and no bytes
+    /// if the file does not exist.
     Read {
-        /// The file.
+        /// The name of the file.
         file: String,
-        /// Where to begin.
+        /// The byte offset to start reading at.
         offset: u64,
-        /// How many bytes, at most [`base::limits::DISK_FILE_BYTES_MAX`].
+        /// The number of bytes to read, at most [`base::limits::DISK_FILE_BYTES_MAX`].
         length: usize,
     },
     /// Creates a file of `size` zero bytes, replacing any file of that name, and syncs the file and the directory.
     Create {
-        /// The file.
+        /// The name of the file.
         file: String,
-        /// Its size in bytes.
+        /// The size of the file in bytes.
         size: u64,
-        /// Whether the zeros are really written, so that later syncs change no file metadata. Otherwise the space is
-        /// only reserved, which halves the bytes that a log writes.
+        /// If true, the zeros are actually written, so that later syncs do not have to update file
+        /// metadata. If false, the space is only reserved, which halves the amount of data that the
+        /// log writes.
         prewritten: bool,
     },
-    /// Writes in place at `offset`, then calls `fdatasync`. On completion, everything that any process has written to
-    /// the file is durable. With no parts, it only syncs.
+    /// Writes in place at `offset`, then calls `fdatasync`. On completion, all earlier writes to
+    /// the file are durable too, including those of other processes. If `parts` is empty, the file
+    /// is only synced.
     Write {
-        /// The file.
+        /// The name of the file.
         file: String,
-        /// Where to begin.
+        /// The byte offset to start writing at.
         offset: u64,
-        /// What to write, at most [`base::limits::DISK_OP_BYTES_MAX`] in all; the parts follow
-        /// each other.
+        /// The buffers to write, back to back. Their total size is at most
+        /// [`base::limits::DISK_OP_BYTES_MAX`].
         parts: Vec<Bytes>,
     },
     /// Replaces a small file atomically (write a temporary file, sync, rename, sync the directory).
     Replace {
-        /// The file.
+        /// The name of the file.
         file: String,
-        /// Its whole content, at most [`base::limits::DISK_FILE_BYTES_MAX`].
+        /// The new contents, at most [`base::limits::DISK_FILE_BYTES_MAX`] bytes.
         content: Bytes,
     },
-    /// Creates small files that do not exist yet, each atomically, with one directory sync. A crash may leave any
-    /// subset; a full disk leaves none.
+    /// Creates several small files that do not exist yet, with a single directory sync. Each file
+    /// is created atomically. A crash may leave any subset of them, but if the disk is full, none
+    /// are created.
     CreateAll {
-        /// The names and whole contents. All are open at the same time.
+        /// The name and contents of each file. All of the files are open at the same time.
         files: Vec<(String, Bytes)>,
     },
-    /// Removes files durably, with one directory sync; a crash may leave any subset. A missing file is not an error.
+    /// Durably removes files, with a single directory sync. A crash may leave any subset of them. A
+    /// missing file is not an error.
     Remove {
-        /// The files.
+        /// The names of the files.
         files: Vec<String>,
     },
-    /// Renames a file atomically, replacing the target. It does not make unsynced content durable.
+    /// Atomically renames a file, replacing the target if it exists. This does not sync the file's
+    /// contents.
     Rename {
         /// The old name.
         from: String,
@@ -83,10 +92,10 @@ pub enum DiskOp {
 }
 
 impl DiskOp {
-    /// The names and sizes of all files.
+    /// The operation that lists all files.
     pub const LIST: Self = Self::List { begins: String::new() };
 
-    /// Removes one file.
+    /// Returns the operation that removes a single file.
     #[must_use]
     pub fn remove(file: impl Into<String>) -> Self {
         Self::Remove { files: Vec::from([file.into()]) }
@@ -96,27 +105,28 @@ impl DiskOp {
 /// The result of a disk operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskDone {
-    /// What `List` found.
+    /// The file names and sizes returned by `List`.
     Listed(Vec<(String, u64)>),
-    /// What `Read` found.
+    /// The bytes returned by `Read`.
     Read(Bytes),
-    /// What `Measure` found; `None` if the file system does not report its size.
+    /// The result of `Measure`, or `None` if the file system does not report its size.
     Measured(Option<DiskUsage>),
-    /// Any other operation is done and survives a power loss.
+    /// Any other operation has completed, and its effect will survive a power loss.
     Synced,
-    /// The operation failed. Unless the disk was full ([`DiskError::full`]), the state on disk is unknown: the
-    /// operation is never retried on the same descriptor, and the lane stops.
+    /// The operation failed. Unless the disk was full ([`DiskError::full`]), the state on disk is
+    /// now unknown, so the lane stops and the operation is never retried on the same file
+    /// descriptor.
     Failed(DiskError),
 }
 
-/// The space of the file system that has the data directory, in bytes.
+/// Space usage of the file system that contains the data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskUsage {
-    /// Its size.
+    /// The total size in bytes.
     pub size: u64,
-    /// What this process may still use.
+    /// The number of bytes still available to this process.
     pub free: u64,
-    /// The size of the node's reserve ([`RESERVE_FILE`]); 0 if there is none.
+    /// The size of [`RESERVE_FILE`] in bytes, or 0 if it does not exist.
     pub reserve: u64,
 }
 
@@ -124,24 +134,26 @@ pub struct DiskUsage {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{what}: {why}")]
 pub struct DiskError {
-    /// The operation and its file, in human-readable form.
+    /// A human-readable description of the operation and the file.
     pub what: String,
     /// The operating system's error message.
     pub why: String,
-    /// There was no space to create or rename a file. Nothing has changed, and the operation may be retried. Never
-    /// set for a `Write`.
+    /// True if there was not enough space to create or rename a file. In that case nothing has
+    /// changed, and the operation can be retried. Never set for a `Write`.
     pub full: bool,
 }
 
-/// Synchronous access to a data directory, as used by recovery. A running node writes through the driver instead.
+/// Synchronous access to a data directory, used during recovery. A running node hands its
+/// operations to the driver instead.
 ///
-/// An implementation for a real directory must sync the directory first and bypass the page cache where the system
-/// allows it: the previous process may have left data in memory that is not on disk.
+/// The previous process may have left data in the page cache that never reached the disk. An
+/// implementation for a real directory must therefore sync the directory first, and bypass the page
+/// cache where the operating system allows it.
 pub trait Disk {
     /// Performs `op` and returns its result.
     fn perform(&mut self, op: DiskOp) -> DiskDone;
 
-    /// The names and sizes of all files, in the order of their names.
+    /// Returns the names and sizes of all files, sorted by name.
     fn list(&mut self) -> Result<Vec<(String, u64)>, DiskError> {
         match self.perform(DiskOp::LIST) {
             DiskDone::Listed(files) => Ok(files),
@@ -149,7 +161,7 @@ pub trait Disk {
         }
     }
 
-    /// The first `length` bytes of `file`, or fewer if it ends before.
+    /// Reads the first `length` bytes of `file`, or the whole file if it is shorter.
     fn read(&mut self, file: &str, length: u64) -> Result<Bytes, DiskError> {
         self.read_from(file, 0, usize::try_from(length).unwrap_or(usize::MAX))
     }
@@ -171,11 +183,11 @@ pub trait Disk {
                 other => return Err(into_error("read", file, other)),
             }
         }
-        // Most reads are one operation, whose bytes need not be copied.
+        // Most reads take a single operation, in which case the bytes do not need to be copied.
         Ok(if parts.len() > 1 { parts.concat().into() } else { parts.pop().unwrap_or_default() })
     }
 
-    /// Performs an operation that ends in a sync.
+    /// Performs an operation that modifies the disk, and waits until it is durable.
     fn sync(&mut self, op: DiskOp) -> Result<(), DiskError> {
         match self.perform(op) {
             DiskDone::Synced => Ok(()),
@@ -189,7 +201,7 @@ fn into_error(verb: &str, file: &str, done: DiskDone) -> DiskError {
         DiskDone::Failed(error) => error,
         _ => DiskError {
             what: format!("{verb} {file}"),
-            why: "the disk answered something else".into(),
+            why: "the disk returned an unexpected result".into(),
             full: false,
         },
     }

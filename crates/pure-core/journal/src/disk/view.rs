@@ -1,7 +1,8 @@
-//! A copy-on-write view of a disk: writes stay in memory and are dropped with the view.
+//! A copy-on-write view of a disk. Writes are kept in memory and discarded when the view is
+//! dropped.
 //!
-//! Recovery writes, because it repairs what a crash left. This view lets it run on a data directory that must not be
-//! modified.
+//! Recovery normally writes to the disk to clean up after a crash. This view allows it to run on a
+//! data directory that must not be modified.
 
 use crate::disk::{Disk, DiskDone, DiskError, DiskOp};
 use alloc::collections::BTreeMap;
@@ -13,7 +14,7 @@ use bytes::Bytes;
 /// A disk with an in-memory overlay of changes.
 pub struct DiskView<'a> {
     below: &'a mut dyn Disk,
-    /// The content of modified files; `None` marks a removed file.
+    /// The contents of the modified files. `None` marks a file that was removed.
     changed: BTreeMap<String, Option<Vec<u8>>>,
 }
 
@@ -88,7 +89,8 @@ impl<'a> DiskView<'a> {
         Ok(DiskDone::Synced)
     }
 
-    /// Takes the file's content out of the overlay, or reads it from the disk.
+    /// Removes the file's contents from the overlay and returns them, falling back to the
+    /// underlying disk.
     fn take(&mut self, file: &str) -> Result<Vec<u8>, DiskError> {
         match self.changed.remove(file) {
             Some(now) => Ok(now.unwrap_or_default()),

@@ -1,7 +1,8 @@
-//! The data keys of a node, and the file `node.keys` that holds them under a master key.
+//! A node's data keys, and the `node.keys` file that stores them encrypted with a master key.
 //!
-//! A key is in that file before anything is written with it, and leaves it only when no file names it. No encryption counts
-//! as a key, so encrypting a plain directory is a rotation like any other.
+//! A key is added to the file before any data is written with it, and is removed only when no file
+//! refers to it any more. "No encryption" is treated as a key of its own, so encrypting an existing
+//! directory is an ordinary key rotation.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,17 +11,19 @@ use base::cipher::{
 };
 use bytes::Bytes;
 
-/// The name of the file.
+/// The name of the key file.
 pub const FILE: &str = "node.keys";
-/// The most data keys that are in use at a time.
+/// The maximum number of data keys that can be in use at the same time.
 pub const KEYS_MAX: usize = 16;
-/// The file has two equal copies of this size, so that one bad sector loses nothing.
+/// The size of one copy of the keys. The file holds two identical copies, so that it survives a bad
+/// sector.
 const COPY_BYTES: usize = 4096;
 pub(crate) const FILE_BYTES: usize = 2 * COPY_BYTES;
 
-/// The key of a segment or a checkpoint. The default is no encryption.
+/// The key that a segment or checkpoint is encrypted with. The default value means no encryption.
 ///
-/// Whatever may still write under a key holds a clone of it, and [`Keyring::is_former_in_use`] counts those.
+/// Any task that may still write with a key holds a clone of it. [`Keyring::is_former_in_use`]
+/// relies on this reference count.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct DataKey(Arc<Option<Key>>);
 
@@ -29,7 +32,7 @@ impl DataKey {
         Self(Arc::new(Some(key)))
     }
 
-    /// The id that its files name.
+    /// Returns the key ID that is recorded in the headers of files that use this key.
     #[must_use]
     pub fn id(&self) -> KeyId {
         self.secret().map_or(KeyId::PLAIN, Key::id)
@@ -40,7 +43,7 @@ impl DataKey {
     }
 }
 
-/// The keys of a data directory. The default is that of a plain one.
+/// The keys of a data directory. The default value represents an unencrypted directory.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Keyring {
     master: Option<Key>,
@@ -48,50 +51,53 @@ pub struct Keyring {
     former: Vec<DataKey>,
 }
 
-/// What a key file holds.
+/// The decoded contents of a key file.
 pub(crate) struct Decoded {
     pub(crate) keys: Keyring,
-    /// Whether both copies are intact.
+    /// True if both copies are intact.
     pub(crate) is_whole: bool,
 }
 
 impl Keyring {
-    /// The keys of a new encrypted directory.
+    /// Generates the keys for a new encrypted directory.
     #[must_use]
     pub fn new(master: &Key) -> Self {
         Self::default().with_master(master).rotated().without_former()
     }
 
-    /// The key of everything that is written from now on.
+    /// Returns the key that new data is written with.
     #[must_use]
     pub const fn current(&self) -> &DataKey {
         &self.current
     }
 
-    /// The id of the master key; `None` if the directory is plain.
+    /// Returns the ID of the master key, or `None` if the directory is not encrypted.
     #[must_use]
     pub fn master(&self) -> Option<KeyId> {
         self.master.as_ref().map(Key::id)
     }
 
-    /// The keys that files may still have. [`KeyId::PLAIN`] among them means that plaintext may be left.
+    /// Returns the IDs of the former keys that some files may still use. If they include
+    /// [`KeyId::PLAIN`], unencrypted files may remain.
     pub fn former(&self) -> impl ExactSizeIterator<Item = KeyId> {
         self.former.iter().map(DataKey::id)
     }
 
-    /// Whether files may have another key than the current one.
+    /// Returns true if some files may still use a former key.
     #[must_use]
     pub const fn is_rotating(&self) -> bool {
         !self.former.is_empty()
     }
 
-    /// Whether anything but this keyring holds a former key, and so could write a file with it.
+    /// Returns true if a former key is referenced outside this keyring, which means that a file
+    /// could still be written with it.
     #[must_use]
     pub fn is_former_in_use(&self) -> bool {
         self.former.iter().any(|it| Arc::strong_count(&it.0) > 1)
     }
 
-    /// All keys, the current one first. [`Self::is_former_in_use`] does not count the others.
+    /// Returns all keys, starting with the current key. The former keys are independent copies,
+    /// which [`Self::is_former_in_use`] does not count.
     pub(crate) fn for_reading(&self) -> impl Iterator<Item = DataKey> {
         let former = self.former.iter().map(|it| DataKey(Arc::new(it.secret().cloned())));
         [self.current.clone()].into_iter().chain(former)
@@ -101,13 +107,14 @@ impl Keyring {
         [&self.current].into_iter().chain(&self.former).find(|it| it.id() == id)
     }
 
-    /// The same data keys under another master key.
+    /// Returns a keyring with the same data keys and a different master key.
     #[must_use]
     pub fn with_master(&self, master: &Key) -> Self {
         Self { master: Some(master.clone()), ..self.clone() }
     }
 
-    /// With a new current key, unless there is no master key or [`KEYS_MAX`] are in use.
+    /// Generates a new current key. Does nothing if there is no master key, or if [`KEYS_MAX`] keys
+    /// are already in use.
     #[must_use]
     pub fn rotated(mut self) -> Self {
         if let Some(master) = self.master.as_ref().filter(|_| self.former.len() + 1 < KEYS_MAX) {
@@ -117,14 +124,17 @@ impl Keyring {
         self
     }
 
-    /// With only the current key.
+    /// Returns a keyring that has only the current key.
     #[must_use]
     pub fn without_former(&self) -> Self {
         Self { master: self.master.clone(), current: self.current.clone(), former: Vec::new() }
     }
 
-    /// The content of the file; `None` for a plain directory. Each copy is a length and a sealed file, which has a flag for
-    /// plaintext and then the keys, the current one first.
+    /// Encodes the key file. Returns `None` if the directory is not encrypted.
+    ///
+    /// Each of the two copies consists of a length and an encrypted payload. The payload starts
+    /// with a flag that is set if unencrypted files may remain, followed by the current key and the
+    /// former keys.
     #[must_use]
     pub fn encode(&self) -> Option<Bytes> {
         let mut plain = Vec::from([u8::from(self.find(KeyId::PLAIN).is_some())]);
@@ -136,7 +146,7 @@ impl Keyring {
         Some(copy.repeat(2).into())
     }
 
-    /// Opens the first intact copy. Never panics.
+    /// Decrypts the first intact copy in a key file. Never panics.
     pub(crate) fn decode(file: &[u8], keys: Option<&MasterKeys>) -> Result<Decoded, UnsealError> {
         let open = |copy: &[u8]| {
             let sealed = copy

@@ -1,7 +1,9 @@
-//! The floor file, which records the log start offset and stands in for the discarded segments. It is
-//! replaced atomically.
+//! The floor file, which records where the log starts and takes the place of the segments that were
+//! discarded.
 //!
-//! It summarises all records before the start, except entries: a vote must outlive the segment it was written in.
+//! Checkpoints cover the entries in those segments, but a vote must outlive the segment that it was
+//! written to. The floor file therefore holds a summary of all discarded records other than
+//! entries. It is replaced atomically.
 
 use crate::format::record::Owner;
 use crate::format::reserved::{FileError, open, put_owner};
@@ -23,21 +25,21 @@ const FLAG_BASE: u8 = 2;
 /// The start of a lane's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LogStart {
-    /// The first segment.
+    /// The number of the first segment.
     pub(crate) number: u64,
-    /// Its generation.
+    /// The generation of the first segment.
     pub(crate) generation: u64,
-    /// The LSN of its first record.
+    /// The LSN of the first record.
     pub(crate) first: Lsn,
-    /// What that record carries as `prev_hash`.
+    /// The `prev_hash` of the first record.
     pub(crate) prev_hash: u64,
-    /// Everything up to here was durable when this was written.
+    /// The durable LSN at the time this file was written.
     pub(crate) durable: Lsn,
-    /// A summary per group of the records before `first`.
+    /// For each group, a summary of its records before `first`.
     pub(crate) groups: BTreeMap<GroupId, GroupSummary>,
 }
 
-/// The combined effect of a range of one group's records, without its entries.
+/// The combined effect of a range of one group's records, excluding the entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupSummary {
     /// The replica's incarnation. Records of earlier incarnations are ignored.
@@ -45,7 +47,7 @@ pub(crate) struct GroupSummary {
     pub(crate) era: Era,
     pub(crate) vote: Option<(Ballot, Bytes)>,
     pub(crate) base: Option<(Index, Ballot)>,
-    /// Entries up to here are gone with the segments that held them.
+    /// The entries up to this index were discarded along with their segments.
     pub(crate) released: Index,
 }
 
@@ -68,7 +70,7 @@ impl GroupSummary {
 }
 
 impl Default for LogStart {
-    /// The start of a new log.
+    /// Returns the start of a new log.
     fn default() -> Self {
         let first = Lsn(1);
         let durable = Lsn::ZERO;
@@ -77,14 +79,14 @@ impl Default for LogStart {
     }
 }
 
-/// The name of a lane's floor file.
+/// Returns the name of a lane's floor file.
 #[must_use]
 pub(crate) fn file_name(lane: u16) -> String {
     format!("wal-{lane}.floor")
 }
 
-/// Encodes a floor file. It has no size limit, so that no number of groups can keep a node from starting; the
-/// metadata group bounds that number.
+/// Encodes a floor file. The file deliberately has no size limit, so that a large number of groups
+/// cannot prevent a node from starting. The metadata group already limits that number.
 pub(crate) fn encode(owner: &Owner, lane: u16, log_start: &LogStart) -> Bytes {
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
@@ -94,7 +96,7 @@ pub(crate) fn encode(owner: &Owner, lane: u16, log_start: &LogStart) -> Bytes {
     out.into()
 }
 
-/// Decodes a floor file into its owner, its lane and the start. Never panics.
+/// Decodes a floor file and returns its owner, its lane and the log start. Never panics.
 pub(crate) fn decode(content: &Bytes) -> Result<(Owner, u16, LogStart), FileError> {
     let (owner, mut reader) = open(MAGIC, content)?;
     let lane = reader.u16()?;
@@ -107,7 +109,7 @@ base::record! {
     LogStart { number: Fixed, generation: Fixed, first: Fixed, prev_hash: Fixed, durable: Fixed, groups: Ascending }
 }
 
-/// The summaries, in the order of their groups.
+/// Encodes the group summaries in ascending order of group ID.
 struct Ascending;
 
 impl Format<BTreeMap<GroupId, GroupSummary>> for Ascending {
@@ -152,7 +154,7 @@ impl Codec for GroupSummary {
         summary.released = Index(reader.u64()?);
         let flags = read_flags(reader, FLAG_VOTE | FLAG_BASE, "flags of a group")?;
         if flags & FLAG_VOTE != 0 {
-            // A slice would keep the whole file in memory.
+            // Copy the vote, because a slice would keep the whole file in memory.
             summary.vote = Some((Fixed::take(reader)?, Bytes::copy_from_slice(&reader.bytes()?)));
         }
         if flags & FLAG_BASE != 0 {
@@ -210,7 +212,7 @@ mod tests {
         }
     }
 
-    /// A valid checksum lets arbitrary input reach the parser.
+    /// Recomputes the checksum after each mutation, so that the input reaches the parser.
     #[test]
     fn mutated_fields_with_a_valid_checksum_are_rejected_or_round_trip() {
         let whole = encode(&owner(), 7, &log_start());
@@ -225,7 +227,8 @@ mod tests {
             let crc = crc32c(&bytes).to_le_bytes();
             bytes.extend_from_slice(&crc);
             if let Ok((owner, lane, log_start)) = decode(&bytes.clone().into()) {
-                // As in every file, the format and reserved fields are ignored.
+                // The format and reserved fields are ignored when any file is read, so leave them
+                // out of the comparison.
                 bytes[8..16].copy_from_slice(&whole[8..16]);
                 let end = bytes.len() - 4;
                 assert_eq!(encode(&owner, lane, &log_start)[..end], bytes[..end]);

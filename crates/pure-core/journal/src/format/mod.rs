@@ -1,4 +1,7 @@
-//! The bytes of the log's files, and the header that all other files share (docs/internals/formats.md). Uses no other folder.
+//! The on-disk format of the log files, and the header that all files have in common. See
+//! docs/internals/formats.md.
+//!
+//! This module does not depend on any other module of the crate.
 
 pub mod keyring;
 pub(crate) mod log_start;
@@ -10,6 +13,9 @@ pub mod slot;
 /// The name prefix of quarantined files.
 pub(crate) const QUARANTINE_PREFIX: &str = "lost-";
 
-/// The alternative to restoring a damaged file. With its old flags alone, an emptied founder may begin a second cluster.
-pub(crate) const REJOIN: &str = "restore a backup; if the other members have a quorum, move the data directory away \
-    instead and start this node with --join HOST:PORT of one of them (without --join it may found a second cluster)";
+/// The advice for an operator who cannot restore a damaged file. It insists on `--join` because an
+/// initial member that starts with an empty directory and its original flags could bootstrap a
+/// second cluster.
+pub(crate) const REJOIN: &str = "restore a backup. Alternatively, if the other members have a quorum, move the data \
+     directory aside and rejoin through one of them with --join HOST:PORT (without --join, this \
+     member may bootstrap a second cluster)";

@@ -1,4 +1,8 @@
-//! The common header of all files. It reserves fields that could not be added later.
+//! The header that all files have in common.
+//!
+//! It includes a format version, feature bits and encryption fields. These were reserved from the
+//! first release, so that an older release can recognize a file that it cannot read instead of
+//! treating it as damaged.
 
 use crate::format::record::Owner;
 use alloc::vec::Vec;
@@ -8,17 +12,17 @@ use base::cipher::KeyId;
 use base::codec::{Codec, CodecError, Reader, Writer};
 use bytes::Bytes;
 
-/// The format of release 0.1, which every later release must read.
+/// The format version introduced by release 0.1. Every later release must be able to read it.
 const FORMAT: u16 = 4;
 
-/// The number of the only cipher: AES-256-GCM, with keys derived by HMAC-SHA-256.
+/// The ID of the only supported cipher: AES-256-GCM, with keys derived using HMAC-SHA-256.
 const CIPHER: u64 = 1;
-/// The offset of the key id.
+/// The byte offset of the key ID in the header.
 const KEY_AT: usize = 32;
-/// The size of the common header with its owner.
+/// The size of the common header in bytes, including the owner.
 pub(crate) const OWNER_HEADER_BYTES: usize = 64;
 
-/// What a reader needs to read a file.
+/// The features and the key that are required to read a file.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct Needs {
     pub(crate) features: u64,
@@ -26,7 +30,8 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
-    /// Fails if a file that this version never encrypts names a key.
+    /// Returns an error if the file is encrypted. Used for file types that this release never
+    /// encrypts.
     pub(crate) const fn require_plain(self) -> Result<(), FileError> {
         match self.key {
             KeyId::PLAIN => Ok(()),
@@ -35,15 +40,15 @@ impl Needs {
     }
 }
 
-/// The name and the value of a field that needs another version.
+/// The name and value of a header field that this release does not support.
 pub(crate) type Unsupported = (&'static str, u64);
 
-/// Writes the common header, up to the cluster id, without feature bits and key.
+/// Writes the common header up to and including the cluster ID, with no feature bits and no key.
 pub fn put_reserved(magic: &[u8; 8], cluster: ClusterId, out: &mut Vec<u8>) {
     put_needs(magic, Needs::default(), cluster, out);
 }
 
-/// Writes the common header, up to the cluster id.
+/// Writes the common header up to and including the cluster ID.
 pub(crate) fn put_needs(magic: &[u8; 8], needs: Needs, cluster: ClusterId, out: &mut Vec<u8>) {
     out.extend_from_slice(magic);
     out.put_u16(FORMAT);
@@ -56,8 +61,8 @@ pub(crate) fn put_needs(magic: &[u8; 8], needs: Needs, cluster: ClusterId, out: 
     out.put_u64(cluster.0);
 }
 
-/// Reads the fields between the magic number and the cluster id of a file that is never encrypted. Returns the first
-/// that needs another version, if any.
+/// Reads the fields between the magic number and the cluster ID, for a file type that is never
+/// encrypted. Returns the first field that this release does not support, if any.
 pub fn take_newer(reader: &mut Reader) -> Result<Option<Unsupported>, CodecError> {
     match take_needs(reader, 0).and_then(Needs::require_plain) {
         Ok(()) => Ok(None),
@@ -66,7 +71,8 @@ pub fn take_newer(reader: &mut Reader) -> Result<Option<Unsupported>, CodecError
     }
 }
 
-/// Reads the fields between the magic number and the cluster id. The file may use the `known` features.
+/// Reads the fields between the magic number and the cluster ID. `known` is the set of feature bits
+/// that the caller supports.
 pub(crate) fn take_needs(reader: &mut Reader, known: u64) -> Result<Needs, FileError> {
     reader.u16()?;
     let least_reader = reader.u16()?;
@@ -86,34 +92,34 @@ pub(crate) fn take_needs(reader: &mut Reader, known: u64) -> Result<Needs, FileE
     }
 }
 
-/// The key id in a file that begins with these bytes. Nothing is verified.
+/// Extracts the key ID from the first bytes of a file, without verifying them.
 pub(crate) fn key_in(begin: &[u8]) -> Option<KeyId> {
     Some(KeyId(u64::from_le_bytes(*begin.get(KEY_AT..)?.first_chunk()?)))
 }
 
-/// Writes the common header, followed by the owner's node id and incarnation.
+/// Writes the common header, followed by the owner's node ID and incarnation.
 pub(crate) fn put_owner(magic: &[u8; 8], owner: &Owner, out: &mut Vec<u8>) {
     put_owner_with(magic, Needs::default(), owner, out);
 }
 
-/// Like [`put_owner`], with feature bits or a key.
+/// Like [`put_owner`], but also writes feature bits and a key ID.
 pub(crate) fn put_owner_with(magic: &[u8; 8], needs: Needs, owner: &Owner, out: &mut Vec<u8>) {
     put_needs(magic, needs, owner.cluster, out);
     out.put_u64(owner.node.0);
     out.put_u64(owner.incarnation.0);
 }
 
-/// Why a file cannot be read.
+/// An error from decoding a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileError {
-    /// The file is intact, and a field has a value that only another build writes.
+    /// The file is intact, but uses a format that this release does not support.
     Newer {
-        /// The name of the field.
+        /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
-    /// The file is malformed or corrupt.
+    /// The file is malformed or fails its checksum.
     Bad(CodecError),
 }
 
@@ -123,15 +129,15 @@ impl From<CodecError> for FileError {
     }
 }
 
-/// Opens a file that begins with what [`put_owner`] writes and ends with a checksum. Returns the owner and the bytes
-/// between the two. Never panics.
+/// Verifies a file that starts with the header from [`put_owner`] and ends with a checksum. Returns
+/// the owner and a reader for the bytes in between. Never panics.
 pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<(Owner, Reader), FileError> {
     let (owner, needs, reader) = open_with(magic, 0, content)?;
     needs.require_plain()?;
     Ok((owner, reader))
 }
 
-/// Like [`open`], for a file that may name a key and use the `known` features.
+/// Like [`open`], but the file may be encrypted and may use the feature bits in `known`.
 pub(crate) fn open_with(
     magic: &[u8; 8],
     known: u64,

@@ -1,4 +1,7 @@
-//! Segment files: their names and their header block (the "head").
+//! The names and headers of segment files.
+//!
+//! The log is stored as a sequence of preallocated files called segments. Each starts with a header
+//! block ([`SegmentHead`]), which is followed by [records](crate::record) and then by unused space.
 
 use crate::format::record::Owner;
 use crate::format::reserved::{FileError, Needs, open_with, put_owner_with};
@@ -11,7 +14,7 @@ use base::cipher::KeyId;
 use base::codec::Writer;
 use bytes::Bytes;
 
-/// Bytes of the block that a segment begins with; the first record follows it.
+/// The size of a segment's header block in bytes. The first record follows it directly.
 pub const HEAD_BYTES: usize = 4096;
 
 const MAGIC: &[u8; 8] = b"TRIMWAL\0";
@@ -24,39 +27,42 @@ pub struct SegmentHead {
     pub owner: Owner,
     /// The lane number.
     pub lane: u16,
-    /// The number in its name.
+    /// The segment number, which also appears in the file name.
     pub number: u64,
-    /// Distinguishes the uses of a recycled file: one more than that of the previous segment. Records of another
-    /// generation are ignored.
+    /// A counter that is one higher than in the previous segment. A recycled file still contains
+    /// records from its earlier use, and those are ignored because their generation differs.
     pub generation: u64,
-    /// The size of the file.
+    /// The size of the file in bytes.
     pub size: u64,
-    /// The LSN of its first record. All earlier records are durable, because the head is written after their sync.
+    /// The LSN of the segment's first record. All earlier records are durable, because the header
+    /// is only written after they have been synced.
     pub first: Lsn,
-    /// The hash that its first record carries as `prev_hash`.
+    /// The `prev_hash` of the segment's first record.
     pub prev_hash: u64,
-    /// The data key of its records. The file has nothing under any other, because it is not recycled after a rotation.
+    /// The data key that the records are encrypted with. Files are not recycled across a key
+    /// rotation, so the file contains no data under any other key.
     pub key: KeyId,
 }
 
 /// A segment file that is no longer part of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RetiredSegment {
-    /// The number in its name.
+    /// The segment number in the file name.
     pub(crate) number: u64,
-    /// The size of the file.
+    /// The size of the file in bytes.
     pub(crate) size: u64,
-    /// Whether it is known to hold nothing but records under the current key.
+    /// True if the file is known to contain only records that use the current key.
     pub(crate) is_reusable: bool,
 }
 
-/// The name of a segment's file.
+/// Returns the file name of a segment.
 #[must_use]
 pub fn file_name(lane: u16, number: u64) -> String {
     format!("wal-{lane}-{number:016x}.seg")
 }
 
-/// The number of the segment of `lane` that has this name, if it is one.
+/// Parses a file name and returns the segment number, or `None` if the file is not a segment of
+/// `lane`.
 #[must_use]
 pub fn number_of(lane: u16, name: &str) -> Option<u64> {
     let digits = name.strip_prefix(&format!("wal-{lane}-"))?.strip_suffix(".seg")?;
@@ -64,7 +70,7 @@ pub fn number_of(lane: u16, name: &str) -> Option<u64> {
     (file_name(lane, number) == name).then_some(number)
 }
 
-/// Encodes a segment head.
+/// Encodes a segment header.
 #[must_use]
 pub fn encode(head: &SegmentHead) -> Bytes {
     let mut block = Vec::with_capacity(HEAD_BYTES);
@@ -80,8 +86,8 @@ pub fn encode(head: &SegmentHead) -> Bytes {
     block.into()
 }
 
-/// Decodes `block`, the first [`HEAD_BYTES`] of a file. They are zeros, and so invalid, if the segment was never
-/// opened. Never panics.
+/// Decodes a segment header from the first [`HEAD_BYTES`] of a file. Fails for a newly allocated
+/// segment that was never opened, because the block is all zeros. Never panics.
 pub fn decode(block: &[u8]) -> Result<SegmentHead, FileError> {
     let (owner, Needs { key, .. }, mut reader) =
         open_with(MAGIC, 0, &Bytes::copy_from_slice(block))?;

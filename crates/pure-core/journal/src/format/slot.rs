@@ -1,8 +1,10 @@
-//! Encodes the entries of a log that is filled in any order and in which an entry may be accepted under several
-//! ballots (Multi-Paxos).
+//! Encodes Multi-Paxos log entries, which can be written in any order and accepted under several
+//! ballots.
 //!
-//! A value is identified by the ballot under which it was first proposed. That usually equals the accepted ballot and
-//! is then stored once; otherwise it is stored as a prefix of the body.
+//! A value is identified by the ballot under which it was first proposed. Usually that is also the
+//! ballot under which it was accepted, and the record stores it only once. If a later leader has
+//! proposed the value again, the entry is *inherited*, and the original ballot is stored as a
+//! prefix of the body.
 
 use crate::format::record::{ORIGIN_BYTES, RecordKind};
 use alloc::vec::Vec;
@@ -10,27 +12,27 @@ use base::codec::{Fixed, Format, Reader};
 use base::{Ballot, Index};
 use bytes::Bytes;
 
-/// An entry accepted at one index.
+/// A Multi-Paxos entry that a replica has accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlotRecord {
-    /// Its position in the group's log.
+    /// The entry's index in the group's log.
     pub index: Index,
-    /// The ballot under which it was first proposed.
+    /// The ballot under which the value was first proposed.
     pub ballot: Ballot,
-    /// The ballot under which it was accepted.
+    /// The ballot under which this replica accepted the value.
     pub accepted: Ballot,
     /// The entry kind, as numbered by the protocol.
     pub entry_kind: u8,
-    /// The leader's clock when it was first proposed.
+    /// The leader's clock when the value was first proposed.
     pub log_time: u64,
-    /// The entries on this disk are known to be committed up to this index.
+    /// The index up to which the entries in this replica's log are known to be committed.
     pub committed: Index,
     /// The payload, opaque to the log.
     pub body: Bytes,
 }
 
 impl SlotRecord {
-    /// The kind and the body of its record.
+    /// Converts the entry to a record kind and a record body.
     #[must_use]
     pub fn record(self) -> (RecordKind, Bytes) {
         let Self { index, ballot, accepted, entry_kind, log_time, committed, body } = self;
@@ -47,7 +49,8 @@ impl SlotRecord {
     }
 }
 
-/// Returns the record kind that accepts the entries `first..=last` again.
+/// Returns the record kind that accepts the entries `first..=last` again under a new ballot,
+/// without rewriting them.
 #[must_use]
 pub fn reaccept_record(
     first: Index,
@@ -58,13 +61,15 @@ pub fn reaccept_record(
     RecordKind::Again { first, last, accepted, distance: distance(last, committed) }
 }
 
-/// The distance from `index` down to the commit index, or 0 if it does not fit its field.
+/// Returns how far `index` is ahead of the commit index, or 0 if the difference does not fit in a
+/// `u32`.
 #[must_use]
 pub fn distance(index: Index, committed: Index) -> u32 {
     u32::try_from(index.0.saturating_sub(committed.0)).unwrap_or(0)
 }
 
-/// Splits an inherited entry into its original ballot and its body. The record decoder rejects shorter bodies.
+/// Splits the stored body of an inherited entry into the original ballot and the payload. The
+/// record decoder has already checked that the body is long enough.
 pub(crate) fn split_original_ballot(body: &Bytes) -> (Ballot, Bytes) {
     let mut reader = Reader::new(body.clone());
     let ballot = Fixed::take(&mut reader).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A cipher for tests and simulations. It is fast, repeatable and not secure.
+//! A cipher for tests and simulations. It is fast and deterministic, but not secure.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -7,14 +7,16 @@ use base::cipher::{Aead, Cipher, KEY_BYTES, Key, MasterKeys, NONCE_BYTES, TAG_BY
 use base::prng::Prng;
 use core::sync::atomic::{AtomicU64, Ordering};
 
-/// Its random values are those of a counter, so all starts of a node must share one.
+/// An insecure, deterministic cipher. Its "random" values come from a counter, so a node must keep
+/// using the same instance across restarts.
 #[derive(Debug, Default)]
 pub struct TestCipher {
     draws: AtomicU64,
 }
 
 impl TestCipher {
-    /// Master keys of a new such cipher. The numbers stand for the secrets, the current one first.
+    /// Creates a new test cipher and returns master keys for it. Each key consists of the given
+    /// byte, repeated.
     #[must_use]
     pub fn master(current: u8, former: &[u8]) -> MasterKeys {
         let current = Key::new(Arc::new(Self::default()), [current; KEY_BYTES]);
@@ -25,7 +27,7 @@ impl TestCipher {
     }
 }
 
-/// Adds the stream of this seed to `text`, or removes it again.
+/// XORs `text` with the key stream for `seed`. This both encrypts and decrypts.
 fn mask(seed: u64, text: &mut [u8]) {
     let mut stream = Prng::new(seed);
     for word in text.chunks_mut(size_of::<u64>()) {

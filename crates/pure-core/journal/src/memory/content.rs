@@ -1,10 +1,10 @@
-//! The copy-on-write content of an in-memory file.
+//! The copy-on-write contents of an in-memory file.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// The bytes of one file. A file written as a whole shares its buffer with the writer until it is modified:
-/// checkpoints are large and are never modified.
+/// The contents of one file. A file that is written in one piece shares its buffer with the writer
+/// until it is modified. This avoids copying checkpoints, which are large and immutable.
 #[derive(Clone, Debug)]
 pub(super) enum FileContent {
     /// An immutable, shared buffer.
@@ -25,7 +25,7 @@ impl FileContent {
         }
     }
 
-    /// Returns `start..end`, clamped to the length of the file.
+    /// Returns the bytes in `start..end`, clamped to the length of the file.
     pub(super) fn read(&self, start: usize, end: usize) -> Bytes {
         let end = end.min(self.bytes().len());
         let start = start.min(end);
@@ -35,21 +35,22 @@ impl FileContent {
         }
     }
 
-    /// Makes reads and clones share the buffer until the next modification.
+    /// Converts to a shared buffer, so that reads and clones do not copy until the next
+    /// modification.
     pub(super) fn share(&mut self) {
         if let Self::Own(bytes) = self {
             *self = Self::Shared(core::mem::take(bytes).into());
         }
     }
 
-    /// Returns the bytes for modification.
+    /// Returns the contents as a mutable buffer.
     pub(super) fn own(&mut self) -> &mut Vec<u8> {
         if let Self::Shared(bytes) = self {
             *self = Self::Own(core::mem::take(bytes).into());
         }
         match self {
             Self::Own(bytes) => bytes,
-            Self::Shared(_) => unreachable!("it was made our own just now"),
+            Self::Shared(_) => unreachable!("the buffer was converted above"),
         }
     }
 

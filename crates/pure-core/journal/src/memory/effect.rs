@@ -1,4 +1,4 @@
-//! Applies disk operations to in-memory files, completely or sector by sector.
+//! Applies disk operations to in-memory files, either completely or one sector at a time.
 
 use super::content::FileContent;
 use crate::disk::DiskOp;
@@ -7,20 +7,20 @@ use alloc::string::String;
 use alloc::vec;
 use core::slice;
 
-/// The size of a sector, the unit that is written atomically.
+/// The size of a sector in bytes. A sector is the unit that the disk writes atomically.
 pub const SECTOR_BYTES: u64 = 512;
 
-/// Contents by name.
+/// File contents, by file name.
 pub(super) type FileMap = BTreeMap<String, FileContent>;
 
 /// The effect of a power loss on one sector of an unsynced operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SectorFate {
-    /// It is as before.
+    /// The sector keeps its old contents.
     Lost,
-    /// It reached the disk.
+    /// The new contents reached the disk.
     Kept,
-    /// It is zeros.
+    /// The range that was being written is filled with zeros.
     Zeroed,
 }
 
@@ -37,7 +37,7 @@ pub(super) fn keep(files: &mut FileMap, op: &DiskOp) {
     }
 }
 
-/// Applies `op` sector by sector, as `fate` decides.
+/// Applies `op` partially, calling `fate` to decide what happens to each sector.
 pub(super) fn apply(files: &mut FileMap, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
     match op {
         DiskOp::List { .. } | DiskOp::Measure | DiskOp::Read { .. } => {}
@@ -97,7 +97,7 @@ fn write(file: &mut FileContent, offset: u64, new: &[u8], fate: &mut dyn FnMut(u
     }
 }
 
-/// The names of the files that `op` changes.
+/// Returns the names of the files that `op` modifies.
 pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
     let (some, other): (&[String], _) = match op {
         DiskOp::List { .. } | DiskOp::Measure | DiskOp::Read { .. } | DiskOp::CreateAll { .. } => {
@@ -113,7 +113,7 @@ pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
     some.iter().chain(other).chain(new.iter().map(|(file, _)| file))
 }
 
-/// Makes `files` the same as `others` where `op` changes something.
+/// Copies the state of every file that `op` modifies from `others` to `files`.
 pub(super) fn align(files: &mut FileMap, others: &mut FileMap, op: &DiskOp) {
     for name in names(op) {
         match others.get_mut(name) {

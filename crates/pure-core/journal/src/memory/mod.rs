@@ -1,10 +1,11 @@
-//! An in-memory data directory that simulates power loss: synced data survives, and each unsynced sector is lost,
-//! kept or zeroed.
+//! An in-memory data directory that can simulate power loss and disk faults.
 //!
-//! Beginning and finishing an operation are separate steps, so that a simulation can crash between them. Readers see
-//! begun writes at once, as through a page cache; only [`MemoryDisk::crash`] distinguishes them from synced ones.
+//! Synced data always survives a power loss, while each unsynced sector may be lost, kept or
+//! zeroed. Operations are started and finished in separate steps, so that a simulation can crash in
+//! between. As with a page cache, a write is visible to readers as soon as it has started. Only
+//! [`MemoryDisk::crash`] reveals whether it had been synced.
 //!
-//! May use every other folder; only tests and the simulator use this one.
+//! May use every other module. It is only used by tests and the simulator.
 
 mod cipher;
 mod content;
@@ -31,30 +32,29 @@ pub use effect::{SECTOR_BYTES, SectorFate};
 pub use pieces::{EntryHeader, LogExtent};
 use torn_write::TornWrite;
 
-/// Names an operation that was begun.
+/// Identifies an operation that has been started.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct OpId(u64);
 
-/// Counts the unsynced in-place writes that a power loss affected.
+/// Counts the unsynced in-place writes that were affected by a power loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CrashLosses {
-    /// Writes of which nothing is left.
+    /// The number of writes that were lost completely.
     pub lost: u64,
-    /// Writes of which a part is left.
+    /// The number of writes that survived only in part.
     pub torn: u64,
 }
 
-/// A data directory in memory.
+/// An in-memory data directory.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
-    /// What a reader sees. Where no unsynced operation touches a file, it is the
-    /// same here and in `stable`.
+    /// The files as seen by readers. A file with no unsynced operations is the same as in `stable`.
     seen: FileMap,
-    /// What survives a power loss, whatever happens.
+    /// The files as they are guaranteed to survive a power loss.
     stable: FileMap,
     /// Unsynced operations, oldest first.
     unsynced: Vec<(OpId, DiskOp)>,
-    /// Operations for which there was no space when they were begun.
+    /// Operations that did not fit on the disk when they were started.
     refused: Vec<(OpId, DiskOp)>,
     /// The limit on the total size of all files.
     capacity: Option<u64>,
@@ -62,13 +62,13 @@ pub struct MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// An empty directory.
+    /// Creates an empty directory.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Begins an operation: readers see what it writes, the disk has not synced it.
+    /// Starts an operation. Its effect is visible to readers immediately, but is not durable yet.
     pub fn begin(&mut self, op: DiskOp) -> OpId {
         self.last_op_id += 1;
         let op_id = OpId(self.last_op_id);
@@ -87,19 +87,19 @@ impl MemoryDisk {
         self.capacity = capacity;
     }
 
-    /// Whether there is a limit.
+    /// Returns true if the disk has a capacity limit.
     #[must_use]
     pub const fn is_limited(&self) -> bool {
         self.capacity.is_some()
     }
 
-    /// Bytes of all files.
+    /// Returns the total size of all files in bytes.
     #[must_use]
     pub fn used(&self) -> u64 {
         self.seen.values().map(|content| content.bytes().len() as u64).sum()
     }
 
-    /// Its space, if that is limited.
+    /// Returns the disk's space usage, or `None` if it has no capacity limit.
     #[must_use]
     pub fn usage(&self) -> Option<DiskUsage> {
         let size = self.capacity?;
@@ -107,7 +107,7 @@ impl MemoryDisk {
         Some(DiskUsage { size, free: size.saturating_sub(self.used()), reserve })
     }
 
-    /// How many files there are.
+    /// Returns the number of files.
     #[must_use]
     pub fn files(&self) -> usize {
         self.seen.len()
@@ -123,8 +123,8 @@ impl MemoryDisk {
         self.capacity.is_none_or(|capacity| self.used() + needed <= capacity)
     }
 
-    /// Completes an operation and syncs its file, including earlier operations on that file. An id from before a
-    /// crash yields an error.
+    /// Completes an operation and syncs its file, which also makes earlier operations on that file
+    /// durable. Fails if the operation was started before a crash.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
         if let Some((_, op)) = self.refused.extract_if(.., |(it, _)| *it == op_id).next() {
             let what = describe(&op);
@@ -136,7 +136,7 @@ impl MemoryDisk {
             DiskOp::List { begins } => DiskDone::Listed(self.sizes(begins)),
             DiskOp::Measure => DiskDone::Measured(self.usage()),
             DiskOp::Read { file, offset, length } => self.read_at(file, *offset, *length),
-            // A write goes to the open file, even if that was renamed meanwhile.
+            // A write goes to the open file, even if the file has been renamed in the meantime.
             DiskOp::Write { file, .. } => {
                 self.sync(file, op_id);
                 if self.stable.contains_key(file) { self.settle(&op) } else { no_file(file) }
@@ -149,7 +149,8 @@ impl MemoryDisk {
                 names(&op).for_each(|file| self.sync(file, op_id));
                 self.settle(&op)
             }
-            // Stronger than a real disk, where the content needs its own sync.
+            // This is a stronger guarantee than a real disk gives, where the contents need a
+            // separate sync.
             DiskOp::Rename { from, to } => {
                 self.sync(from, op_id);
                 self.sync(to, op_id);
@@ -163,13 +164,13 @@ impl MemoryDisk {
         DiskDone::Synced
     }
 
-    /// Simulates a new process opening the directory: as with a real one, everything that the previous process left
-    /// is synced first.
+    /// Simulates a new process opening the directory. As on a real disk, this first syncs
+    /// everything that the previous process left behind.
     pub fn reopen(&mut self) {
         for (_, op) in &core::mem::take(&mut self.unsynced) {
             align(&mut self.stable, &mut self.seen, op);
         }
-        // The process will read its log.
+        // Share the buffers, because the new process is about to read its log.
         self.seen.values_mut().for_each(FileContent::share);
         self.refused.clear();
     }
@@ -184,16 +185,16 @@ impl MemoryDisk {
         DiskDone::Failed(DiskError { what, why: why.into(), full: false })
     }
 
-    /// Operations that a crash may undo, oldest first.
+    /// Returns the operations that a crash could still undo, oldest first.
     pub fn unsynced(&self) -> impl Iterator<Item = &DiskOp> {
         self.unsynced.iter().map(|(_, op)| op)
     }
 
-    /// Simulates a power loss. `prng` decides how much of each unsynced operation survives. Outstanding ids become
-    /// invalid.
+    /// Simulates a power loss, using `prng` to decide how much of each unsynced operation survives.
+    /// Operations that were in flight can no longer be finished.
     pub fn crash(&mut self, prng: &mut Prng) -> CrashLosses {
         let mut modes: Vec<(usize, TornWrite)> = Vec::new();
-        // For each in-place write, the numbers of sectors kept and not kept.
+        // For each in-place write, count the sectors that survived and those that did not.
         let writes = |(_, op): &(OpId, DiskOp)| matches!(op, DiskOp::Write { .. });
         let mut sectors: Vec<Option<(u64, u64)>> =
             self.unsynced.iter().map(|it| writes(it).then_some((0, 0))).collect();
@@ -216,10 +217,12 @@ impl MemoryDisk {
         })
     }
 
-    /// Simulates a power loss. `fate` decides for each sector of each unsynced
-    /// operation, both counted from 0. The first sector decides for a whole
-    /// `Replace` or `Rename`, and for a `Create` (`Zeroed`: the file is there, half as
-    /// long). Each file of a `CreateAll` or `Remove` counts as a sector.
+    /// Simulates a power loss, calling `fate(operation, sector)` for each sector of each unsynced
+    /// operation. Both numbers start at 0.
+    ///
+    /// `Replace`, `Rename` and `Create` count as a single sector. A `Create` that is `Zeroed`
+    /// leaves a file of half the requested size. For `CreateAll` and `Remove`, each file counts as
+    /// one sector.
     pub fn crash_with(&mut self, fate: &mut dyn FnMut(usize, u64) -> SectorFate) {
         let unsynced = core::mem::take(&mut self.unsynced);
         for (place, (_, op)) in unsynced.iter().enumerate() {
@@ -229,7 +232,8 @@ impl MemoryDisk {
         self.refused.clear();
     }
 
-    /// Simulates a misdirected write: durably overwrites `to` with the content of `from`. Returns whether it changed.
+    /// Simulates a misdirected write by durably overwriting `to` with the contents of `from`.
+    /// Returns true if this changed `to`.
     pub fn misplace(&mut self, from: &str, to: &str) -> bool {
         let content = |file: &str| self.seen.get(file).map(FileContent::bytes);
         let (Some(new), Some(old)) = (content(from), content(to)) else { return false };
@@ -241,7 +245,8 @@ impl MemoryDisk {
         true
     }
 
-    /// Simulates bit rot: durably flips the bits of `mask` in one byte. Returns whether the byte exists.
+    /// Simulates bit rot by durably flipping the bits in `mask` in one byte. Returns false if the
+    /// byte does not exist.
     pub fn rot(&mut self, file: &str, offset: u64, mask: u8) -> bool {
         let flip = |files: &mut FileMap| {
             let content = files.get_mut(file).map(FileContent::own);
@@ -251,26 +256,26 @@ impl MemoryDisk {
         flip(&mut self.seen) | flip(&mut self.stable)
     }
 
-    /// The locations of the segment heads and records of a lane's log.
+    /// Returns the locations of all segment headers and records in a lane's log.
     #[must_use]
     pub fn pieces(&self, lane: u16) -> Vec<LogExtent> {
         pieces::pieces(&self.seen, lane)
     }
 
-    /// The durable position of a lane's log, if its file can be read.
+    /// Returns the LSN in a lane's durable position file, or `None` if the file is unreadable.
     #[must_use]
     pub fn durable_position(&self, lane: u16) -> Option<base::Lsn> {
         let content = self.seen.get(&durable_position::file_name(lane))?;
         durable_position::position_in(&content.read(0, usize::MAX))
     }
 
-    /// The groups that have checkpoint files.
+    /// Returns the groups that have checkpoint files.
     #[must_use]
     pub fn groups_with_checkpoints(&self) -> BTreeSet<GroupId> {
         self.seen.keys().filter_map(|name| checkpoint::group_of(name)).collect()
     }
 
-    /// The checkpoint in a slot, if its manifest can be read.
+    /// Returns the checkpoint in a slot, or `None` if its manifest is unreadable.
     #[must_use]
     pub fn checkpoint(
         &self,
@@ -293,24 +298,24 @@ impl MemoryDisk {
         }
     }
 
-    /// The names and contents of all files, as a reader sees them.
+    /// Returns the names and contents of all files, including unsynced changes.
     pub fn contents(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.seen.iter().map(|(name, content)| (name.as_str(), content.bytes()))
     }
 
-    /// The groups listed in a lane's floor file.
+    /// Returns the groups listed in a lane's floor file.
     #[must_use]
     pub fn groups_in_log_start(&self, lane: u16) -> BTreeSet<GroupId> {
         pieces::groups_in_log_start(&self.seen, lane)
     }
 
-    /// The content of a file as a reader sees it.
+    /// Returns the contents of a file, including unsynced changes.
     #[must_use]
     pub fn content(&self, file: &str) -> Option<&[u8]> {
         self.seen.get(file).map(FileContent::bytes)
     }
 
-    /// Sets the whole content of a file, durably.
+    /// Durably replaces the contents of a file.
     pub fn put(&mut self, file: &str, content: &[u8]) {
         let content = FileContent::Own(content.to_vec());
         self.seen.insert(file.into(), content.clone());
@@ -322,7 +327,7 @@ impl MemoryDisk {
         Some(self.unsynced.remove(place).1)
     }
 
-    /// Makes stable what was begun on `file` before `op_id`.
+    /// Makes all operations on `file` that were started before `op_id` durable.
     fn sync(&mut self, file: &str, op_id: OpId) {
         let (synced, rest): (Vec<_>, Vec<_>) = core::mem::take(&mut self.unsynced)
             .into_iter()
@@ -373,7 +378,7 @@ fn no_file(file: &str) -> DiskDone {
 }
 
 fn lost_op_id() -> DiskDone {
-    let why = "the operation was begun before a crash".into();
+    let why = "the operation was started before a crash".into();
     DiskDone::Failed(DiskError { what: "finish".into(), why, full: false })
 }
 

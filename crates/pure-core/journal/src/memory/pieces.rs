@@ -1,4 +1,4 @@
-//! Locates the segment heads and records of a log, so that simulations can inject silent corruption.
+//! Locates the segment headers and records of a log, so that simulations can damage specific ones.
 
 use super::content::FileContent;
 use crate::format::log_start;
@@ -12,35 +12,35 @@ use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index, Lsn};
 use bytes::Bytes;
 
-/// The location of a segment head or a record.
+/// The location of a segment header or a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogExtent {
     /// The file name.
     pub file: String,
-    /// The start offset.
+    /// The byte offset of the start.
     pub begin: usize,
-    /// The end offset.
+    /// The byte offset of the end, exclusive.
     pub end: usize,
-    /// Its LSN; for a head, that of the segment's first record.
+    /// The record's LSN. For a segment header, the LSN of the segment's first record.
     pub lsn: Lsn,
-    /// Everything up to here was durable when it was written.
+    /// The durable LSN at the time the record or header was written.
     pub durable: Lsn,
-    /// The entry in it, if it is a record that has one.
+    /// The log entry that the record contains, if any.
     pub entry: Option<EntryHeader>,
 }
 
-/// What identifies a logged entry without its body, which may be encrypted.
+/// The header fields of a log entry. The body is left out because it may be encrypted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EntryHeader {
-    /// Its group.
+    /// The group that the entry belongs to.
     pub group: GroupId,
-    /// Its index.
+    /// The entry's index in the group's log.
     pub index: Index,
-    /// The ballot under which it was accepted.
+    /// The ballot under which the entry was accepted.
     pub accepted: Ballot,
-    /// Whether it was first proposed under an earlier ballot.
+    /// True if the entry was first proposed under an earlier ballot.
     pub is_inherited: bool,
-    /// The leader's clock when it was first proposed, in milliseconds.
+    /// The leader's clock when the entry was first proposed, in milliseconds.
     pub log_time: u64,
 }
 
@@ -55,13 +55,13 @@ fn entry_header(record: &Record) -> Option<EntryHeader> {
     Some(EntryHeader { group: record.group, index, accepted, is_inherited, log_time })
 }
 
-/// Where a lane's log begins, if that can be read.
+/// Returns the start of a lane's log, or `None` if the floor file is missing or unreadable.
 fn log_start(files: &BTreeMap<String, FileContent>, lane: u16) -> Option<LogStart> {
     let content = all(files.get(&log_start::file_name(lane))?);
     log_start::decode(&content).ok().map(|(.., log_start)| log_start)
 }
 
-/// The groups listed in the floor file.
+/// Returns the groups listed in the floor file.
 pub(super) fn groups_in_log_start(
     files: &BTreeMap<String, FileContent>,
     lane: u16,
@@ -69,7 +69,7 @@ pub(super) fn groups_in_log_start(
     log_start(files, lane).into_iter().flat_map(|log_start| log_start.groups.into_keys()).collect()
 }
 
-/// The heads and records of a lane's log, as recovery would read them.
+/// Returns the segment headers and records of a lane's log that recovery would read.
 pub(super) fn pieces(files: &BTreeMap<String, FileContent>, lane: u16) -> Vec<LogExtent> {
     let first = log_start(files, lane).map_or(1, |log_start| log_start.number);
     let number = |name: &str| segment::number_of(lane, name).filter(|it| *it >= first);
@@ -86,7 +86,7 @@ fn pieces_of(file: &str, number: u64, content: &FileContent) -> Vec<LogExtent> {
     let block = content.get(..HEAD_BYTES).unwrap_or_default();
     let Ok(head) = segment::decode(block) else { return Vec::new() };
     if head.number != number {
-        // Left over from an earlier use of a recycled file.
+        // The header is left over from an earlier use of a recycled file.
         return Vec::new();
     }
     let seal = Seal::new(&head.owner, head.lane, head.generation);

@@ -3,7 +3,7 @@
 use super::*;
 use alloc::vec;
 
-/// Whatever is begun, ended and lost in between.
+/// Runs random sequences of operations, completions and crashes.
 #[test]
 fn visible_and_durable_state_agree_after_a_crash_or_reopen() {
     for seed in 0..200 {
@@ -137,8 +137,11 @@ fn rename_and_remove_are_atomic_in_a_crash() {
     disk.put("b", b"old");
     assert_eq!(disk.perform(rename()), DiskDone::Synced);
     assert_eq!(disk.content("b").map(<[u8]>::len), Some(2048));
-    assert!(matches!(disk.perform(rename()), DiskDone::Failed(_)), "there is no a any more");
-    assert_eq!(disk.perform(remove()), DiskDone::Synced, "nothing to remove");
+    assert!(
+        matches!(disk.perform(rename()), DiskDone::Failed(_)),
+        "the source file no longer exists"
+    );
+    assert_eq!(disk.perform(remove()), DiskDone::Synced, "removing a missing file should succeed");
     disk.crash_with(&mut |_, _| SectorFate::Lost);
     assert_eq!(names(&mut disk), ["b"]);
 }
@@ -159,7 +162,7 @@ fn crash_during_a_multi_file_remove_may_leave_some_files() {
     assert_eq!(disk.list(), Ok(Vec::new()));
 }
 
-/// Two slots: what one of them finishes says nothing about the other.
+/// Completing an operation on one file does not make operations on other files durable.
 #[test]
 fn operations_on_different_files_complete_in_any_order() {
     let mut disk = disk();
@@ -220,7 +223,7 @@ fn misdirected_write_replaces_a_file_with_another_files_content() {
     assert_eq!(disk.content("a").unwrap(), b"other");
 }
 
-/// A seed decides every choice, and seeds reach different ends.
+/// The same seed always gives the same outcome, and different seeds give a variety of outcomes.
 #[test]
 fn crash_outcome_is_determined_by_the_seed() {
     let crash = |seed| {

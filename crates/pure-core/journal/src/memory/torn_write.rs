@@ -1,15 +1,15 @@
-//! Chooses at random which sectors of an operation survive a power loss.
+//! Randomly chooses which sectors of an operation survive a power loss.
 
 use super::effect::SectorFate;
 use base::prng::Prng;
 
-/// How one operation is torn.
+/// The pattern in which an operation is torn.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TornWrite {
     All(SectorFate),
-    /// The sectors before this one are kept, the others have this fate.
+    /// The given number of sectors are kept, and all later sectors have the given fate.
     Prefix(u64, SectorFate),
-    /// Each sector is decided independently.
+    /// The fate of each sector is chosen independently.
     Each,
 }
 

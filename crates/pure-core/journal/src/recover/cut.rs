@@ -1,12 +1,14 @@
-//! Erases a torn write: zeroes its remains before the log resumes, so that none of its records can become valid
-//! again.
+//! Erases the remains of a torn write before the log accepts new records.
 //!
-//! Only bytes that could be mistaken for a record are zeroed. Only the last write before a crash can be torn, its
-//! size is bounded, and headers of another generation are never accepted. A recycled file therefore keeps the rest of
-//! its old content.
+//! A torn write can contain intact records after the point where the log ends. They are overwritten
+//! with zeros, so that they can never become part of the log again.
 //!
-//! A crash during this step is harmless: recovery finds the same end of the log (or one after a record that was
-//! really written) and repeats it.
+//! Only bytes that could be mistaken for a record need to be zeroed. Only the last write before a
+//! crash can be torn, its size is bounded, and headers from another generation are never accepted.
+//! The rest of a recycled file can therefore keep its old contents.
+//!
+//! A crash during this step is harmless. The next recovery finds the same end of the log, or a
+//! later one that follows a record that really was written, and erases the rest again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::record::{ALIGN, HEADER_BYTES, Seal, is_zero, looks_begun};
@@ -18,8 +20,11 @@ use bytes::Bytes;
 
 const SECTOR_BYTES: usize = 512;
 
-/// Zeroes `file` from `offset` through the last header of the torn write, and returns the number of bytes written.
-/// `rest` is the file's content from `offset`, and covers at least the largest write or the rest of the file.
+/// Zeroes `file` from `offset` to the end of the last record header in the torn write, and returns
+/// the number of bytes written.
+///
+/// `rest` is the contents of the file from `offset` on. It must cover the largest possible write,
+/// or else the rest of the file.
 pub(crate) fn cut(
     disk: &mut dyn Disk,
     file: &str,
@@ -37,14 +42,16 @@ pub(crate) fn cut(
     Ok(total)
 }
 
-/// The end of the last header in `rest` that was begun in this generation.
+/// Returns the end offset of the last header in `rest` that belongs to this generation, even if the
+/// header is incomplete.
 fn end_of_torn(rest: &[u8], seal: &Seal) -> usize {
     let places = (0..rest.len().min(DISK_OP_BYTES_MAX)).step_by(ALIGN).rev();
     let mut begun = places.filter(|at| rest.get(*at..).is_some_and(|it| looks_begun(it, seal)));
     begun.next().map_or(0, |at| rest.len().min(at + HEADER_BYTES))
 }
 
-/// The file ranges of the non-zero sectors in `rest`, which begins at `offset`. Each fits into one disk operation.
+/// Returns the file ranges of the non-zero sectors in `rest`, which starts at `offset`. Each range
+/// fits in one disk operation.
 fn dirty_spans(rest: &[u8], offset: usize) -> Vec<(usize, usize)> {
     let mut spans: Vec<(usize, usize)> = Vec::new();
     let mut start = offset;
@@ -108,6 +115,10 @@ mod tests {
         assert_eq!(begin(904, 4), 0);
         assert_eq!(begin(8, 5), 8 + HEADER_BYTES);
         assert_eq!(begin(5000, 5), 5000 + HEADER_BYTES);
-        assert_eq!(begin(DISK_OP_BYTES_MAX, 5), 5000 + HEADER_BYTES, "no crash reaches there");
+        assert_eq!(
+            begin(DISK_OP_BYTES_MAX, 5),
+            5000 + HEADER_BYTES,
+            "a torn write cannot extend that far"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The reasons for which a log cannot be recovered, each with its remedy.
+//! The errors that prevent a log from being recovered.
 
 use crate::disk::DiskError;
 use crate::format::REJOIN;
@@ -9,31 +9,32 @@ use base::Lsn;
 use base::cipher::KeyId;
 use base::codec::CodecError;
 
-/// Why the log cannot be used. Nothing on disk was changed, unless the disk failed while a torn write was erased.
+/// An error that makes the log unusable. The disk is left unchanged, unless it failed while a torn
+/// write was being erased.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The disk failed.
+    /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Records that were durable are gone or changed.
+    /// Records that were known to be durable are missing or unreadable.
     #[error("{}; restore the file, or {REJOIN}", self.loss().unwrap_or_default())]
     Damage {
-        /// The segment's file.
+        /// The file name of the segment.
         file: String,
-        /// The offset at which the first missing record should begin.
+        /// The byte offset at which the first missing record should start.
         offset: u64,
-        /// The first LSN that is missing.
+        /// The first missing LSN.
         from: Lsn,
         /// The last LSN that is known to have been durable.
         to: Lsn,
     },
-    /// The log has a different owner.
+    /// The log belongs to another cluster, node, incarnation or lane.
     #[error(
-        "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; start with \
-         the data directory of this node"
+        "{file} belongs to another data directory: its {what} is {got}, expected {expected}; \
+         start this member with its own data directory"
     )]
     Foreign {
-        /// The segment's file.
+        /// The name of the file.
         file: String,
         /// The field that differs: `cluster id`, `node id`, `incarnation` or `lane`.
         what: &'static str,
@@ -41,72 +42,77 @@ pub enum RecoverError {
         expected: u64,
         /// The value in the file.
         got: u64,
-        /// The owner in the file.
+        /// The owner recorded in the file.
         owner: Owner,
     },
-    /// A newer build wrote this.
+    /// The log was written by a newer release.
     #[error(
         "{file} was written by a newer version ({what} {got} at byte {offset}); start that version \
          or a later one"
     )]
     Newer {
-        /// The segment's file.
+        /// The name of the file.
         file: String,
-        /// The offset in the file.
+        /// The byte offset of the unsupported header or record.
         offset: u64,
         /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
-    /// A segment names a key that the key file lacks.
+    /// A segment is encrypted with a key that is not in the key file.
     #[error(
-        "{file} is under the data key {key}, which node.keys does not have: they are from different times or nodes; \
-         restore the whole directory, or {REJOIN}"
+        "{file} is encrypted with data key {key}, which is not in node.keys; the two files come \
+         from different members or different points in time. Restore the whole data directory, \
+         or {REJOIN}"
     )]
     Key {
-        /// The segment's file.
+        /// The file name of the segment.
         file: String,
-        /// The key.
+        /// The ID of the missing key.
         key: KeyId,
     },
-    /// A record is intact, and its authentication tag is wrong.
+    /// A record has valid checksums but fails authentication.
     #[error(
-        "{file} was changed at byte {offset} by somebody without the key; restore the file, or {REJOIN}"
+        "{file} failed authentication at byte {offset} and may have been tampered with; restore \
+         the file, or {REJOIN}"
     )]
     Forged {
-        /// The segment's file.
+        /// The file name of the segment.
         file: String,
-        /// The offset of the record.
+        /// The byte offset of the record.
         offset: u64,
     },
-    /// The floor file, which records the log start offset, is corrupt.
+    /// The floor file, which records where the log starts, is damaged.
     #[error("{}; restore the file, or {REJOIN}", self.loss().unwrap_or_default())]
     LogStart {
-        /// The file.
+        /// The name of the floor file.
         file: String,
-        /// What is wrong with it.
+        /// The decoding error.
         why: CodecError,
     },
-    /// The directory had a log, and has none now.
-    #[error("{}; restore it, or {REJOIN}", self.loss().unwrap_or_default())]
+    /// The directory used to have a log, but the log files are missing.
+    #[error("{}; restore the log files, or {REJOIN}", self.loss().unwrap_or_default())]
     Gone,
 }
 
 impl RecoverError {
-    /// What is lost, without the advice; `None` if the data is only inaccessible, and the log must stay as it is.
+    /// Describes the data that was lost, without advice on how to fix it. Returns `None` if the
+    /// data is merely inaccessible, in which case the log must not be quarantined.
     #[must_use]
     pub fn loss(&self) -> Option<String> {
         match self {
             Self::Damage { file, offset, from, to } => Some(format!(
-                "{file} is damaged at byte {offset}: records {from} to {to} were durable and cannot be read"
+                "{file} is damaged at byte {offset}: records {from} to {to} were synced to disk \
+                 but can no longer be read"
             )),
             Self::LogStart { file, why } => {
-                Some(format!("{file}, which says where the log begins, is damaged ({why})"))
+                Some(format!("{file}, which records where the log starts, is damaged ({why})"))
             }
-            Self::Gone => {
-                Some("the data directory has an identity but no log: the log was lost".into())
-            }
+            Self::Gone => Some(
+                "the data directory has been initialized, but its write-ahead log is missing"
+                    .into(),
+            ),
             _ => None,
         }
     }

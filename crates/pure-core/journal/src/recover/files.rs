@@ -14,24 +14,24 @@ pub(crate) struct SegmentFile {
     pub(crate) size: u64,
 }
 
-/// Where the readable log ends.
+/// The position at which the readable part of the log ends.
 pub(crate) struct LogEnd {
     pub(crate) file: String,
-    /// The usable size of the file.
+    /// The usable size of the file in bytes.
     pub(crate) size: u64,
     pub(crate) segment: Segment,
 }
 
-/// The log files of a lane, all synced.
+/// The log files of a lane, after they have been synced.
 pub(crate) struct LogFiles {
-    /// The content of the floor file, if it exists.
+    /// The contents of the floor file, if it exists.
     pub(crate) log_start: Option<Bytes>,
     /// The segment files, sorted by number.
     pub(crate) segments: Vec<SegmentFile>,
 }
 
-/// Lists the lane's files and syncs each. A crashed process may have left data in the page cache only, and recovery
-/// must not take that for durable.
+/// Lists the lane's log files and syncs each of them. A process that crashed may have left data
+/// only in the page cache, and recovery must not assume that such data is durable.
 pub(crate) fn list_and_sync(disk: &mut dyn Disk, lane: u16) -> Result<LogFiles, DiskError> {
     let listed = disk.list()?;
     let mut segments: Vec<SegmentFile> = listed

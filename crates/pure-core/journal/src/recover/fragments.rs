@@ -1,16 +1,19 @@
-//! Reads what remains of damaged and quarantined logs, for disaster recovery. It never writes.
+//! Reads the intact parts of damaged and quarantined logs, for disaster recovery. This module never
+//! writes to the disk.
 //!
-//! A node that starts must treat its log as all or nothing, because it votes with it. Once a quorum is lost, every
-//! intact record counts. So this module splits the segment files into *fragments*: runs of records that are
-//! connected by the hash chain.
+//! A node that starts normally must use all of its log or none of it, because it votes based on
+//! that log. Once a quorum has been lost, however, every intact record is valuable. This module
+//! splits the segment files into *fragments*, which are runs of records connected by the hash
+//! chain.
 //!
 //! ```text
 //!   floor | 1 2 3 4 5 | X X | 8 9 10 | X |
 //!           the prefix        a later fragment
 //! ```
 //!
-//! The chain also separates logs that file names cannot: a crash can leave a log half quarantined, and a second
-//! quarantine adds its files to those of the first. Whether a fragment is of any use is for the caller to decide.
+//! The hash chain also separates logs whose files are mixed together. That happens when a crash
+//! interrupts a quarantine, or when a second log is quarantined next to the first. It is up to the
+//! caller to decide which fragments are usable.
 
 use crate::disk::{Disk, DiskError};
 use crate::format::QUARANTINE_PREFIX;
@@ -34,36 +37,38 @@ use bytes::Bytes;
 /// A run of consecutive intact records.
 #[derive(Debug)]
 pub struct LogFragment {
-    /// Whether it begins in a quarantined file.
+    /// True if the fragment starts in a quarantined file.
     pub is_quarantined: bool,
-    /// Whether it begins at the start of its log, so that no damage precedes it.
+    /// True if the fragment starts at the beginning of its log, so there is no damage before it.
     pub is_prefix: bool,
-    /// The effect of its records on each group.
+    /// The state of each group after replaying the fragment's records.
     pub groups: BTreeMap<GroupId, GroupRecovered>,
 }
 
 /// The readable parts of all logs in a data directory.
 #[derive(Debug, Default)]
 pub struct LogFragments {
-    /// The quarantined fragments first, and those of one log in the order in which they were written.
+    /// The fragments, starting with the quarantined ones. Fragments of the same log are in the
+    /// order in which they were written.
     pub fragments: Vec<LogFragment>,
-    /// The segment files that were not read, each with the reason.
+    /// A message for each segment file that was skipped, with its name and the reason.
     pub ignored: Vec<String>,
 }
 
-/// Reads the live and the quarantined log files of `options.owner`. `checkpointed` has each group's checkpoint index:
-/// entries below it are not kept in memory.
+/// Reads the live and quarantined log files that belong to `options.owner`. `checkpointed` gives
+/// each group's checkpoint index. Entries below that index are not kept in memory.
 ///
 /// # Errors
 ///
-/// Fails only if the disk does. An I/O error may be temporary, so it must not pass for lost data.
+/// Fails only if a disk operation fails. An I/O error may be temporary, so it must not be treated
+/// as data loss.
 pub fn read_fragments(
     disk: &mut dyn Disk,
     options: &Options,
     checkpointed: &BTreeMap<GroupId, Index>,
 ) -> Result<LogFragments, DiskError> {
     let mut files = disk.list()?;
-    // The names sort the quarantined files first, and the segments of each log in order.
+    // Sorting by name puts the quarantined files first, and the segments of each log in order.
     files.sort_unstable();
     let starts = read_log_starts(disk, options, &files)?;
     let mut scan = Scan { starts, checkpointed, next: None, found: LogFragments::default() };
@@ -91,7 +96,8 @@ pub fn read_fragments(
     Ok(scan.found)
 }
 
-/// The places where a log may start: the very first record, and what the intact floor files say.
+/// Returns the positions at which a log may start: the very first record, and the position in each
+/// intact floor file.
 fn read_log_starts(
     disk: &mut dyn Disk,
     options: &Options,
@@ -110,7 +116,7 @@ fn read_log_starts(
     Ok(starts)
 }
 
-/// Returns the seal and the cipher of a segment, or why its records must not be used.
+/// Returns the seal and cipher for a segment, or the reason why its records must not be used.
 fn open_segment(block: &[u8], number: u64, options: &Options) -> Result<Segment, String> {
     let head = match segment::decode(block) {
         Ok(head) if head.owner != options.owner => {
@@ -121,8 +127,9 @@ fn open_segment(block: &[u8], number: u64, options: &Options) -> Result<Segment,
         }
         Ok(head) => head,
         Err(FileError::Newer { .. }) => return Err("was written by a newer version".into()),
-        // Guessing is safe: under a wrong owner or generation no record passes its checksum, and under a wrong key
-        // none passes authentication.
+        // The header is damaged, so guess its contents. This is safe: with the wrong owner or
+        // generation, no record passes its checksum, and with the wrong key, no record passes
+        // authentication.
         Err(FileError::Bad(_)) => SegmentHead { number, generation: number, ..first_head(options) },
     };
     match options.keys.find(head.key) {
@@ -153,7 +160,8 @@ struct Scan<'a> {
 impl Scan<'_> {
     fn add(&mut self, link: RecordLink, record: Record, hash: u64, is_quarantined: bool) {
         let position = (link.lsn, link.prev_hash);
-        // Retired segments may precede the start of a log. The floor file supersedes them.
+        // Retired segments may still exist before the start of a log. The floor file supersedes
+        // them.
         let start = self.starts.iter().find(|it| (it.first, it.prev_hash) == position);
         if start.is_some() || self.next != Some(position) {
             let summaries = start.into_iter().flat_map(|it| &it.groups);

@@ -1,9 +1,23 @@
-//! Log replay: computes each group's latest vote and its latest entry at each index.
+//! Replays the log to compute each group's latest vote and its latest entry at each index.
 //!
-//! The log is only appended to, so it still holds entries that a later leader has replaced, and a recycled file still
-//! holds old records. Replay accepts a record only if it has the next LSN and carries the hash of the record before it.
-//! It applies truncations and restores in log order, and a new incarnation of a replica discards all that the earlier
-//! one wrote.
+//! The log is append-only, so it still contains entries that a later leader has replaced. Replay
+//! applies the records in LSN order, including truncations and restores. For example:
+//!
+//! ```text
+//! LSN  group  record                        entries of the group afterwards
+//!  1     1    entry 1, term 1               1
+//!  2     1    entry 2, term 1               1 2
+//!  3     1    entry 3, term 1               1 2 3
+//!  4     2    entry 1, term 4               1
+//!  5     1    vote, term 2                  1 2 3
+//!  6     1    entry 2, term 2, with `cut`   1 2'
+//! ```
+//!
+//! When a replica gets a new incarnation, everything that the previous incarnation wrote is
+//! discarded.
+//!
+//! A recycled file also contains records from its earlier use. Replay therefore accepts a record
+//! only if it has the next LSN and contains the hash of the previous record.
 
 use crate::format::log_start::{GroupSummary, LogStart};
 use crate::format::record::{DecodedRecord, Record, RecordKind, RecordLink, decode};
@@ -20,19 +34,20 @@ use bytes::Bytes;
 /// An entry read from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredEntry {
-    /// The ballot under which it was first proposed.
+    /// The ballot under which the entry was first proposed.
     pub ballot: Ballot,
-    /// The ballot under which it was accepted; equal to `ballot` unless a record states another.
+    /// The ballot under which the entry was last accepted. It differs from `ballot` only under
+    /// Multi-Paxos.
     pub accepted: Ballot,
     /// The entry kind, as numbered by the protocol.
     pub entry_kind: u8,
-    /// The leader's clock when it was proposed.
+    /// The leader's clock when the entry was proposed.
     pub log_time: u64,
-    /// The era that was in force when it was written.
+    /// The group's era at the time the entry was written.
     pub era: Era,
     /// The payload, opaque to the log.
     pub body: Bytes,
-    /// Its position in the lane's log.
+    /// The LSN of the record that holds the entry.
     pub lsn: Lsn,
 }
 
@@ -43,35 +58,38 @@ pub struct GroupRecovered {
     pub incarnation: Incarnation,
     /// The era of the newest record.
     pub era: Era,
-    /// The newest promise.
+    /// The ballot and encoded body of the latest vote or promise.
     pub vote: Option<(Ballot, Bytes)>,
-    /// The position after which the group's log begins, from the latest [`RecordKind::Restore`].
+    /// The index and ballot just before the start of the group's log, from the latest
+    /// [`RecordKind::Restore`].
     pub base: Option<(Index, Ballot)>,
-    /// Entries up to this index were discarded. The group needs a checkpoint at this index or later.
+    /// The index up to which entries have been discarded. The group needs a checkpoint at this
+    /// index or later.
     pub released: Index,
     /// The lowest and highest index of the entries that were skipped because a checkpoint covers them.
     pub below: Option<(Index, Index)>,
-    /// The entries in this log are known to be committed up to this index.
+    /// The index up to which the entries in this log are known to be committed.
     pub committed: Index,
-    /// The latest entry at each index, from the requested index on. There may be gaps, which the protocol interprets.
+    /// The latest entry at each index, starting at the checkpoint index. There may be gaps, whose
+    /// meaning depends on the protocol.
     pub entries: BTreeMap<Index, RecoveredEntry>,
 }
 
 impl GroupRecovered {
-    /// The lowest index of an entry in the log, including skipped entries.
+    /// Returns the lowest index of any entry in the log, including skipped entries.
     #[must_use]
     pub fn first(&self) -> Option<Index> {
         self.below.map(|(first, _)| first).or_else(|| self.entries.keys().next().copied())
     }
 
-    /// Discards the entries from `index` on.
+    /// Discards the entries at `index` and above.
     fn cut(&mut self, index: Index) {
         self.entries.split_off(&index);
         let below = self.below.filter(|(first, _)| *first < index);
         self.below = below.map(|(first, last)| (first, last.min(index.prev())));
     }
 
-    /// Discards the entries up to `index`, or all entries unless `keep` is set.
+    /// Discards the entries up to `index` if `keep` is set, and all entries otherwise.
     fn restore(&mut self, index: Index, ballot: Ballot, keep: bool) {
         self.base = Some((index, ballot));
         if !keep {
@@ -92,7 +110,7 @@ impl GroupRecovered {
         self.entries.insert(index, RecoveredEntry { body: own_copy(&entry.body), ..entry });
     }
 
-    /// Updates the accepted ballot of a range of entries. Skipped entries need none.
+    /// Updates the accepted ballot of a range of entries. Skipped entries are not affected.
     fn accept_again(&mut self, first: Index, last: Index, accepted: Ballot) {
         if first <= last {
             self.entries.range_mut(first..=last).for_each(|(_, entry)| entry.accepted = accepted);
@@ -117,19 +135,19 @@ impl From<&GroupSummary> for GroupRecovered {
 pub(crate) struct Replay {
     /// The last replayed record.
     pub(crate) tail: Tail,
-    /// The highest `durable` of any record or segment head.
+    /// The highest durable LSN stated by any record or segment header.
     pub(crate) recorded: Lsn,
-    /// The highest LSN of a record other than a watermark record.
+    /// The LSN of the last record that is not a watermark record.
     pub(crate) last_data: Lsn,
     pub(crate) groups: BTreeMap<GroupId, GroupRecovered>,
-    /// What each segment holds.
+    /// Tracks the contents of each segment.
     pub(crate) segment_index: SegmentIndex,
     /// Each group's checkpoint index. Entries below it are not returned.
     checkpointed: BTreeMap<GroupId, Index>,
 }
 
 impl Replay {
-    /// The state before the first record after the log start.
+    /// Creates the state for replaying from `log_start`.
     pub(crate) fn new(log_start: LogStart, checkpointed: &BTreeMap<GroupId, Index>) -> Self {
         let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.into());
         Self {
@@ -142,8 +160,8 @@ impl Replay {
         }
     }
 
-    /// Replays the records of a file from `offset` for as long as each is chained to the previous one. Returns the
-    /// offset after the last of them.
+    /// Replays the records in a file, starting at `offset`, until one is invalid or does not
+    /// continue the hash chain. Returns the offset after the last record that was replayed.
     pub(crate) fn replay(
         &mut self,
         window: &mut WindowReader<'_>,
@@ -151,7 +169,8 @@ impl Replay {
         mut offset: usize,
     ) -> Result<usize, RecoverError> {
         loop {
-            // A record that is not good may only be cut off by the end of the window.
+            // A record may fail to decode just because it extends past the window, so retry with
+            // more data.
             let mut decoded = decode(&window.rest(offset), seal);
             if !matches!(decoded, DecodedRecord::Good { .. }) {
                 decoded = decode(&window.read_some(offset)?, seal);
@@ -197,7 +216,8 @@ impl Replay {
     }
 }
 
-/// Applies the record at `lsn` to the state of its group. Entries below the group's index in `checkpointed` are skipped.
+/// Applies the record at `lsn` to the state of its group. Entries below the group's checkpoint
+/// index are skipped.
 pub(super) fn apply_record(
     groups: &mut BTreeMap<GroupId, GroupRecovered>,
     checkpointed: &BTreeMap<GroupId, Index>,

@@ -1,9 +1,10 @@
-//! Lost-tail detection: searches past the end of the readable log for proof that durable records are missing.
+//! Searches beyond the end of the readable log for evidence that durable records are missing.
 //!
-//! Replay stops at the first invalid record, which may be a torn write or a damaged sector. If recovery cut the log at
-//! damage, the node would silently forget entries that it has acknowledged. Every record says which LSN was durable
-//! when it was written, so this module scans the remaining bytes for valid headers. The log is corrupt if one of them,
-//! a later segment or the file of the durable position shows that the missing record was durable.
+//! Replay stops at the first invalid record, which could be either a torn write or damage. If
+//! recovery truncated the log at a damaged record, the node would silently forget entries that it
+//! had acknowledged. Every record states which LSN was durable when it was written, so this module
+//! scans the remaining bytes for valid headers. The log is damaged if one of those headers, a later
+//! segment or the durable position file shows that the invalid record had been durable.
 
 use crate::disk::{Disk, DiskError};
 use crate::format::record::{ALIGN, DecodedRecord, Record, RecordLink, Seal, decode, may_begin};
@@ -18,8 +19,8 @@ use alloc::string::String;
 use base::Lsn;
 use bytes::Bytes;
 
-/// Names the missing records, if the durable watermark lies past the end of the readable log. `position` is what
-/// the file of the durable position says.
+/// Returns an error that identifies the missing records if the durable watermark is beyond the end
+/// of the readable log. `position` is the LSN from the durable position file.
 pub(crate) fn find_missing(
     disk: &mut dyn Disk,
     options: &Options,
@@ -46,8 +47,9 @@ pub(crate) fn find_missing(
     }
     let begun = options.must_exist && !later.is_empty() || log_start.number > 1;
     if end.is_none() && begun {
-        // The first segment head was durable before the identity file was written, and the head at the log start was
-        // durable before the floor file was written.
+        // The first segment must have had a header. The header of segment 1 is synced before the
+        // identity file is written, and any later header is synced before the floor file points to
+        // it.
         scan.watermark = scan.watermark.max(log_start.first);
     }
     if scan.watermark <= history.tail.lsn {
@@ -67,30 +69,33 @@ pub(crate) fn find_missing(
 struct TailScan {
     /// The durable watermark: the highest LSN that is proven to have been durable.
     watermark: Lsn,
-    /// The file whose records continue the log but whose head is missing.
+    /// The segment that contains the next record of the log but has no valid header, if any.
     headless: Option<String>,
-    /// Number and generation of the newest segment that is known.
+    /// The number and generation of the last segment that was replayed, or of the log start.
     newest: (u64, u64),
     /// The number of the first segment.
     log_start: u64,
 }
 
 impl TailScan {
-    /// Each segment's generation is one more than that of the one before.
+    /// Returns the generation that segment `number` must have. Each segment increments the
+    /// generation by one.
     const fn expected(&self, number: u64) -> u64 {
         let (newest, generation) = self.newest;
         generation.saturating_add(number.saturating_sub(newest))
     }
 
-    /// Whether the head is left over from an earlier use of a recycled file: that segment is below the log start, and
-    /// this one was never opened.
+    /// Returns true if the header is left over from an earlier use of a recycled file. In that
+    /// case, it describes a segment before the log start, and the new segment was never opened.
     const fn is_reused(&self, head: &SegmentHead, number: u64) -> bool {
         head.number < self.log_start && head.generation < self.expected(number)
     }
 
-    /// Scans a segment file that replay did not reach. A head is written only after everything before it is durable,
-    /// and a record only after its segment's head is durable. A record without a head therefore proves corruption,
-    /// whatever its `durable` field holds.
+    /// Scans a segment file that replay did not reach.
+    ///
+    /// A segment header is written only after all earlier records are durable, and a record is
+    /// written only after its segment header is durable. Any record in this file therefore proves
+    /// that the log is damaged, regardless of its `durable` field.
     fn scan_file(
         &mut self,
         disk: &mut dyn Disk,
@@ -102,7 +107,7 @@ impl TailScan {
         let generation = match segment::decode(&block) {
             Ok(head) if self.is_reused(&head, file.number) => self.expected(file.number),
             Ok(head) => {
-                // The head is intact but does not continue the replayed log.
+                // The header is intact, but does not continue the replayed log.
                 let last = history.tail.lsn.next().max(head.first.prev());
                 self.watermark = self.watermark.max(last);
                 head.generation
@@ -120,8 +125,12 @@ impl TailScan {
     }
 }
 
-/// Visits the valid headers at all aligned offsets from `offset` on. A record's body is skipped only if it is intact:
-/// the length field alone is not trusted. `visit` also gets the record if it is intact, and the bytes from its header on.
+/// Calls `visit` for every valid record header at an aligned offset, starting at `offset`. `visit`
+/// receives the record's link, the record itself if its body is intact, and the bytes from the
+/// header on.
+///
+/// The scan skips over a body only if that body is intact, because the length field alone cannot be
+/// trusted.
 pub(super) fn each_valid_link(
     mut file: WindowReader<'_>,
     seal: &Seal,
@@ -158,7 +167,8 @@ pub(super) fn each_valid_link(
     Ok(())
 }
 
-/// The first aligned offset from `at` on where a header may begin. Most of what follows the log has none.
+/// Returns the first aligned offset at or after `at` where a header could start. This quickly skips
+/// the unused space after the end of the log.
 fn next_candidate(
     file: &mut WindowReader<'_>,
     seal: &Seal,

@@ -1,9 +1,59 @@
-//! Log recovery: replays a lane's files, finds the end of the log, and distinguishes a torn write from corruption.
+//! Crash recovery: replays a lane's log, finds its end, and distinguishes a torn write from damage.
 //!
-//! The durable watermark is the highest `durable` of any valid record or segment head, at any offset, or the
-//! durable position, which has a file of its own. A record missing at or below it is corruption: recovery reports it
-//! and changes nothing. Invalid data above it was never known to be durable: it is a torn write and is erased before
-//! the log resumes.
+//! Replay reads records until it reaches one that is invalid. There are two possible explanations
+//! for such a record, and they call for opposite responses:
+//!
+//! - It is part of a *torn write*: the node crashed while writing it. The write never completed, so
+//!   no vote or acknowledgement depended on it. It is safe to discard, and the node should restart
+//!   without help.
+//! - It is *damaged*: it was synced, and the disk lost or changed it later. Other nodes may be
+//!   relying on it, so discarding it silently could lose committed entries.
+//!
+//! A checksum cannot tell these cases apart. Neither can the presence of valid records later in the
+//! file, because a disk may persist the sectors of one write in any order.
+//!
+//! # The durable watermark
+//!
+//! The log has only one write in flight at a time, and every record states the highest LSN that was
+//! durable when the record was written. Later records thus vouch for earlier writes. The *durable
+//! watermark* is the highest LSN that is proven to have been durable by any of the following:
+//!
+//! - a valid record header at any offset, including those after the invalid record;
+//! - a segment header, which is written only when all earlier records are durable;
+//! - the durable position file, which is separate from the log and so survives the loss of the
+//!   log's tail.
+//!
+//! If the first invalid record is above the watermark, it is a torn write. Otherwise, it is
+//! damaged.
+//!
+//! # Example
+//!
+//! This log was written in three batches:
+//!
+//! ```text
+//!            write 1     write 2       write 3
+//! LSN       |  1   2  |  3   4   5  |  6   7  |
+//! durable   |  0   0  |  2   2   2  |  5   5  |
+//! ```
+//!
+//! Suppose that record 6 is invalid. Record 7 puts the watermark at 5, so nothing shows that write
+//! 3 ever completed. [`recover()`] zeroes the remains of that write, including record 7, and the
+//! log resumes at LSN 6.
+//!
+//! Suppose instead that record 4 is invalid. Records 6 and 7 prove that everything up to LSN 5 was
+//! durable. [`recover()`] leaves the files unchanged and returns [`RecoverError::Damage`] for
+//! records 4 to 5. The node then quarantines the log and is repaired from its peers, as described
+//! in [`crate::lost`].
+//!
+//! # Limits
+//!
+//! The most recent write has no later record to vouch for it. The log closes this gap by appending
+//! a watermark record once it has been idle for a short time (100 ms, or longer on a slow disk). If
+//! the node crashes before that and the same write is also damaged, the damage is mistaken for a
+//! torn write.
+//!
+//! A data directory that was replaced with an older copy of itself is internally consistent, so
+//! recovery accepts it. Only the node's peers can detect such a rollback.
 //!
 //! May use `disk`, `format` and `wal`.
 
@@ -42,10 +92,10 @@ use bytes::Bytes;
 
 pub use error::RecoverError;
 
-/// What recovery found.
+/// The result of a successful recovery.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The log, ready for appends. Everything in it is durable.
+    /// The log, ready for appends. All records in it are durable.
     pub wal: Wal,
     /// The recovered state of each group.
     pub groups: BTreeMap<GroupId, GroupRecovered>,
@@ -53,25 +103,32 @@ pub struct Recovered {
     pub report: RecoveryReport,
 }
 
-/// What recovery did.
+/// Statistics about a recovery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RecoveryReport {
-    /// Segments that were read.
+    /// The number of segments that were replayed.
     pub segments: u64,
-    /// Records in them.
+    /// The number of records that were replayed.
     pub records: u64,
-    /// The durable watermark: the highest LSN that a record or segment head proves durable.
+    /// The durable watermark: the highest LSN that a record or segment header proves to be durable.
     pub watermark: Lsn,
     /// The number of bytes zeroed after the end of the log.
     pub cut_bytes: u64,
-    /// Whether a new log was created.
+    /// True if there was no log, and a new one was created.
     pub fresh: bool,
-    /// The number of the segment that the log begins with.
+    /// The number of the log's first segment.
     pub log_start: u64,
 }
 
-/// Replays a lane's log, erases a torn tail, and returns the log ready for appends. A torn write never causes an
-/// error. `checkpointed` has each group's checkpoint index: entries below it are read but not returned.
+/// Replays a lane's log, erases any torn write at its end, and returns the log ready for appends.
+///
+/// `checkpointed` gives each group's checkpoint index. Entries below that index are verified but
+/// not returned.
+///
+/// # Errors
+///
+/// Fails if the log is damaged, belongs to another node, or cannot be read; see [`RecoverError`]. A
+/// torn write never causes an error.
 pub fn recover(
     disk: &mut dyn Disk,
     options: &Options,
@@ -135,7 +192,7 @@ fn read_log_start(content: &Bytes, options: &Options) -> Result<LogStart, Recove
     }
 }
 
-/// The head of `file`, if that segment continues the log.
+/// Returns the header of `file` if that segment continues the log replayed so far.
 fn next_head(
     disk: &mut dyn Disk,
     file: &SegmentFile,
@@ -212,7 +269,7 @@ fn replay(
     Ok(LogEnd { file: file.name.clone(), size, segment })
 }
 
-/// Erases a torn tail and returns the log.
+/// Erases any torn write and returns the recovered log.
 fn finish(
     disk: &mut dyn Disk,
     options: &Options,
@@ -254,7 +311,8 @@ fn first_head(options: &Options) -> SegmentHead {
     }
 }
 
-/// Creates a log if there was none, or if its first head was never written.
+/// Creates a new log. Used if there is no log yet, or if the header of its first segment was never
+/// written.
 fn begin(
     disk: &mut dyn Disk,
     options: &Options,
@@ -279,7 +337,7 @@ fn recovered(
     report: RecoveryReport,
 ) -> Recovered {
     let Replay { tail, recorded, last_data, groups, segment_index, .. } = history;
-    // The replayed records are durable, but no watermark on disk may record that yet.
+    // The replayed records are durable now, but the log may not contain a watermark that says so.
     let due = (last_data > recorded).then_some(Time::ZERO);
     maintenance.position.wanted = last_data;
     let watermark = Watermark { last_data, recorded, due };

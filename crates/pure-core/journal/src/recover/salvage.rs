@@ -1,5 +1,7 @@
-//! Reads the intact entries of a damaged or quarantined log, also those behind the damage. They are hints: some are
-//! missing, and others were never committed.
+//! Reads the intact entries of a damaged or quarantined log, including those after the damage.
+//!
+//! The result can only be used as a hint, because some entries may be missing and others may never
+//! have been committed.
 
 use crate::disk::{Disk, DiskError};
 use crate::format::QUARANTINE_PREFIX;
@@ -24,7 +26,7 @@ pub struct SalvagedEntry {
     pub body: Bytes,
 }
 
-/// Returns the last readable entry of `group` at each index. It changes nothing.
+/// Returns the last readable entry of `group` at each index. Does not modify the disk.
 pub fn salvage(
     disk: &mut dyn Disk,
     options: &Options,
@@ -32,12 +34,13 @@ pub fn salvage(
 ) -> Result<BTreeMap<Index, SalvagedEntry>, DiskError> {
     let mut entries = BTreeMap::new();
     let mut files = disk.list()?;
-    // The names put the quarantined log first, and the segments of each log in order.
+    // Sorting by name puts the quarantined files first, and the segments of each log in order.
     files.sort_unstable();
     for (file, size) in files {
         let name = file.strip_prefix(QUARANTINE_PREFIX).unwrap_or(&file);
         let Some(number) = segment::number_of(options.lane, name) else { continue };
-        // Under a wrong guess, no record passes its checksum.
+        // Guess the header in case it is damaged. If the guess is wrong, no record passes its
+        // checksum.
         let guess = SegmentHead { number, generation: number, ..first_head(options) };
         let head = segment::decode(&disk.read(&file, HEAD_BYTES as u64)?).unwrap_or(guess);
         let Some(key) = options.keys.find(head.key) else { continue };

@@ -1,5 +1,5 @@
-//! Reads a segment file through a sliding window. A segment is often larger than the state, and recovery must not
-//! need much more memory than normal operation.
+//! Reads a segment file through a sliding window. A segment is often larger than the node's state,
+//! and recovery should not need much more memory than normal operation does.
 
 use crate::disk::{Disk, DiskError};
 use crate::format::record::TRAILER_BYTES;
@@ -10,32 +10,33 @@ use bytes::Bytes;
 
 const _: () = assert!(
     stored_bytes(ORIGIN_BYTES + ENTRY_BYTES_MAX + TRAILER_BYTES) <= DISK_OP_BYTES_MAX,
-    "whoever sees a whole write sees a whole record"
+    "the largest record must fit in a single write"
 );
 
 const WINDOW_BYTES: usize = 2 * DISK_OP_BYTES_MAX;
 
 const SCAN_BYTES: usize = 1 << 20;
 
-/// A file and the window of it that is in memory.
+/// A reader that keeps a window of a file in memory.
 pub(crate) struct WindowReader<'a> {
     disk: &'a mut dyn Disk,
     pub(crate) file: String,
-    /// The end of the file, or of the requested range.
+    /// The offset at which the file or the requested range ends.
     end: usize,
-    /// The offset of the window.
+    /// The file offset at which the window starts.
     start: usize,
     bytes: Bytes,
 }
 
 impl<'a> WindowReader<'a> {
-    /// The first `size` bytes of a file.
+    /// Creates a reader for the first `size` bytes of a file.
     pub(crate) fn new(disk: &'a mut dyn Disk, file: &str, size: u64) -> Self {
         let end = usize::try_from(size).unwrap_or(usize::MAX);
         Self { disk, file: file.into(), end, start: 0, bytes: Bytes::new() }
     }
 
-    /// Returns the content from `offset`: at least the size of the largest write, or the rest of the file.
+    /// Returns the contents from `offset` on. The result covers at least the largest possible
+    /// write, or else the rest of the file.
     pub(crate) fn from(&mut self, offset: usize) -> Result<Bytes, DiskError> {
         let read = self.start + self.bytes.len();
         if offset < self.start || offset >= self.reach().min(read) {
@@ -44,14 +45,15 @@ impl<'a> WindowReader<'a> {
         Ok(self.rest(offset))
     }
 
-    /// Returns what the window holds from `offset` on, which may be nothing.
+    /// Returns the part of the current window from `offset` on, without reading from the disk. The
+    /// result may be empty.
     pub(crate) fn rest(&self, offset: usize) -> Bytes {
         let within = offset.checked_sub(self.start).filter(|at| *at <= self.bytes.len());
         within.map_or_else(Bytes::new, |at| self.bytes.slice(at..))
     }
 
-    /// Reads a smaller window, which may end in the first record. A scan that proceeds like this reads nearly every byte
-    /// once, and finds it in the processor's cache.
+    /// Reads a smaller window, which may end in the middle of the first record. Scanning a file
+    /// this way reads most bytes only once and keeps them in the CPU cache.
     pub(crate) fn read_some(&mut self, offset: usize) -> Result<Bytes, DiskError> {
         self.read(offset, SCAN_BYTES).map(|()| self.rest(offset))
     }
@@ -66,7 +68,8 @@ impl<'a> WindowReader<'a> {
         Ok(())
     }
 
-    /// Any write that begins in the window before this offset lies completely in it, unless the file ends first.
+    /// Returns the offset before which every write that starts in the window also ends in it, or at
+    /// the end of the file.
     pub(crate) fn reach(&self) -> usize {
         let read = self.start + self.bytes.len();
         if read >= self.end { self.end } else { (read + 1).saturating_sub(DISK_OP_BYTES_MAX) }
@@ -85,13 +88,14 @@ mod tests {
         let size = WINDOW_BYTES * 2 + 77;
         let file = String::from("f");
         disk.sync(DiskOp::Create { file: file.clone(), size: size as u64, prewritten: true })
-            .expect("room");
+            .expect("failed to create the file");
         let parts = vec![Bytes::from_static(b"end")];
         let offset = size as u64 - 3;
-        disk.sync(DiskOp::Write { file: file.clone(), offset, parts }).expect("a write");
+        disk.sync(DiskOp::Write { file: file.clone(), offset, parts })
+            .expect("failed to write the file");
         let mut stretches = WindowReader::new(&mut disk, &file, size as u64 + 9);
         for offset in (0..size).step_by(100_003).chain([size - 3, size - 4, 8, size]) {
-            let rest = stretches.from(offset).expect("a read");
+            let rest = stretches.from(offset).expect("failed to read the file");
             assert!(rest.len() >= DISK_OP_BYTES_MAX.min(size - offset), "at {offset}");
             assert!(rest.len() <= WINDOW_BYTES && (stretches.reach() > offset || offset == size));
             assert_eq!(rest.ends_with(b"end"), offset + rest.len() == size && offset + 3 <= size);

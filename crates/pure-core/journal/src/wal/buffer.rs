@@ -1,7 +1,8 @@
-//! The write buffer for group commit: records that arrive while the disk is busy form the next write.
+//! The write buffer that implements group commit.
 //!
-//! One sync for each record would limit a node to the sync rate of its disk. A write takes the waiting records in LSN
-//! order, as many as fit into the segment and into one disk operation (I34, I36).
+//! Syncing each record separately would limit a node to the sync rate of its disk. Instead, records
+//! that arrive while a write is in flight are buffered and become the next write. A write takes
+//! records in LSN order, as many as fit in the segment and in one disk operation (I34, I36).
 
 use crate::format::record::{
     ALIGN, Record, RecordCipher, RecordLink, Seal, TRAILER_BYTES, encode_header,
@@ -12,20 +13,22 @@ use base::Lsn;
 use base::limits::DISK_OP_BYTES_MAX;
 use bytes::Bytes;
 
-/// A body up to this size is copied next to its header: one long part costs the kernel less than two short ones.
+/// Bodies up to this size are copied next to their header, because the kernel handles one large
+/// buffer faster than two small ones.
 const COPY_BYTES_MAX: usize = 512;
 
-/// The most that is preallocated for headers and copied bodies: the size of a busy group's write.
+/// The maximum number of bytes to preallocate for headers and copied bodies. This is about the size
+/// of a write for a busy group.
 const SCRATCH_BYTES: usize = 64 << 10;
 
 static ZEROS: [u8; ALIGN] = [0; ALIGN];
 
-/// Records that wait for the disk, in LSN order.
+/// The records that are waiting to be written, in LSN order.
 #[derive(Debug)]
 pub(crate) struct Buffer {
     queue: VecDeque<Record>,
     bytes: usize,
-    /// What encryption may add to each record.
+    /// The number of bytes that encryption may add to each record.
     overhead: usize,
 }
 
@@ -43,17 +46,17 @@ impl Buffer {
         self.queue.push_back(record);
     }
 
-    /// The encoded size of all records.
+    /// Returns the encoded size of all buffered records.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The encoded size of the oldest record.
+    /// Returns the encoded size of the oldest record, or `None` if the buffer is empty.
     pub(crate) fn next_bytes(&self) -> Option<usize> {
         self.queue.front().map(|it| it.stored_bytes() + self.overhead)
     }
 
-    /// Removes the oldest record if it fits into `free_bytes` bytes.
+    /// Removes and returns the oldest record if it fits in `free_bytes`.
     fn pop_within(&mut self, free_bytes: usize) -> Option<Record> {
         self.next_bytes().filter(|bytes| *bytes <= free_bytes)?;
         let record = self.queue.pop_front()?;
@@ -62,16 +65,16 @@ impl Buffer {
     }
 }
 
-/// The end of the log, to which the next record is chained.
+/// The end of the hash chain, which the next record links to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Tail {
-    /// The newest record that was encoded.
+    /// The LSN of the last record that was encoded.
     pub(crate) lsn: Lsn,
-    /// The hash of its header.
+    /// The hash of that record's header.
     pub(crate) hash: u64,
 }
 
-/// Encoded records that one operation writes.
+/// A batch of encoded records that is written in a single disk operation.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBatch {
     /// The buffers to write, in order.
@@ -80,15 +83,18 @@ pub(crate) struct WriteBatch {
     pub(crate) bytes: usize,
     /// The highest LSN in the batch.
     pub(crate) last: Lsn,
-    /// The highest LSN of a record other than a watermark record, if any.
+    /// The LSN of the last record that is not a watermark record, if there is one.
     pub(crate) last_data: Option<Lsn>,
-    /// The `durable` that its records carry.
+    /// The durable LSN that is stored in each record of the batch.
     pub(crate) durable: Lsn,
 }
 
 impl WriteBatch {
-    /// Encodes as many records from `buffer` as fit into one disk operation and into `free_bytes` bytes, and calls `note`
-    /// for each. Headers are encoded once, at this last moment, so that they carry the newest `durable`.
+    /// Encodes as many records from `buffer` as fit in one disk operation and in `free_bytes`,
+    /// calling `note` for each.
+    ///
+    /// Headers are encoded here rather than on append, so that they contain the most recent durable
+    /// LSN.
     pub(crate) fn fill(
         buffer: &mut Buffer,
         tail: &mut Tail,
@@ -99,7 +105,7 @@ impl WriteBatch {
         note: &mut dyn FnMut(&Record),
     ) -> Self {
         let mut batch = Self { durable, last: tail.lsn, ..Self::default() };
-        // Most bodies are small and are copied into this one allocation.
+        // Most bodies are small, and are copied into this single allocation.
         let mut scratch = Vec::with_capacity(buffer.bytes.min(free_bytes).min(SCRATCH_BYTES));
         let free_bytes = free_bytes.min(DISK_OP_BYTES_MAX);
         let mut nonce = None;

@@ -1,8 +1,10 @@
-//! The file that says up to which record the log was durable. The log's own watermark lies in its tail and is lost
-//! with it, so only another file can tell a log that lost its end from a torn write.
+//! The durable position file, which records an LSN up to which the log was durable.
 //!
-//! The file has two copies in separate blocks. They are written in place and in turns, so a write needs no free space,
-//! and a torn one leaves the copy before it.
+//! The watermark in the log itself is stored in the last records, so it disappears if the end of
+//! the log is lost. Only a separate file can distinguish such a loss from a torn write.
+//!
+//! The file holds two copies in separate blocks, which are overwritten alternately. An update
+//! therefore needs no free space, and a torn update leaves the previous copy intact.
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::record::Owner;
@@ -19,30 +21,31 @@ use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMDUR\0";
 
-/// The length of one copy.
+/// The size of one copy in bytes.
 const COPY_BYTES: usize = 78;
 
-/// Where the copies begin.
+/// The byte offsets of the two copies.
 const OFFSETS: [usize; 2] = [0, 4096];
 
-/// The name of a lane's file.
+/// Returns the name of a lane's durable position file.
 pub(crate) fn file_name(lane: u16) -> String {
     format!("wal-{lane}.durable")
 }
 
-/// What the file says, and what it should say.
+/// The state of the durable position file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DurablePosition {
-    /// The newest position that was read or given to the disk.
+    /// The latest position that was read from the file or submitted for writing.
     pub(crate) stored: Lsn,
-    /// A write is due if this is above `stored`.
+    /// The position that the file should have. A write is due if this is above `stored`.
     pub(crate) wanted: Lsn,
-    /// Whether the next write replaces the second copy.
+    /// True if the next write overwrites the second copy.
     second: bool,
 }
 
 impl DurablePosition {
-    /// Reads the file. `None` if it is missing or holds no intact copy of this log's owner.
+    /// Reads the file. Returns `None` if it is missing, or has no intact copy that belongs to this
+    /// log's owner.
     pub(crate) fn read(disk: &mut dyn Disk, options: &Options) -> Result<Option<Self>, DiskError> {
         let [_, second] = OFFSETS;
         let content = disk.read(&file_name(options.lane), (second + COPY_BYTES) as u64)?;
@@ -51,7 +54,7 @@ impl DurablePosition {
         Ok(first.max(second).map(|stored| Self { stored, wanted: stored, second: second < first }))
     }
 
-    /// Creates the file, which vouches for no record yet.
+    /// Creates the file with position zero.
     pub(crate) fn create(disk: &mut dyn Disk, options: &Options) -> Result<Self, DiskError> {
         let mut content = Vec::new();
         for at in OFFSETS {
@@ -66,7 +69,7 @@ impl DurablePosition {
         self.wanted > self.stored
     }
 
-    /// The write of `wanted` over the older copy.
+    /// Returns the operation that overwrites the older copy with `wanted`.
     pub(crate) fn write(&mut self, options: &Options) -> DiskOp {
         let [first, second] = OFFSETS;
         let offset = if self.second { second } else { first } as u64;
@@ -77,7 +80,7 @@ impl DurablePosition {
     }
 }
 
-/// The position in a file with this content, whoever owns it.
+/// Decodes the position from the contents of a file, without checking the owner.
 pub(crate) fn position_in(content: &Bytes) -> Option<Lsn> {
     OFFSETS.into_iter().filter_map(|at| decode(content, at)).map(|(_, lsn)| lsn).max()
 }
@@ -121,7 +124,7 @@ mod tests {
         for lsn in 1..=4 {
             let op =
                 DurablePosition { wanted: Lsn(lsn), ..read(&mut disk).unwrap() }.write(&options);
-            let DiskOp::Write { offset, .. } = op else { panic!("it is written in place") };
+            let DiskOp::Write { offset, .. } = op else { panic!("expected an in-place write") };
             disk.sync(op).unwrap();
             assert_eq!(read(&mut disk).unwrap().stored, Lsn(lsn));
             let mut torn = disk.clone();

@@ -1,9 +1,11 @@
-//! Log file maintenance, kept off the write path: preallocates the next segment, advances the log start, recycles or
-//! removes obsolete segment files, and writes the durable position.
+//! Background maintenance of the log's files. It preallocates the next segment, advances the log
+//! start, recycles or removes obsolete segments, and updates the durable position file.
 //!
-//! Creating or removing a large file is slow, and every commit would wait for it if the writer did it. These tasks run
-//! beside the writes, one at a time (I39). A segment is recycled or removed only after a log start beyond it is
-//! durable; otherwise recovery would take the missing file for lost data.
+//! Creating or removing a large file is slow, and doing it on the write path would delay every
+//! commit. These tasks therefore run concurrently with log writes, one task at a time (I39).
+//!
+//! A segment is recycled or removed only after a floor file that points past it is durable.
+//! Otherwise, recovery would mistake the missing segment for data loss.
 
 use crate::disk::DiskOp;
 use crate::format::log_start;
@@ -17,26 +19,28 @@ use alloc::vec;
 use alloc::vec::Vec;
 use base::{Lsn, sometimes};
 
-/// Beside a write of this size, the file system's own records for a sync cost little, and prewriting a segment is waste.
+/// The average write size above which new segments are not prefilled with zeros. For writes this
+/// large, the cost of syncing file system metadata is negligible.
 const LARGE_WRITE_BYTES: usize = 64 << 10;
 
-/// The segment files outside the log, and the task in progress.
+/// Tracks the segment files that are not part of the log, and the maintenance task in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
     /// The size of the next segment's file, if it exists.
     next: Option<u64>,
-    /// A file below the log start that will be recycled.
+    /// An obsolete segment that is kept for recycling.
     spare: Option<RetiredSegment>,
-    /// Files below the log start that will be removed.
+    /// Obsolete segments that are waiting to be removed.
     stale: Vec<RetiredSegment>,
-    /// The data key has changed, so `next` and `spare` must not be used: a recycled file keeps its old records.
+    /// True if the data key has changed. `next` and `spare` must then not be used, because a
+    /// recycled file still contains records under the old key.
     is_outdated: bool,
-    /// There was no space for the next segment's file.
+    /// True if there was not enough space to create the next segment.
     disk_full: bool,
-    /// A moving average over the log's last writes.
+    /// A moving average of the size of recent log writes.
     mean_write_bytes: usize,
     pub(crate) position: DurablePosition,
-    /// I39: at most one job is under way.
+    /// The task in progress. There is at most one (I39).
     task: Option<MaintenanceTask>,
 }
 
@@ -44,17 +48,18 @@ pub(crate) struct Maintenance {
 enum MaintenanceTask {
     /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is full.
     Prepare { size: u64, next: Option<u64>, spare: Option<RetiredSegment> },
-    /// Writes a new log start. Until that completes, the segments below it still belong to the log.
+    /// Writes a new log start. The segments before it remain part of the log until the write
+    /// completes.
     Raise(LogStart),
-    /// Files below the log start, of so many bytes, are removed.
+    /// Removes obsolete segments with the given total size in bytes.
     Remove(u64),
-    /// The durable position is written.
+    /// Updates the durable position file.
     Position,
 }
 
 impl Maintenance {
-    /// Starts from what recovery found: the size of the next segment's file, the files below the log start, and the
-    /// durable position.
+    /// Creates the maintenance state after recovery. `next` is the size of the next segment's file
+    /// if it exists, and `below` lists the segments before the log start.
     pub(crate) fn new(
         options: &Options,
         next: Option<u64>,
@@ -68,7 +73,7 @@ impl Maintenance {
         maintenance
     }
 
-    /// The size of the next segment's file, if it exists and no task is changing it.
+    /// Returns the size of the next segment's file if it is ready to be used.
     pub(crate) const fn next(&self) -> Option<u64> {
         if self.is_outdated { None } else { self.next }
     }
@@ -77,14 +82,14 @@ impl Maintenance {
         self.is_outdated = true;
     }
 
-    /// Bytes of the files that are about to be removed.
+    /// Returns the total size in bytes of the files that are waiting to be removed.
     pub(crate) fn obsolete_bytes(&self) -> u64 {
         let removing = if let Some(MaintenanceTask::Remove(bytes)) = self.task { bytes } else { 0 };
         let spare = self.spare.iter().filter(|_| self.is_outdated);
         self.stale.iter().chain(spare).map(|it| it.size.max(1)).sum::<u64>() + removing
     }
 
-    /// The log took the next segment's file.
+    /// Records that the log has started using the next segment.
     pub(crate) const fn opened(&mut self) {
         self.next = None;
     }
@@ -97,13 +102,17 @@ impl Maintenance {
         self.task.is_some()
     }
 
-    /// Whether the last attempt to prepare the next segment failed because the disk was full.
+    /// Returns true if the last attempt to prepare the next segment failed because the disk was
+    /// full.
     pub(crate) const fn is_disk_full(&self) -> bool {
         self.disk_full
     }
 
-    /// Starts the next task. Preparing the next segment comes first, because the log may be waiting for it, unless
-    /// space must be freed. `number` and `needed` are that segment's number and minimum size.
+    /// Starts the next task, if there is one. `number` and `needed` are the number and minimum size
+    /// of the next segment.
+    ///
+    /// Preparing the next segment has the highest priority, because writes may be waiting for it.
+    /// If the disk is full, freeing space comes first.
     pub(crate) fn begin(
         &mut self,
         options: &Options,
@@ -112,6 +121,7 @@ impl Maintenance {
         needed: u64,
         durable: Lsn,
     ) -> Option<Vec<DiskOp>> {
+        base::invariant!(I39, self.task.is_none());
         if core::mem::take(&mut self.is_outdated)
             && base::mutant!(SegmentRecycledAfterRotation, true, false)
         {
@@ -141,7 +151,8 @@ impl Maintenance {
         lacks.then(|| vec![self.prepare(options, number, needed)])
     }
 
-    /// Removes all stale files with one sync, because preparing the next segment has to wait for this task.
+    /// Removes all obsolete files with a single sync, to minimize the delay before the next segment
+    /// can be prepared.
     fn remove(&mut self, options: &Options) -> DiskOp {
         self.task = Some(MaintenanceTask::Remove(self.obsolete_bytes()));
         let stale = core::mem::take(&mut self.stale).into_iter();
@@ -174,11 +185,12 @@ impl Maintenance {
                 self.retire(options, below);
             }
             Some(MaintenanceTask::Remove(_) | MaintenanceTask::Position) => {}
-            None => base::invariant!(I39, false, "nothing was under way beside the log"),
+            None => base::invariant!(I39, false, "no maintenance task was in progress"),
         }
     }
 
-    /// Rolls back a task that failed because the disk was full, so that it can be retried. Removal needs no space.
+    /// Rolls back a task that failed because the disk was full, so that it can be retried. Tasks
+    /// that need no free space cannot fail this way.
     pub(crate) fn roll_back(&mut self) {
         match self.task.take() {
             Some(MaintenanceTask::Prepare { next, spare, .. }) => {
@@ -188,12 +200,12 @@ impl Maintenance {
             }
             Some(MaintenanceTask::Raise(_)) => {}
             Some(MaintenanceTask::Remove(_) | MaintenanceTask::Position) | None => {
-                base::invariant!(I39, false, "nothing needed room")
+                base::invariant!(I39, false, "no task that needs free space was in progress")
             }
         }
     }
 
-    /// Keeps one file of the standard size for recycling and marks the others for removal.
+    /// Keeps one file of the standard size for recycling, and marks the others for removal.
     fn retire(&mut self, options: &Options, below: Vec<RetiredSegment>) {
         for retired in below {
             let is_reusable =

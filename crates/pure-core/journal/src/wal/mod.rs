@@ -1,10 +1,55 @@
-//! The write-ahead log of one lane. It orders the writes of all the lane's groups and syncs them in batches.
+//! The write-ahead log of a lane. It orders the writes of all groups in the lane, and syncs them in
+//! batches.
 //!
-//! The log has at most one disk operation in flight, so all earlier writes are durable when an operation begins. The
-//! `durable` field of a record and the head of a segment attest to that. Slow work on other files runs separately as
-//! maintenance, one task at a time.
+//! # Writing
 //!
-//! This folder is the write path. May use `disk` and `format`.
+//! [`Wal`] is a state machine that performs no I/O. The caller appends records, performs the disk
+//! operations that the log returns, and reports their results. Records that are appended while a
+//! write is in flight are batched into the next write (group commit):
+//!
+//! ```text
+//! call          returns                             durable LSN
+//! append(a)     LSN 1                               0
+//! next_op()     write and sync [a]                  0
+//! append(b)     LSN 2                               0
+//! append(c)     LSN 3                               0
+//! next_op()     None, because a write is in flight  0
+//! on_done()     LSN 1                               1
+//! next_op()     write and sync [b, c]               1
+//! on_done()     LSN 3                               3
+//! ```
+//!
+//! The caller must hold back any message that depends on a record, such as a vote or an
+//! acknowledgement, until [`Wal::durable`] has reached that record's LSN.
+//!
+//! Each record also stores the durable LSN at the time it was written: 0 for `a`, and 1 for `b` and
+//! `c`. This is what allows [recovery](mod@crate::recover) to distinguish a torn write from damage.
+//!
+//! # Segments
+//!
+//! The log is stored in preallocated files called [segments](crate::segment). When a checkpoint
+//! makes a group's entries unnecessary, the caller passes their index to [`Wal::release`]. The
+//! oldest segment is retired once no group needs any of its entries. Its votes are first saved in
+//! the *floor file*, which also records where the log now starts. The segment file is then recycled
+//! or removed.
+//!
+//! Slow file operations like these are kept off the write path. They run as a separate stream of
+//! maintenance tasks; see [`Wal::next_maintenance`].
+//!
+//! # Invariants
+//!
+//! - LSNs start at 1 and have no gaps, even across restarts (I30).
+//! - The durable LSN never decreases and never exceeds the last appended LSN (I32).
+//! - At most one log operation is in flight, so all earlier writes are durable when a write starts
+//!   (I33).
+//! - A segment header is written only when all earlier records are durable (I37).
+//! - The start of the log never moves backwards (I100).
+//!
+//! An I/O error stops the log permanently, because the contents of the file are unknown after a
+//! failed write or sync. The only exception is a maintenance task that finds the disk full, which
+//! can be retried.
+//!
+//! May use `disk` and `format`.
 
 pub(crate) mod buffer;
 pub(crate) mod durable_position;
@@ -32,34 +77,37 @@ use base::time::earliest;
 use base::{GroupId, Incarnation, Index, Lsn, Time, invariant, sometimes};
 use core::time::Duration;
 
-/// The longest that an idle lane delays its watermark record, however slow the disk is.
+/// The maximum time that an idle log waits before writing a watermark record, regardless of disk
+/// latency.
 const WATERMARK_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// How often the durable position is written while writes do not pause.
+/// How often the durable position file is updated under continuous writes.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The log of one lane. Made by [`crate::recover::recover`].
+/// The write-ahead log of a lane. It is created by [`crate::recover::recover`]. See the [module
+/// documentation](self) for an overview.
 #[derive(Debug)]
 pub struct Wal {
     options: Options,
     segment: Segment,
-    /// The name of its file.
+    /// The file name of the active segment.
     file: String,
     segment_index: SegmentIndex,
     maintenance: Maintenance,
-    /// The newest record that was appended. I30: the k-th append is LSN k.
+    /// The LSN of the last appended record. The k-th record has LSN k (I30).
     last: Lsn,
-    /// I32: `durable <= tail.lsn <= last`, and `durable` never goes back.
+    /// The LSN of the last durable record. It never decreases, and `durable <= tail.lsn <= last`
+    /// (I32).
     durable: Lsn,
     tail: Tail,
     buffer: Buffer,
-    /// I33: at most one operation is under way.
+    /// The log operation in flight. There is at most one (I33).
     in_flight: Option<InFlightOp>,
     /// The start time of the last write, and the duration of the last completed write.
     write_started: Time,
     write_latency: Duration,
     watermark: Watermark,
-    /// When the durable position was last asked to move.
+    /// The last time an update of the durable position file was requested.
     position_moved: Time,
     commits: PendingCommits,
     failed: Option<DiskError>,
@@ -70,7 +118,7 @@ pub struct Wal {
 pub(crate) struct Segment {
     pub(crate) number: u64,
     pub(crate) size: u64,
-    /// Where the next write goes. I34: `HEAD_BYTES <= offset <= size`.
+    /// The byte offset of the next write. `HEAD_BYTES <= offset <= size` (I34).
     pub(crate) offset: u64,
     pub(crate) seal: Seal,
     key: KeyId,
@@ -78,7 +126,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// The segment that `head` begins, without a record. `key` is the one that it names.
+    /// Creates an empty segment from its header. `key` must be the key that the header refers to.
     pub(crate) fn new(head: &SegmentHead, key: &DataKey) -> Self {
         let cipher =
             key.secret().map(|it| RecordCipher::new(it, head.lane, head.generation).into());
@@ -98,10 +146,10 @@ impl Segment {
     }
 }
 
-/// The operation that is under way.
+/// A log operation that has been handed to the caller and has not completed yet.
 #[derive(Debug)]
 enum InFlightOp {
-    /// The next segment's head is written.
+    /// The header of the next segment is being written.
     Open(SegmentHead, DataKey),
     /// Records are being written. The batch's `parts` were moved into the disk operation.
     Write(WriteBatch),
@@ -119,24 +167,25 @@ pub(crate) struct InitialState {
 /// Tracks whether the durable watermark on disk covers all durable records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Watermark {
-    /// The highest durable LSN of a record other than a watermark record.
+    /// The LSN of the last durable record that is not a watermark record.
     pub(crate) last_data: Lsn,
-    /// The highest `durable` that a durable record or head carries.
+    /// The highest durable LSN that is stated by a record or segment header on disk.
     pub(crate) recorded: Lsn,
-    /// When an idle lane writes a watermark record that covers `last_data`.
+    /// The time at which an idle log should write a watermark record to cover `last_data`.
     pub(crate) due: Option<Time>,
 }
 
-/// Commit indexes that no record carries yet.
+/// Commit indexes that have not been written to the log yet.
 #[derive(Debug, Default)]
 struct PendingCommits {
     unwritten: BTreeMap<GroupId, (Incarnation, Index)>,
-    /// When to write dedicated records for them.
+    /// The time at which to write separate records for them, unless a new entry includes them
+    /// first.
     due: Option<Time>,
 }
 
 impl PendingCommits {
-    /// Drops a pending commit index if `record` carries it.
+    /// Drops the group's pending commit index if `record` includes it.
     fn on_record(&mut self, record: &Record) {
         let carried = (record.incarnation, record.kind.committed());
         if self.unwritten.get(&record.group).is_some_and(|known| *known == carried) {
@@ -157,7 +206,7 @@ impl PendingCommits {
 }
 
 impl Wal {
-    /// The log as recovery found it: everything in it is durable.
+    /// Creates the log from its recovered state, in which all records are durable.
     pub(crate) fn new(options: Options, initial: InitialState) -> Self {
         let InitialState { segment, segment_index, maintenance, tail, watermark } = initial;
         Self {
@@ -180,7 +229,8 @@ impl Wal {
         }
     }
 
-    /// Queues a record and returns its LSN, which is always one more than [`Self::last_lsn`].
+    /// Buffers a record for writing and returns its LSN, which is one higher than the previous
+    /// [`Self::last_lsn`].
     pub fn append(&mut self, record: Record) -> Lsn {
         invariant!(I35, record.body.len() <= ENTRY_BYTES_MAX + ORIGIN_BYTES);
         self.last = self.last.next();
@@ -189,33 +239,39 @@ impl Wal {
         self.last
     }
 
-    /// Notes that the entries that this replica appended are committed up to `index`. The group's next entry carries
-    /// the commit index; if none comes soon, the log appends a dedicated record.
+    /// Records that this replica's entries are committed up to `index`.
+    ///
+    /// The commit index is normally stored with the group's next entry. If no entry is appended
+    /// soon, the log writes a separate record for it.
     pub fn committed(&mut self, now: Time, group: GroupId, incarnation: Incarnation, index: Index) {
         self.commits.unwritten.insert(group, (incarnation, index));
         let due = now + self.watermark_delay();
         self.commits.due.get_or_insert(due);
     }
 
-    /// How long an idle lane delays watermark records. It grows with disk latency, because new records queue behind
-    /// that write: on a slow disk, every step of an election would.
+    /// Returns how long an idle log waits before writing a watermark record.
+    ///
+    /// New records have to queue behind that write, so the delay grows with the disk latency.
+    /// Otherwise, on a slow disk, every step of an election would have to wait for a watermark.
     fn watermark_delay(&self) -> Duration {
         (self.write_latency * 8).clamp(WATERMARK_DELAY, WATERMARK_DELAY_MAX)
     }
 
-    /// The LSN of the newest record, durable or not. Do not cache it: [`Self::next_op`] appends watermark records.
+    /// Returns the LSN of the last appended record, which may not be durable yet. Do not cache the
+    /// result, because [`Self::next_op`] can append watermark records.
     #[must_use]
     pub const fn last_lsn(&self) -> Lsn {
         self.last
     }
 
-    /// Everything up to here survives a power loss.
+    /// Returns the durable LSN. All records up to and including it will survive a power loss.
     #[must_use]
     pub const fn durable(&self) -> Lsn {
         self.durable
     }
 
-    /// Record bytes that are not durable yet: the caller's bound on the buffer.
+    /// Returns the size in bytes of the records that are not durable yet. The caller uses this to
+    /// limit the size of the buffer.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
         let in_flight_bytes = match &self.in_flight {
@@ -225,25 +281,26 @@ impl Wal {
         self.buffer.bytes() + in_flight_bytes
     }
 
-    /// Whether an operation is under way.
+    /// Returns true if a log operation is in flight.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
         self.in_flight.is_some()
     }
 
-    /// The usual size of a segment.
+    /// Returns the standard segment size in bytes.
     #[must_use]
     pub const fn segment_bytes(&self) -> u64 {
         self.options.segment_bytes
     }
 
-    /// The key of everything that the node writes.
+    /// Returns the data key that the node uses for all new files.
     #[must_use]
     pub const fn key(&self) -> &DataKey {
         self.options.keys.current()
     }
 
-    /// Takes the keys after a rotation, which must be durable. A new data key begins a new segment.
+    /// Switches to a new keyring after a key rotation. The keyring must already be durable. If the
+    /// data key has changed, the log starts a new segment.
     pub fn set_keys(&mut self, keys: &Keyring) {
         if keys.current() != self.key() {
             self.maintenance.on_new_key();
@@ -251,50 +308,56 @@ impl Wal {
         self.options.keys = keys.without_former();
     }
 
-    /// Bytes of the log's files that may hold something under another key than the current one. It is not zero before all of
-    /// those files are durably gone.
+    /// Returns the size in bytes of the log files that may still contain data under a former key.
+    /// The result only reaches zero once all such files have been durably removed.
     #[must_use]
     pub fn former_key_bytes(&self) -> u64 {
         self.segment_index.bytes_not_under(self.key().id()) + self.maintenance.obsolete_bytes()
     }
 
-    /// The groups whose entries keep a segment under another key than the current one, until they write checkpoints.
+    /// Returns the groups that must write a checkpoint before the segments under former keys can be
+    /// retired.
     pub fn groups_under_former_keys(&self) -> impl Iterator<Item = GroupId> {
         self.segment_index.groups_not_under(self.key().id())
     }
 
-    /// The error that stopped the log permanently, if any.
+    /// Returns the error that stopped the log, if any.
     #[must_use]
     pub const fn failed(&self) -> Option<&DiskError> {
         self.failed.as_ref()
     }
 
-    /// Allows the log to discard the entries of `group` up to `index`, which a retained checkpoint covers. The
-    /// released index never decreases.
+    /// Allows the log to discard the entries of `group` up to `index`, which must be covered by a
+    /// retained checkpoint. The released index never decreases.
     pub fn release(&mut self, group: GroupId, index: Index) {
         self.segment_index.release(group, index);
     }
 
-    /// Like [`Self::release`], once everything appended so far is durable. Used for a checkpoint from another node,
-    /// whose [`RecordKind::Restore`](crate::format::record::RecordKind::Restore) decides whether the remaining entries are
-    /// valid. Until then, no release discards the entry at `index`.
+    /// Like [`Self::release`], but takes effect only when everything appended so far is durable.
+    ///
+    /// This is used when installing a checkpoint from another node. The
+    /// [`RecordKind::Restore`](crate::format::record::RecordKind::Restore) record for that
+    /// checkpoint determines whether the remaining entries are valid, so the entry at `index` is
+    /// kept until the record is durable.
     pub fn release_behind(&mut self, group: GroupId, index: Index) {
         self.segment_index.release_behind(group, index, self.last);
     }
 
-    /// Whether unreleased entries of `group` keep a full segment.
+    /// Returns true if unreleased entries of `group` prevent a full segment from being retired.
     #[must_use]
     pub fn is_held_back_by(&self, group: GroupId) -> bool {
         self.segment_index.holds_back(group)
     }
 
-    /// Bytes of the segments from the first with an unreleased entry of `group` on.
+    /// Returns the total size in bytes of the segments that must be kept for `group`: the first one
+    /// with an unreleased entry, and all later ones.
     #[must_use]
     pub fn bytes_kept_by(&self, group: GroupId) -> u64 {
         self.segment_index.bytes_kept_by(group)
     }
 
-    /// Appends copies of all valid entries of `group` that are not released, so that the segments with the originals can go.
+    /// Appends copies of a group's entries, so that the segments that hold the originals can be
+    /// retired. `records` must contain all of the group's valid, unreleased entries.
     pub fn append_again(&mut self, group: GroupId, records: impl Iterator<Item = Record>) {
         let first = self.last.next();
         records.for_each(|record| _ = self.append(record));
@@ -306,13 +369,17 @@ impl Wal {
         self.segment_index.release_held(group);
     }
 
-    /// Forgets a permanently deleted group whose checkpoints have been removed.
+    /// Releases all records of a group that has been permanently deleted. Its checkpoints must
+    /// already have been removed.
     pub fn delete(&mut self, group: GroupId) {
         self.segment_index.delete(group, self.last);
     }
 
-    /// Returns the operations of the next maintenance task, in order, unless one is in progress. The caller reports
-    /// the result to [`Self::on_maintenance`] and may call [`Self::next_op`] meanwhile.
+    /// Starts the next maintenance task and returns its operations, which must be performed in
+    /// order. Returns `None` if there is nothing to do, or if a task is already in progress.
+    ///
+    /// The caller reports the result to [`Self::on_maintenance`], and can keep calling
+    /// [`Self::next_op`] in the meantime.
     pub fn next_maintenance(&mut self) -> Option<Vec<DiskOp>> {
         if self.failed.is_some() || self.maintenance.is_busy() || self.is_opening() {
             return None;
@@ -322,8 +389,8 @@ impl Wal {
         self.maintenance.begin(&self.options, &mut self.segment_index, number, needed, self.durable)
     }
 
-    /// Handles the result of a maintenance task. An error stops the log, unless the disk was full: then the caller
-    /// may retry [`Self::next_maintenance`], preferably after a delay.
+    /// Handles the result of a maintenance task. If the disk was full, the caller can retry with
+    /// [`Self::next_maintenance`], preferably after a delay. Any other error stops the log.
     pub fn on_maintenance(&mut self, done: Result<(), DiskError>) {
         match done {
             Ok(()) => self.maintenance.end(&self.options, &mut self.segment_index),
@@ -335,7 +402,7 @@ impl Wal {
         }
     }
 
-    /// Whether records wait for the segment that [`Self::next_maintenance`] makes.
+    /// Returns true if writes are blocked until maintenance has prepared the next segment.
     #[must_use]
     pub fn waits_for_segment(&self) -> bool {
         let needs = self.next_segment_needs();
@@ -344,13 +411,15 @@ impl Wal {
             && self.maintenance.next().is_none_or(|size| size < needs)
     }
 
-    /// Whether the last attempt to prepare the next segment failed because the disk was full.
+    /// Returns true if the last attempt to prepare the next segment failed because the disk was
+    /// full.
     #[must_use]
     pub const fn is_disk_full(&self) -> bool {
         self.maintenance.is_disk_full()
     }
 
-    /// Bytes that can still be appended before another segment must be made.
+    /// Returns the number of bytes that can be appended before another segment file has to be
+    /// allocated.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         let next = self.maintenance.next().map_or(0, |size| size.saturating_sub(HEAD_BYTES as u64));
@@ -358,20 +427,21 @@ impl Wal {
         free_bytes.saturating_sub(self.pending_bytes() as u64)
     }
 
-    /// Bytes of the files that the log consists of.
+    /// Returns the total size of the log's segments in bytes.
     #[must_use]
     pub fn stored_bytes(&self) -> u64 {
         self.segment_index.stored_bytes()
     }
 
-    /// When [`Self::next_op`] has something to do even if nothing is appended.
+    /// Returns the time at which [`Self::next_op`] should be called even if nothing has been
+    /// appended, or `None` if there is no such deadline.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         let idle = self.failed.is_none() && self.in_flight.is_none() && self.last == self.durable;
         earliest(self.watermark.due, self.commits.due).filter(|_| idle)
     }
 
-    /// Appends the watermark and commit records that are due. Only recovery uses them.
+    /// Appends any watermark and commit index records that are due. They are only read by recovery.
     fn append_watermarks(&mut self, now: Time) {
         let idle = self.deadline().is_some_and(|due| due <= now);
         if !idle && self.commits.due.is_none_or(|due| due > now) {
@@ -381,7 +451,8 @@ impl Wal {
         if idle {
             sometimes!(WatermarkWritten);
             self.watermark.due = None;
-            // Every record carries the watermark.
+            // Every record contains the durable LSN, so a separate watermark is only needed if
+            // there is no other record.
             if records.is_empty() {
                 records.push(Record::watermark());
             }
@@ -391,7 +462,8 @@ impl Wal {
         }
     }
 
-    /// Returns the next operation, unless one is in flight. The caller reports the result to [`Self::on_done`].
+    /// Returns the next disk operation, or `None` if there is nothing to write or an operation is
+    /// already in flight. The caller reports the result to [`Self::on_done`].
     pub fn next_op(&mut self, now: Time) -> Option<DiskOp> {
         if self.failed.is_some() || self.in_flight.is_some() {
             return None;
@@ -399,7 +471,8 @@ impl Wal {
         self.append_watermarks(now);
         if self.segment.key != self.key().id() {
             let open = self.open_next();
-            // Once there is a key, only a full disk makes the log write plaintext.
+            // Once encryption is enabled, keep writing to an unencrypted segment only if the disk
+            // is too full to create a new one.
             if open.is_some() || self.segment.key == KeyId::PLAIN && !self.is_disk_full() {
                 return open;
             }
@@ -421,7 +494,9 @@ impl Wal {
             }
             (DiskDone::Synced, Some(InFlightOp::Open(head, key))) => self.on_opened(&head, &key),
             (DiskDone::Synced, Some(InFlightOp::Write(batch))) => self.on_written(now, &batch),
-            (done, in_flight) => invariant!(I33, false, "{done:?} does not answer {in_flight:?}"),
+            (done, in_flight) => {
+                invariant!(I33, false, "unexpected result {done:?} for operation {in_flight:?}")
+            }
         }
         Ok(self.durable)
     }
@@ -449,7 +524,7 @@ impl Wal {
         watermark.recorded = watermark.recorded.max(batch.durable);
         watermark.last_data = batch.last_data.unwrap_or(watermark.last_data);
         watermark.due = (watermark.last_data > watermark.recorded).then_some(due);
-        // A batch without data shows that writes have paused.
+        // A batch that contains only watermark records means that writes have paused.
         let has_paused = batch.last_data.is_none();
         if is_first || has_paused || now.since(self.position_moved) >= POSITION_INTERVAL {
             self.maintenance.position.wanted = watermark.last_data;
@@ -457,16 +532,21 @@ impl Wal {
         }
     }
 
-    /// The last operation before a stop: it stores the durable position, and needs no [`Self::on_done`]. It may follow
-    /// an operation that is in flight. `None` if the disk has failed.
+    /// Returns a final operation that updates the durable position file before shutdown, or `None`
+    /// if the disk has failed.
+    ///
+    /// The operation may be queued behind one that is still in flight, and its result does not need
+    /// to be reported to [`Self::on_done`].
     pub fn close(&mut self) -> Option<DiskOp> {
         let position = &mut self.maintenance.position;
         position.wanted = self.watermark.last_data;
         self.failed.is_none().then(|| position.write(&self.options))
     }
 
-    /// Writes as many buffered records as fit into the segment and into one operation.
+    /// Starts a write of as many buffered records as fit in the segment and in one operation.
     fn write(&mut self, now: Time) -> DiskOp {
+        invariant!(I33, self.in_flight.is_none() && self.durable == self.tail.lsn);
+        invariant!(I34, self.segment.offset >= HEAD_BYTES as u64);
         self.write_started = now;
         let free_bytes = self.segment.free_bytes();
         let seal = &self.segment.seal;
@@ -488,21 +568,22 @@ impl Wal {
         matches!(self.in_flight, Some(InFlightOp::Open(..)))
     }
 
-    /// The minimum size of the next segment: a head, plus the record that does not fit into the active segment.
+    /// Returns the minimum size of the next segment: its header, plus the next record if that does
+    /// not fit in the active segment.
     fn next_segment_needs(&self) -> u64 {
         let waits = self.buffer.next_bytes().filter(|bytes| *bytes > self.segment.free_bytes());
         HEAD_BYTES as u64 + waits.unwrap_or_default() as u64
     }
 
-    /// Opens the next segment if maintenance has prepared its file. Creating the file here would be slow and would
-    /// delay writes that still fit.
+    /// Opens the next segment if maintenance has prepared its file. The file is not created here,
+    /// because that is slow and would delay writes that still fit in the active segment.
     fn open_next(&mut self) -> Option<DiskOp> {
         let needs = self.next_segment_needs();
         self.maintenance.next().filter(|size| *size >= needs).map(|size| self.write_head(size))
     }
 
-    /// Writes the head in its own operation before the first record, so a segment with records but no head is always
-    /// corrupt, never torn.
+    /// Writes the segment header in a separate operation, before any record. A segment that has
+    /// records but no valid header is therefore always damaged, never torn.
     fn write_head(&mut self, size: u64) -> DiskOp {
         invariant!(I37, self.durable == self.tail.lsn);
         let head = SegmentHead {

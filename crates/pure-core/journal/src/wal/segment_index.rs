@@ -1,10 +1,13 @@
-//! Decides which segments the log still needs, by tracking each group's records per segment and how far checkpoints
-//! cover them.
+//! Determines which segments the log still needs, by tracking each group's records per segment and
+//! how far its checkpoints cover them.
 //!
-//! All groups of a lane share the log, so the checkpoint of one group does not make a segment obsolete: another group
-//! may have its only copy of an entry there. Segments are discarded oldest first, and only when each of their entries
-//! is released, truncated or written again. Their newest votes move into the floor file, which records where the log
-//! starts. That start never moves back (I100), and summarises only durable records (I101).
+//! All groups in a lane share the log, so one group's checkpoint is not enough to make a segment
+//! obsolete. Another group may have its only copy of an entry in that segment.
+//!
+//! Segments are discarded oldest first, and only when all of their entries have been released,
+//! truncated or rewritten. The latest votes in them are saved in the floor file, which records
+//! where the log starts. The log start never moves backwards (I100), and the floor file summarizes
+//! only durable records (I101).
 
 use crate::format::log_start::{GroupSummary, LogStart};
 use crate::format::record::{Record, RecordKind};
@@ -16,30 +19,34 @@ use base::{GroupId, Incarnation, Index, Lsn, invariant};
 use bytes::Bytes;
 use core::ops::RangeInclusive;
 
-/// The segments of the log, oldest first; records go to the last.
+/// The segments of the log, oldest first. New records are added to the last segment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SegmentIndex {
-    /// The log start that is on disk.
+    /// The log start that is currently on disk.
     log_start: LogStart,
     segments: VecDeque<LiveSegment>,
-    /// Checkpoints hold the entries up to here.
+    /// For each group, the index up to which its entries are covered by checkpoints.
     released: BTreeMap<GroupId, Index>,
-    /// Releases that take effect once the log is durable up to an LSN. I150: the entry at the index of an installed
-    /// checkpoint is kept until the restore record is durable, because only that entry shows that the entries after
-    /// it are invalid.
+    /// Releases that take effect once the log is durable up to a given LSN.
+    ///
+    /// The entry at the index of an installed checkpoint is kept until the restore record is
+    /// durable, because until then it is the only evidence that the entries after it are invalid
+    /// (I150).
     releasing: BTreeMap<GroupId, Vec<PendingRelease>>,
-    /// The first and the last of the records that replace all unreleased entries of a group, until they are durable.
+    /// For each group whose unreleased entries are being rewritten, the LSN range of the new
+    /// copies. Removed once the copies are durable.
     replacing: BTreeMap<GroupId, RangeInclusive<Lsn>>,
-    /// The latest incarnation of each replica, to which `released` refers.
+    /// The latest incarnation of each replica. The indexes in `released` apply to this incarnation.
     incarnations: BTreeMap<GroupId, Incarnation>,
-    /// Deleted groups, each with the last LSN at the time of deletion. They are left out of the next log start, and
-    /// removed from this map once no segment has a record of them.
+    /// The deleted groups, each with the last LSN at the time of deletion. They are left out of the
+    /// next floor file, and are removed from this map once no segment contains any of their
+    /// records.
     deleted: BTreeMap<GroupId, Lsn>,
-    /// Caches that no segment can be discarded, until something changes.
+    /// True if the last check found no segment to discard, and nothing has changed since.
     settled: bool,
 }
 
-/// A release up to `index` that waits until the log is durable up to `last`.
+/// A release up to `index` that takes effect when the log is durable up to `last`.
 #[derive(Clone, Copy, Debug)]
 struct PendingRelease {
     last: Lsn,
@@ -56,12 +63,13 @@ struct LiveSegment {
 #[derive(Clone, Debug)]
 struct GroupUsage {
     summary: GroupSummary,
-    /// The highest index of an entry.
+    /// The highest index of the group's entries in this segment.
     highest: Option<Index>,
-    /// Entries in older segments are invalid from here on.
+    /// The index from which this segment invalidates the group's entries in older segments.
     voids: Option<Index>,
-    /// Whether the group's incarnation changes in this segment. Comparing incarnations cannot tell, because a replica that is
-    /// discarded and created again returns to its former one.
+    /// True if the group's incarnation changes in this segment. This cannot be inferred by
+    /// comparing incarnations, because a replica that is discarded and recreated returns to its
+    /// previous incarnation.
     starts_incarnation: bool,
 }
 
@@ -86,17 +94,18 @@ impl SegmentIndex {
         &self.log_start
     }
 
-    /// Bytes of all segments' files.
+    /// Returns the total size of all segment files in bytes.
     pub(crate) fn stored_bytes(&self) -> u64 {
         self.segments.iter().map(|live| live.head.size).sum()
     }
 
-    /// Bytes of the segments under other keys.
+    /// Returns the total size in bytes of the segments that do not use `key`.
     pub(crate) fn bytes_not_under(&self, key: KeyId) -> u64 {
         self.segments.iter().filter(|live| live.head.key != key).map(|live| live.head.size).sum()
     }
 
-    /// The groups with unreleased entries in those segments, once for each.
+    /// Returns the groups that have unreleased entries in segments that do not use `key`. A group
+    /// is returned once per segment.
     pub(crate) fn groups_not_under(&self, key: KeyId) -> impl Iterator<Item = GroupId> {
         let usages = self
             .segments
@@ -114,7 +123,7 @@ impl SegmentIndex {
         self.segments.push_back(LiveSegment { head: *head, groups: BTreeMap::new() });
     }
 
-    /// Accounts for a record in the active segment.
+    /// Records that `record` was written to the active segment.
     pub(crate) fn note(&mut self, record: &Record) {
         if record.kind.is_watermark() {
             return;
@@ -142,19 +151,21 @@ impl SegmentIndex {
         *released = index.max(*released);
     }
 
-    /// Like [`Self::release`], once the log is durable up to `last`.
+    /// Like [`Self::release`], but takes effect once the log is durable up to `last`.
     pub(crate) fn release_behind(&mut self, group: GroupId, index: Index, last: Lsn) {
         self.releasing.entry(group).or_default().push(PendingRelease { last, index });
     }
 
-    /// Whether a segment before the active one has unreleased entries of `group`.
+    /// Returns true if any segment other than the active one contains unreleased entries of
+    /// `group`.
     pub(crate) fn holds_back(&self, group: GroupId) -> bool {
         let mut usages = self.segments.iter().rev().skip(1).filter_map(|it| it.groups.get(&group));
         !self.replacing.contains_key(&group)
             && usages.any(|it| it.highest > Some(self.released_of(group)))
     }
 
-    /// Bytes of the segments from the first with an unreleased entry of `group` on.
+    /// Returns the total size in bytes of the first segment with an unreleased entry of `group` and
+    /// all later segments.
     pub(crate) fn bytes_kept_by(&self, group: GroupId) -> u64 {
         let released = Some(self.released_of(group));
         let is_free =
@@ -162,7 +173,8 @@ impl SegmentIndex {
         self.segments.iter().skip_while(is_free).map(|live| live.head.size).sum()
     }
 
-    /// Once these `records` are durable, the segments before them are not needed for the unreleased entries of `group`.
+    /// Records that the unreleased entries of `group` have been rewritten at the given LSNs. Once
+    /// those are durable, the group no longer needs the earlier segments.
     pub(crate) fn replace(&mut self, group: GroupId, records: RangeInclusive<Lsn>) {
         self.replacing.insert(group, records);
     }
@@ -183,12 +195,14 @@ impl SegmentIndex {
         }
     }
 
-    /// Releases all current entries of a group that has no checkpoint on this node. Later entries may be needed.
+    /// Releases all current entries of a group that has no checkpoint on this node. Entries that
+    /// are appended later are not released.
     pub(crate) fn release_held(&mut self, group: GroupId) {
         let mut highest = None;
         for usage in self.segments.iter().rev().filter_map(|live| live.groups.get(&group)) {
             highest = highest.max(usage.highest);
-            // The indexes of an earlier replica would release entries that the newest one has yet to write.
+            // Ignore earlier incarnations. Their indexes could be high enough to release entries
+            // that the current replica has not written yet.
             if usage.starts_incarnation {
                 break;
             }
@@ -196,7 +210,8 @@ impl SegmentIndex {
         highest.into_iter().for_each(|index| self.release(group, index));
     }
 
-    /// Marks `group` as permanently deleted: it has no record after `last`, and its earlier ones are not needed.
+    /// Marks `group` as permanently deleted. It will have no records after `last`, and its earlier
+    /// records are no longer needed.
     pub(crate) fn delete(&mut self, group: GroupId, last: Lsn) {
         self.deleted.insert(group, last);
         self.settled = false;
@@ -215,8 +230,10 @@ impl SegmentIndex {
         }
     }
 
-    /// Returns a higher log start if the oldest segments are not needed. A segment's truncations and votes count only
-    /// once the next segment is open, because then they are durable.
+    /// Returns a new log start if the oldest segments are no longer needed.
+    ///
+    /// The truncations and votes in a segment are only taken into account after the next segment
+    /// has been opened, which guarantees that they are durable.
     pub(crate) fn next_log_start(&mut self, durable: Lsn) -> Option<LogStart> {
         self.apply_due_releases(durable);
         self.apply_due_replacements(durable);
@@ -226,12 +243,12 @@ impl SegmentIndex {
         let count = self.unneeded();
         self.settled = count == 0;
         let head = self.segments.get(count).filter(|_| count > 0)?.head;
+        invariant!(I100, head.number > self.log_start.number, "the log start must move forward");
         invariant!(
-            I100,
-            head.number > self.log_start.number,
-            "the log begins later, never earlier"
+            I101,
+            head.first.prev() <= durable,
+            "the floor file must only cover durable records"
         );
-        invariant!(I101, head.first.prev() <= durable, "what the floor sums up is durable");
         let mut groups = self.log_start.groups.clone();
         for live in self.segments.iter().take(count) {
             for (group, usage) in &live.groups {
@@ -249,8 +266,10 @@ impl SegmentIndex {
         Some(LogStart { number, generation, first, prev_hash, durable, groups })
     }
 
-    /// Adopts a log start that has become durable, and returns the segments below it.
+    /// Advances the log start after the new floor file has become durable, and returns the segments
+    /// before it.
     pub(crate) fn raise(&mut self, log_start: LogStart, key: KeyId) -> Vec<RetiredSegment> {
+        invariant!(I100, log_start.number > self.log_start.number);
         let below = |live: &&LiveSegment| live.head.number < log_start.number;
         let retired = |live: &LiveSegment| RetiredSegment {
             number: live.head.number,
@@ -280,7 +299,7 @@ impl SegmentIndex {
         });
     }
 
-    /// How many of the oldest segments hold no entry that is needed.
+    /// Returns the number of segments at the start of the log that contain no needed entries.
     fn unneeded(&self) -> usize {
         let mut later: BTreeMap<GroupId, Invalidation> = BTreeMap::new();
         let mut unneeded = 0;
@@ -303,7 +322,8 @@ impl SegmentIndex {
             return Index(u64::MAX);
         }
         let released = self.released.get(&group).copied().unwrap_or_default();
-        // I150: no later checkpoint may release the entry at an installed one before its restore record is durable.
+        // A later checkpoint must not release the entry at the index of an installed checkpoint
+        // until the restore record is durable (I150).
         let pending = self.releasing.get(&group).into_iter().flatten();
         pending.map(|it| it.index.prev()).fold(released, Index::min)
     }
@@ -338,7 +358,8 @@ impl GroupUsage {
                 }
             }
             RecordKind::Cut { index } => self.void(index),
-            // `Again` has no effect without the slot records that it refers to, and those are older.
+            // An `Again` record only modifies older slot records, so it never keeps a segment alive
+            // on its own.
             RecordKind::Again { .. } | RecordKind::Watermark | RecordKind::Committed { .. } => {}
         }
     }
@@ -347,7 +368,8 @@ impl GroupUsage {
         self.voids = Some(self.voids.map_or(from, |voids| voids.min(from)));
     }
 
-    /// The highest index of an entry that newer segments have not invalidated.
+    /// Returns the highest index among the entries that have not been invalidated by newer
+    /// segments.
     fn highest_valid(&self, later: Option<&Invalidation>) -> Option<Index> {
         let Some(later) = later else { return self.highest };
         if later.incarnation != self.summary.incarnation || later.voids == Some(Index::ZERO) {
@@ -357,7 +379,7 @@ impl GroupUsage {
         self.highest.map(|highest| highest.min(bound))
     }
 
-    /// The combined effect of this segment and the newer ones on older segments.
+    /// Returns the combined effect of this segment and all newer segments on older ones.
     fn and_later(&self, later: Option<Invalidation>) -> Invalidation {
         let incarnation = self.summary.incarnation;
         match later {

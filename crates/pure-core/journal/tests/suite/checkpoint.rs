@@ -1,4 +1,4 @@
-//! The files of a checkpoint: to the byte, and whatever becomes of their bytes.
+//! Tests the format of checkpoint files, and how damaged files are handled.
 
 use crate::kit::{slot_files, write_manifest};
 use base::checksum::{content_id, crc32c};
@@ -29,7 +29,7 @@ fn chunk(plain: &Bytes) -> Chunk {
     Chunk { id: content_id(plain), bytes: plain.len() as u32 }
 }
 
-/// A checkpoint of these chunks, with nothing on the disk yet.
+/// Builds the description of a checkpoint with the given chunks, without writing anything to disk.
 fn contents(index: u64, chunks: &[u64]) -> Contents {
     Contents {
         values: Vec::new(),
@@ -44,7 +44,7 @@ fn contents(index: u64, chunks: &[u64]) -> Contents {
     }
 }
 
-/// One after the other goes to one slot and to the other.
+/// Alternates between the two slots.
 const fn slot(index: u64) -> Slot {
     if index.is_multiple_of(2) { Slot::B } else { Slot::A }
 }
@@ -103,11 +103,15 @@ fn stored_checkpoints_are_found_newest_first() {
         };
         let opened = slot_files(&owner(), GROUP, Slot::A).open_chunk(chunk, &file).unwrap();
         assert_eq!(opened, plain(at));
-        assert_eq!(opened.as_ptr(), file[CHUNK_HEAD_BYTES..].as_ptr(), "a slice, no copy");
+        assert_eq!(
+            opened.as_ptr(),
+            file[CHUNK_HEAD_BYTES..].as_ptr(),
+            "the payload should not be copied"
+        );
     }
 }
 
-/// Files outlive builds: these bytes are a promise.
+/// The format must not change, because later releases have to read existing files.
 #[test]
 fn chunk_and_manifest_match_their_golden_bytes() {
     let plain = Bytes::from("plain");
@@ -125,7 +129,7 @@ const CHUNK: &str = "\
     5452494d43484e4b0400040000000000000000000000000000000000000000000000000000000000\
     07000000000000000100000000000000050000001f3d7f01706c61696e";
 
-/// Of a group whose members changed since it began.
+/// The manifest of a group whose membership has changed since it was created.
 const MANIFEST: &str = "\
     5452494d434b50540400040000000000000000000000000000000000000000000000000000000000\
     070000000000000003000000000000006300000000000000030001000000000000002a0000000000\
@@ -151,7 +155,7 @@ fn every_flipped_bit_and_truncation_of_a_chunk_is_detected() {
     }
 }
 
-/// A good chunk in the place of another one is not that one.
+/// An intact chunk that is stored under another chunk's name must be rejected.
 #[test]
 fn chunk_whose_content_does_not_match_its_id_is_rejected() {
     let here = plain(1);
@@ -312,13 +316,14 @@ fn deleted_groups_are_removed_in_one_batch_manifests_first() {
     let groups = BTreeSet::from([GROUP, GroupId(GROUP.0 + 1), GroupId(99)]);
     let ops = forget(&disk.list().unwrap(), &groups);
     let counts: Vec<usize> = ops.iter().map(removed).collect();
-    assert_eq!(counts, [2, 2], "two manifests, then two chunks");
+    assert_eq!(counts, [2, 2], "expected two manifests, then two chunks");
     ops.into_iter().for_each(|op| disk.sync(op).unwrap());
     let left: Vec<String> = disk.list().unwrap().into_iter().map(|(name, _)| name).collect();
     assert_eq!(left, ["node.id".into(), manifest_name(GroupId(GROUP.0 * 10), Slot::B)]);
 }
 
-/// A crash between the two steps left the chunks for ever: gigabytes of shards that had moved away.
+/// Regression test: a crash between removing the manifests and the chunks leaked the chunks
+/// permanently, which wasted gigabytes for shards that had moved away.
 #[test]
 fn orphaned_chunks_of_a_shard_are_removed_at_the_next_start() {
     let mut disk = MemoryDisk::new();
@@ -341,7 +346,8 @@ fn removed(op: &DiskOp) -> usize {
     if let DiskOp::Remove { files } = op { files.len() } else { 0 }
 }
 
-/// Power lost at any point of making a checkpoint: it is there whole, or not.
+/// Simulates a power loss at every step of writing a checkpoint. The new checkpoint must be either
+/// complete or absent.
 #[test]
 fn a_crash_leaves_the_old_checkpoint_or_the_new_one() {
     let mut before = MemoryDisk::new();

@@ -1,16 +1,14 @@
-//! Every crash point: from every operation of recorded lives, and every way in
-//! which its unsynced part can be lost, torn, zero-filled or reordered, the log
-//! comes back with everything acknowledged and nothing invented.
+//! Tests recovery at every possible crash point.
 //!
-//! The lives hold what the log itself does and what is done beside it: files are
-//! made, used again and removed, checkpoints are written, and the beginning of the
-//! log rises behind them. One operation of each kind is in flight at a time. Half of the logs
-//! are encrypted, from their start or from a restart on, and their keys rotate.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "in a test a panic is the message"
-)]
+//! The test records random runs of a log. For every disk operation in a run, it simulates the ways
+//! in which the unsynced data can be lost, torn, zeroed or reordered. Recovery must return every
+//! acknowledged record, and no record that was never appended.
+//!
+//! The runs include background work: creating, recycling and removing segments, writing
+//! checkpoints, and advancing the log start. One log operation and one background operation can be
+//! in flight at a time. Half of the logs are encrypted, either from the start or after a restart,
+//! and their keys are rotated.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic fails the test")]
 
 use crate::kit::{again, choose_mutant, cut, drain, entry, model, restore, slot, vote, watermark};
 use crate::kit::{slot_files, write_manifest};
@@ -69,30 +67,32 @@ fn recovery_is_correct_at_every_crash_point() {
     assert!(tally.gone > 1000, "{tally:?}");
     assert!(tally.both > 100, "{tally:?}");
     for mark in marks {
-        assert!(mark.count() > 0, "no image reached {mark:?}");
+        assert!(mark.count() > 0, "no disk image reached {mark:?}");
     }
 }
 
-/// What was tried.
+/// Counts the cases that the test covered.
 #[derive(Debug, Default)]
 struct Tally {
-    /// Moments at which the power went.
+    /// The number of points at which a power loss was simulated.
     moments: u64,
-    /// Of these, how many with an operation of the log and one beside it in flight.
+    /// The number of those points at which both a log operation and a background operation were in
+    /// flight.
     both: u64,
-    /// Disks as a power loss can leave them.
+    /// The number of post-crash disk images that were checked.
     images: u64,
-    /// Of these, how many had a tear to cut.
+    /// The number of images with a torn write to erase.
     cuts: u64,
-    /// Disks as a power loss while a tear is cut can leave them.
+    /// The number of images from a second power loss while a torn write was being erased.
     images_of_cuts: u64,
-    /// Images in which something that was appended, never acknowledged, is gone.
+    /// The number of images that lost an unacknowledged record.
     lost: u64,
-    /// Images in which entries that were released are gone.
+    /// The number of images from which released entries had been discarded.
     gone: u64,
 }
 
-/// A disk with operations in flight, and all that was promised before they end.
+/// A crash point: a disk with operations in flight, and the guarantees that had been given up to
+/// that point.
 #[derive(Clone)]
 struct Moment {
     disk: MemoryDisk,
@@ -108,17 +108,17 @@ impl Moment {
 
 #[derive(Clone, Default)]
 struct Promised {
-    /// Everything up to here was reported durable.
+    /// The highest LSN that was reported as durable.
     acknowledged: Lsn,
-    /// Everything that was ever given to the log and may be on disk.
+    /// All records that were appended, and so may be on disk.
     appended: Rc<Vec<Record>>,
-    /// Up to where each group was released.
+    /// The released index of each group.
     released: BTreeMap<GroupId, Index>,
-    /// The checkpoints that are durable and stay.
+    /// The checkpoints that are durable and must be retained.
     kept: BTreeMap<GroupId, Vec<(Slot, Contents)>>,
-    /// A log has been begun.
+    /// True once the log has been created.
     known: bool,
-    /// The keys that are durable.
+    /// The keys that have been durably stored.
     keys: Keyring,
 }
 
@@ -132,7 +132,7 @@ fn options(promised: &Promised) -> Options {
     }
 }
 
-/// A disk that notes every moment at which something is in flight.
+/// A disk wrapper that records a crash point whenever an operation is in flight.
 struct Recorder {
     disk: MemoryDisk,
     promised: Promised,
@@ -165,32 +165,33 @@ impl Disk for Recorder {
     }
 }
 
-/// A lane that lives on a disk: its log, and the work beside it.
+/// A simulated lane, consisting of its log and its background work.
 struct Life {
     recorder: Recorder,
     wal: Wal,
     now: Time,
-    /// The newest index of each group.
+    /// The last index of each group.
     newest: BTreeMap<u64, u64>,
-    /// The log's operation in flight.
+    /// The log operation in flight.
     fore: Option<OpId>,
-    /// What is to be done beside it, the first of it in flight.
+    /// The queued background steps. The first one is in flight.
     back: VecDeque<Step>,
     flying: Option<OpId>,
-    /// There was no room: what is beside the log waits.
+    /// True if background work is paused because the disk was full.
     full: bool,
 }
 
 enum Step {
     Do(DiskOp),
-    /// The log's own job is done.
+    /// Reports the completion of a maintenance task to the log.
     Maintenance,
-    /// A checkpoint is there, and the older one is the last that is kept.
+    /// Records that a checkpoint is complete, and releases the log up to the previous checkpoint.
     Kept(Slot, Contents),
 }
 
-/// Some lives of one lane: entries, cuts, votes, watermarkes, restores, checkpoints,
-/// segments, and restarts after a clean stop, a killed process and a power loss.
+/// Runs a random workload on one lane and returns its crash points. The workload includes entries,
+/// truncations, votes, watermarks, restores, checkpoints and segment rollovers, as well as restarts
+/// after a clean shutdown, a killed process and a power loss.
 fn record_lives(seed: u64, prng: &mut Prng) -> Vec<Moment> {
     let master = TestCipher::master(1, &[]).current;
     let keys = if seed % 4 == 1 { Keyring::new(&master) } else { Keyring::default() };
@@ -223,7 +224,7 @@ fn record_lives(seed: u64, prng: &mut Prng) -> Vec<Moment> {
                 life.restart();
             }
             1 | 2 => {
-                // The process is killed: what was in flight is in the page cache.
+                // Kill the process, which leaves the operations in flight in the page cache.
                 life.append(prng);
                 (0..prng.below(3)).for_each(|_| _ = life.turn(prng));
                 life.restart();
@@ -254,7 +255,7 @@ fn record_lives(seed: u64, prng: &mut Prng) -> Vec<Moment> {
 }
 
 impl Life {
-    /// The disk becomes full, or has room again.
+    /// Randomly fills the disk or frees up space.
     fn fill_or_free(&mut self, prng: &mut Prng) {
         if prng.chance(1, 3) {
             let disk = &mut self.recorder.disk;
@@ -299,7 +300,7 @@ impl Life {
         }
     }
 
-    /// Something begins or ends, if there is anything to do.
+    /// Starts or completes one operation, if there is any work to do.
     fn turn(&mut self, prng: &mut Prng) -> bool {
         if self.back.is_empty()
             && !self.full
@@ -349,7 +350,7 @@ impl Life {
         true
     }
 
-    /// The job beside the log comes to nothing.
+    /// Fails the current background task.
     fn give_up(&mut self, error: DiskError) {
         self.full = true;
         if self.back.iter().any(|step| matches!(step, Step::Maintenance)) {
@@ -358,7 +359,7 @@ impl Life {
         self.back.clear();
     }
 
-    /// A checkpoint of a group is made beside the log, of what is durable.
+    /// Queues a background checkpoint of a group's durable entries.
     fn checkpoint(&mut self, group: u64) {
         let group = GroupId(group);
         let durable = self.recorder.promised.acknowledged.0 as usize;
@@ -371,7 +372,7 @@ impl Life {
             return;
         }
         let slot = newest.map_or(Slot::A, |(slot, _)| slot.other());
-        // From here on the older one may be gone.
+        // From this point on, the older checkpoint may be overwritten.
         kept.truncate(1);
         let plain = Bytes::from(format!("{group} at {index}"));
         let chunk = Chunk { id: content_id(&plain), bytes: plain.len() as u32 };
@@ -397,7 +398,7 @@ impl Life {
         self.back.extend([Step::Do(write), Step::Do(manifest), Step::Kept(slot, contents)]);
     }
 
-    /// Two are kept, and the log from the older one on.
+    /// Retains the two newest checkpoints, and the log from the older of them on.
     fn keep(&mut self, slot: Slot, contents: Contents) {
         let group = contents.group;
         let files = self.recorder.disk.list().unwrap();
@@ -436,14 +437,15 @@ impl Life {
                 *newest += prng.below(3);
                 restore(group, *newest, false)
             }
-            // What stands behind a checkpoint that keeps the log is needed still.
+            // A restore record that keeps the log must not invalidate the entries after the
+            // checkpoint.
             5 => {
                 let at = prng.between(released.min(*newest), *newest + 1);
                 *newest = (*newest).max(at);
                 restore(group, at, true)
             }
             7 => {
-                // What a checkpoint holds was chosen and is never cut.
+                // Entries covered by a checkpoint are committed, so they are never truncated.
                 let from = prng.between(released + 1, (*newest).max(released) + 2);
                 *newest = (*newest).min(from - 1);
                 cut(group, from)
@@ -458,7 +460,8 @@ impl Life {
     }
 }
 
-/// Bytes that are hard on a log: long zeros, and copies of its own records.
+/// Generates a record body that could confuse recovery, such as a long run of zeros or a copy of
+/// the log's own records.
 fn body(recorder: &mut Recorder, prng: &mut Prng) -> Vec<u8> {
     let length = prng.below(1400) as usize;
     let files = recorder.disk.list().unwrap();
@@ -475,7 +478,7 @@ fn body(recorder: &mut Recorder, prng: &mut Prng) -> Vec<u8> {
     }
 }
 
-/// Every disk that a power loss at this moment can leave.
+/// Returns the disk images that a power loss at this point can produce.
 fn images(moment: &Moment, prng: &mut Prng) -> Vec<MemoryDisk> {
     let ops: Vec<u64> = moment.disk.unsynced().map(sectors_of).collect();
     let mut all: Vec<Vec<Vec<SectorFate>>> = vec![Vec::new()];
@@ -487,7 +490,8 @@ fn images(moment: &Moment, prng: &mut Prng) -> Vec<MemoryDisk> {
             fates.map(move |it| before.iter().cloned().chain([it]).collect()).collect::<Vec<_>>()
         };
         all = all.iter().flat_map(with).collect();
-        // Of more than two operations, left by a process that was killed, a sample.
+        // A killed process can leave more than two unsynced operations. That gives too many
+        // combinations, so take a sample.
         while all.len() > IMAGES_MAX {
             all.swap_remove(prng.below(all.len() as u64) as usize);
         }
@@ -504,7 +508,7 @@ fn sectors_of(op: &DiskOp) -> u64 {
     match op {
         DiskOp::List { .. } | DiskOp::Measure | DiskOp::Read { .. } => 0,
         DiskOp::Create { .. } | DiskOp::Replace { .. } | DiskOp::Rename { .. } => 1,
-        // A crash may leave any of them.
+        // A crash may leave any subset of the files.
         DiskOp::Remove { files } => files.len() as u64,
         DiskOp::CreateAll { files } => files.len() as u64,
         DiskOp::Write { offset, parts, .. } => {
@@ -514,8 +518,9 @@ fn sectors_of(op: &DiskOp) -> u64 {
     }
 }
 
-/// All lost and all kept; torn at every border, the rest lost or zeros; every
-/// single sector lost, zeros, or alone there; and some mixtures.
+/// Returns the sector outcomes to test: all lost, all kept, torn at each sector boundary with the
+/// rest lost or zeroed, each single sector lost, zeroed or kept on its own, and a few random
+/// combinations.
 fn fates(sectors: usize, prng: &mut Prng) -> Vec<Vec<SectorFate>> {
     use SectorFate::{Kept, Lost, Zeroed};
     let mut all = vec![vec![Lost; sectors], vec![Kept; sectors], vec![Zeroed; sectors]];
@@ -549,35 +554,45 @@ fn check(image: &MemoryDisk, moment: &Moment, before: &str, prng: &mut Prng, tal
 
     let mut disk = recorder.disk;
     let second = recovered(&mut disk, promised, before);
-    assert_eq!(second.groups, first.groups, "{before}: a second look sees something else");
+    assert_eq!(
+        second.groups, first.groups,
+        "{before}: a second recovery returned a different state"
+    );
     assert_eq!(second.wal.last_lsn(), kept, "{before}");
-    assert_eq!(second.report.cut_bytes, 0, "{before}: the cut was not whole");
+    assert_eq!(second.report.cut_bytes, 0, "{before}: the torn write was not completely erased");
     go_on(second, disk, promised, before, prng);
 }
 
-/// Recovery succeeds, with a prefix of what was appended that holds all that
-/// was acknowledged; only what checkpoints hold may be gone from its front.
+/// Recovers the log and checks that it is a prefix of the appended records that includes every
+/// acknowledged record. Entries may be missing from the front only if a checkpoint covers them.
 fn recovered(disk: &mut dyn Disk, promised: &Promised, before: &str) -> Recovered {
     let found = recover(disk, &options(promised), &BTreeMap::new())
-        .unwrap_or_else(|error| panic!("{before}: a tear made recovery refuse: {error}"));
+        .unwrap_or_else(|error| panic!("{before}: recovery failed after a torn write: {error}"));
     let kept = found.wal.last_lsn();
     let acknowledged = promised.acknowledged;
-    assert!(kept >= acknowledged, "{before}: {kept} of {acknowledged}");
-    assert!(kept.0 <= promised.appended.len() as u64, "{before}: {kept} was invented");
+    assert!(
+        kept >= acknowledged,
+        "{before}: recovered up to {kept}, but {acknowledged} was acknowledged"
+    );
+    assert!(
+        kept.0 <= promised.appended.len() as u64,
+        "{before}: recovered {kept}, which was never appended"
+    );
     assert_eq!(found.wal.durable(), kept, "{before}");
     let whole = model(&promised.appended[..kept.0 as usize]);
-    assert!(found.groups.keys().eq(whole.keys()), "{before}: other groups");
+    assert!(found.groups.keys().eq(whole.keys()), "{before}: recovered a different set of groups");
     for (group, whole) in whole {
         let found = &found.groups[&group];
         let released = promised.released.get(&group).copied().unwrap_or_default();
-        assert!(found.released <= released, "{before}: {group} gave up too much");
+        assert!(found.released <= released, "{before}: {group} discarded unreleased entries");
         assert_eq!(found, &without_gone(whole, found), "{before}: {group}");
     }
     check_checkpoints(disk, promised, &found.groups, before);
     found
 }
 
-/// What is below the log start may be gone, and nothing else.
+/// Removes the entries before the log start from the expected state. No other entries may be
+/// missing.
 fn without_gone(mut whole: GroupRecovered, found: &GroupRecovered) -> GroupRecovered {
     let gone = |index: &Index| *index <= found.released && !found.entries.contains_key(index);
     whole.entries.retain(|index, _| !gone(index));
@@ -585,7 +600,8 @@ fn without_gone(mut whole: GroupRecovered, found: &GroupRecovered) -> GroupRecov
     whole
 }
 
-/// What was kept is whole, and holds what the log no longer does.
+/// Checks that the retained checkpoints are intact and cover the entries that the log has
+/// discarded.
 fn check_checkpoints(
     disk: &mut dyn Disk,
     promised: &Promised,
@@ -602,12 +618,18 @@ fn check_checkpoints(
     };
     for (group, kept) in &promised.kept {
         for (_, contents) in kept {
-            assert!(good(group).any(|it| it == contents), "{before}: a checkpoint is lost");
+            assert!(
+                good(group).any(|it| it == contents),
+                "{before}: a retained checkpoint is missing"
+            );
         }
     }
     for (group, recovered) in groups {
         let enough = good(group).filter(|it| it.index >= recovered.released).count();
-        assert!(recovered.released == Index(0) || enough >= 2, "{before}: {group} has no base");
+        assert!(
+            recovered.released == Index(0) || enough >= 2,
+            "{before}: no checkpoint covers the discarded entries of {group}"
+        );
     }
 }
 
@@ -621,13 +643,17 @@ fn crash_while_cutting(moments: &[Moment], before: &str, prng: &mut Prng, tally:
             tally.images_of_cuts += 1;
             let first = recovered(&mut image, &moment.promised, before);
             let second = recovered(&mut image, &moment.promised, before);
-            assert_eq!(first.groups, second.groups, "{before}: after a crash in the cut");
+            assert_eq!(
+                first.groups, second.groups,
+                "{before}: the state changed after a crash while erasing a torn write"
+            );
             go_on(second, image, &moment.promised, before, prng);
         }
     }
 }
 
-/// The log takes new records, and they and the old ones survive another tear.
+/// Checks that the recovered log accepts new records, and that old and new records survive another
+/// torn write.
 fn go_on(
     found: Recovered,
     mut disk: MemoryDisk,
@@ -642,13 +668,14 @@ fn go_on(
     }
     let mut promised = promised.clone();
     let kept = wal.last_lsn().0 as usize;
-    // As large as what was lost here, so that a stale record behind it would stand
-    // where the next one is looked for.
+    // Use the same size as the record that was lost here, so that any stale record after it is
+    // exactly where recovery looks for the next one.
     let lost = promised.appended.get(kept).map_or(300, |record| record.body.len());
     let mut more = vec![entry(9, 1, false, &vec![3; lost])];
     match prng.below(4) {
         0 => {}
-        // As much as takes the log to its next segment, whatever is left of one there.
+        // Write enough to roll over to the next segment, which may contain leftovers from before
+        // the crash.
         1 => more.extend((2..10).map(|index| entry(9, index, false, &[index as u8; 1100]))),
         _ => more.extend([vote(9, 1), entry(9, 2, false, &[0; 700])]),
     }

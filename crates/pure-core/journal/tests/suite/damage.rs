@@ -1,5 +1,5 @@
-//! Damage is named, with its place, and never taken for a tear: whatever single
-//! bit of a record at or below the watermark flips, recovery says which record.
+//! Tests that damage is never mistaken for a torn write. If any bit flips in a record at or below
+//! the watermark, recovery must report that record and its location.
 
 use crate::kit::{choose_mutant, drain, entry, model, vote, watermark};
 use base::prng::Prng;
@@ -16,7 +16,7 @@ fn options() -> Options {
     Options { segment_bytes: 8 << 10, must_exist: true, ..crate::kit::options() }
 }
 
-/// A log over several segments, idle until its watermark was written.
+/// Builds a log that spans several segments and ends with a watermark record.
 fn idle_log() -> (MemoryDisk, Vec<Record>) {
     let mut disk = MemoryDisk::new();
     let begun = Options { must_exist: false, ..options() };
@@ -37,13 +37,13 @@ fn idle_log() -> (MemoryDisk, Vec<Record>) {
     (disk, appended)
 }
 
-/// A stretch of a file that one record, or the head before it, takes.
+/// The byte range of a record or a segment header.
 #[derive(Debug)]
 struct Stretch {
     file: String,
     start: usize,
     end: usize,
-    /// The first serial that is lost with it.
+    /// The first LSN that is lost if this range is damaged.
     lsn: Lsn,
 }
 
@@ -78,7 +78,7 @@ fn flipped_bit_at_or_below_the_watermark_is_reported_as_corruption() {
     let mut flips = 0;
     for stretch in stretches.iter().filter(|stretch| stretch.lsn <= watermark) {
         for at in stretch.start..stretch.end {
-            // Every byte of a record's header, and some of what is long and alike.
+            // Flip every byte of a record header, but only a sample of the remaining bytes.
             if at - stretch.start >= HEADER_BYTES && !prng.chance(1, 9) {
                 continue;
             }
@@ -92,13 +92,20 @@ fn flipped_bit_at_or_below_the_watermark_is_reported_as_corruption() {
             };
             let place = (&file, offset as usize, from);
             assert_eq!(place, (&stretch.file, stretch.start, stretch.lsn), "at {at}");
-            assert!(to >= watermark, "{stretch:?}: only up to {to}");
+            assert!(
+                to >= watermark,
+                "{stretch:?}: the reported damage ends at {to}, below the watermark"
+            );
             for (file, _) in rotten.list().unwrap() {
-                assert_eq!(rotten.content(&file), before.content(&file), "{file} was changed");
+                assert_eq!(
+                    rotten.content(&file),
+                    before.content(&file),
+                    "recovery modified {file}"
+                );
             }
         }
     }
-    println!("{flips} flipped bits in {} records and heads", stretches.len());
+    println!("flipped {flips} bits in {} records and segment headers", stretches.len());
     assert!(flips > 4000);
 }
 
@@ -116,8 +123,8 @@ fn zeroed_record_at_or_below_the_watermark_is_reported_as_corruption() {
     }
 }
 
-/// Rot above the watermark looks like a tear, and is cut like one: this is what
-/// the promise leaves out.
+/// Documents a known limitation: damage above the watermark is indistinguishable from a torn write,
+/// and is erased like one.
 #[test]
 fn flipped_bit_above_the_watermark_is_treated_as_a_torn_write() {
     let (mut disk, appended) = idle_log();
@@ -129,7 +136,7 @@ fn flipped_bit_above_the_watermark_is_treated_as_a_torn_write() {
     assert!(found.report.cut_bytes > 0);
 }
 
-/// What stands behind the last record of a full segment belongs to nobody.
+/// The bytes after the last record of a full segment are not part of the log.
 #[test]
 fn corruption_in_unused_segment_space_is_ignored() {
     let (mut disk, appended) = idle_log();
@@ -165,14 +172,14 @@ fn missing_truncated_or_swapped_segment_is_reported_as_corruption() {
     }
 }
 
-/// The disk may hold a log of the same place and number from another node.
+/// A segment from another disk can have the same file name and position in the log.
 #[test]
 fn segment_of_another_incarnation_is_rejected() {
     let (disk, _) = idle_log();
     let mut other = options();
     other.owner.incarnation.0 += 1;
     let error = recover(&mut disk.clone(), &other, &BTreeMap::new()).unwrap_err();
-    assert!(error.to_string().contains("its incarnation is 99, this node's is 100"), "{error}");
+    assert!(error.to_string().contains("its incarnation is 99, expected 100"), "{error}");
 }
 
 #[test]

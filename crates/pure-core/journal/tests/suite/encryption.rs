@@ -1,4 +1,5 @@
-//! Encrypted files: they show nothing, and damage, forgery and a wrong key are told apart.
+//! Tests that encrypted files reveal no data, and that damage, tampering and a wrong key are
+//! reported as different errors.
 
 use crate::kit::{drain, entry, model, options, slot_files, vote};
 use base::checksum::{content_id, crc32c};
@@ -25,7 +26,8 @@ fn open(disk: &mut MemoryDisk, keys: &Keyring) -> Result<Recovered, RecoverError
     recover(disk, &Options { keys: keys.clone(), ..options() }, &BTreeMap::new())
 }
 
-/// A new directory under the master key 1, whose log has these records.
+/// Creates a directory that is encrypted with master key 1, and appends the given records to its
+/// log.
 fn encrypted(records: &[Record]) -> (MemoryDisk, Keyring) {
     let mut disk = MemoryDisk::new();
     let keys = keys::open(&mut disk, Some(&TestCipher::master(1, &[]))).unwrap();
@@ -45,7 +47,7 @@ fn shows_secret(disk: &MemoryDisk) -> bool {
     disk.contents().any(|(_, content)| content.windows(SECRET.len()).any(|it| it == SECRET))
 }
 
-/// Writes a checkpoint with one chunk, and returns that.
+/// Writes a checkpoint with a single chunk, and returns the chunk.
 fn checkpoint(disk: &mut MemoryDisk, files: &SlotFiles) -> Chunk {
     let chunk = Chunk { id: content_id(SECRET), bytes: SECRET.len() as u32 };
     let contents = Contents {
@@ -69,7 +71,7 @@ fn encrypted_slot(keys: &Keyring, group: GroupId, slot: Slot) -> SlotFiles {
 }
 
 #[test]
-fn records_of_every_size_come_back_and_no_file_shows_them() {
+fn records_of_every_size_are_recovered_and_never_stored_in_plaintext() {
     let body = |count: u64| [SECRET.repeat(count as usize * 40), vec![0; count as usize]].concat();
     let entries = (1..30).map(|index| entry(1, index, false, &body(index - 1)));
     let records: Vec<_> = entries.chain([vote(1, 7)]).collect();
@@ -79,7 +81,7 @@ fn records_of_every_size_come_back_and_no_file_shows_them() {
 }
 
 #[test]
-fn the_names_of_chunks_show_neither_their_ids_nor_that_they_are_equal() {
+fn chunk_names_reveal_neither_ids_nor_equal_contents() {
     let (mut disk, keys) = encrypted(&[]);
     let places = [(GROUP, Slot::A), (GROUP, Slot::B), (GroupId(2), Slot::A)];
     let mut endings = std::collections::BTreeSet::new();
@@ -109,7 +111,7 @@ fn a_wrong_or_missing_master_key_changes_nothing() {
 }
 
 #[test]
-fn a_start_with_a_new_master_key_before_the_old_one_moves_to_it() {
+fn start_with_a_new_and_the_old_master_key_switches_to_the_new_one() {
     let (mut disk, old) = encrypted(&[]);
     keys::open(&mut disk, Some(&TestCipher::master(2, &[1]))).unwrap();
     assert!(keys::read(&mut disk, Some(&TestCipher::master(1, &[]))).is_err());
@@ -131,7 +133,7 @@ fn one_damaged_copy_of_the_keys_is_repaired() {
 }
 
 #[test]
-fn a_directory_without_its_keys_is_not_taken_for_a_plain_or_a_new_one() {
+fn missing_key_file_is_not_mistaken_for_an_unencrypted_or_new_directory() {
     let master = TestCipher::master(1, &[]);
     let (mut disk, _) = encrypted(&[entry(1, 1, false, SECRET)]);
     assert!(disk.rot(FILE, 30, 1) && disk.rot(FILE, 4096 + 30, 1));
@@ -147,9 +149,9 @@ fn a_directory_without_its_keys_is_not_taken_for_a_plain_or_a_new_one() {
     assert!(files(&disk) == before);
 }
 
-/// The forger computes both checksums again.
+/// The attacker recomputes both checksums, so only authentication can detect the change.
 #[test]
-fn a_forged_record_stops_the_start() {
+fn forged_record_prevents_startup() {
     let (intact, keys) = encrypted(&[entry(1, 1, false, SECRET)]);
     let name = segment::file_name(0, 1);
     let content = intact.content(&name).unwrap();
@@ -177,7 +179,7 @@ fn a_forged_record_stops_the_start() {
 }
 
 #[test]
-fn a_damaged_manifest_is_skipped_and_a_forged_one_stops_the_start() {
+fn damaged_manifest_is_skipped_and_forged_manifest_prevents_startup() {
     let (mut disk, keys) = encrypted(&[]);
     checkpoint(&mut disk, &encrypted_slot(&keys, GROUP, Slot::A));
     let name = manifest_name(GROUP, Slot::A);

@@ -1,4 +1,4 @@
-//! Whatever bytes a disk hands up, reading them ends in an answer.
+//! Tests that decoding and recovery never panic, whatever bytes the disk returns.
 
 use bytes::Bytes;
 use journal::memory::MemoryDisk;

@@ -1,4 +1,4 @@
-//! The log as its callers use it: append, operations, recovery, and again.
+//! Tests the log through its public API: appending, writing, recovering and appending again.
 
 use crate::kit::{again, cut, drain, entry, maintenance, options, slot, vote};
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
@@ -26,7 +26,11 @@ fn appended_records_are_recovered() {
     assert_eq!(wal.append(entry(2, 4, false, &[9; 3000])), Lsn(4));
     assert_eq!(wal.append(entry(1, 2, true, b"other two")), Lsn(5));
     assert_eq!(wal.durable(), Lsn(0));
-    assert_eq!(drain(&mut wal, &mut disk, Time(1)).len(), 1, "one write for all");
+    assert_eq!(
+        drain(&mut wal, &mut disk, Time(1)).len(),
+        1,
+        "all records should be batched into one write"
+    );
     assert_eq!((wal.durable(), wal.pending_bytes()), (Lsn(5), 0));
 
     let Recovered { wal, groups, report } = start(&mut disk);
@@ -39,8 +43,8 @@ fn appended_records_are_recovered() {
     assert_eq!(groups[&GroupId(2)].entries[&Index(4)].body, vec![9; 3000]);
 }
 
-/// A cut of its own takes away and puts nothing there; what is written later at such
-/// an index counts, over segments and restarts too.
+/// A truncation record removes entries without adding any. Entries written at those indexes
+/// afterwards are valid, even across segment rollovers and restarts.
 #[test]
 fn truncation_record_shortens_the_recovered_log() {
     let mut disk = MemoryDisk::new();
@@ -62,7 +66,7 @@ fn truncation_record_shortens_the_recovered_log() {
     assert_eq!(indexes(&mut disk), [(1, 1), (2, 2), (3, b'n')]);
 }
 
-/// What would void 3 and 4 in a log of which each entry follows on the one before.
+/// In a log that is written in order, the same write would truncate entries 3 and 4.
 #[test]
 fn slot_record_overwrites_one_index_and_keeps_higher_ones() {
     let mut disk = MemoryDisk::new();
@@ -78,11 +82,18 @@ fn slot_record_overwrites_one_index_and_keeps_higher_ones() {
     let expected: [(u64, u64, &[u8]); 5] =
         [(1, 4, b"a"), (2, 6, b"x"), (3, 4, b"c"), (4, 4, b"d"), (7, 6, b"far away")];
     assert_eq!(found.collect::<Vec<_>>(), expected);
-    assert!(group.entries.values().all(|it| it.ballot.round == 4), "each was proposed in round 4");
-    assert_eq!(group.committed, Index(2), "what the record of 4 says");
+    assert!(
+        group.entries.values().all(|it| it.ballot.round == 4),
+        "all values were first proposed in round 4"
+    );
+    assert_eq!(
+        group.committed,
+        Index(2),
+        "the commit index should come from the record for slot 4"
+    );
 }
 
-/// Nothing of the entries is written a second time. What comes later says so anew.
+/// The entries are not rewritten. A later record for the same slot overrides the ballot again.
 #[test]
 fn reaccept_record_updates_the_ballot_of_a_slot_range() {
     let mut disk = MemoryDisk::new();
@@ -161,14 +172,15 @@ fn record_larger_than_a_segment_is_recovered_intact() {
     wal.append(entry(1, 3, false, b"small"));
     let ops = drain(&mut wal, &mut disk, Time(1));
     let sizes: Vec<usize> = ops.iter().map(bytes_of).collect();
-    // Small one; a head; the large one; a head; small one.
+    // The writes are: a small record, a segment header, the large record, a segment header and a
+    // small record.
     assert_eq!(sizes, [120, 4096, large.len() + 112, 4096, 120]);
     let found = start(&mut disk);
     assert_eq!(found.groups[&GroupId(1)].entries[&Index(2)].body, large);
     assert_eq!(found.wal.durable(), Lsn(3));
 }
 
-/// On a disk whose syncs take long, all that waits is written with few of them.
+/// On a disk with slow syncs, the backlog is written with as few syncs as possible.
 #[test]
 fn pending_records_are_batched_up_to_the_operation_size_limit() {
     let mut disk = MemoryDisk::new();
@@ -183,7 +195,7 @@ fn pending_records_are_batched_up_to_the_operation_size_limit() {
     assert_eq!(sizes, [fit * (large.len() + 112), (9 - fit) * (large.len() + 112)]);
 }
 
-/// A process may die in the middle of a write.
+/// Simulates a process that is killed in the middle of a write.
 #[test]
 fn partially_written_large_record_is_discarded_as_a_torn_write() {
     let mut disk = MemoryDisk::new();
@@ -207,7 +219,10 @@ fn partially_written_large_record_is_discarded_as_a_torn_write() {
     }
     let Recovered { mut wal, report, .. } = start(&mut disk);
     assert_eq!(wal.last_lsn(), Lsn(1));
-    assert!((1..=512).contains(&report.cut_bytes), "only its header is cut: {report:?}");
+    assert!(
+        (1..=512).contains(&report.cut_bytes),
+        "only the record header should be erased: {report:?}"
+    );
     wal.append(entry(1, 2, false, b"other"));
     drain(&mut wal, &mut disk, Time(1));
     let found = start(&mut disk);
@@ -257,7 +272,7 @@ fn idle_log_writes_exactly_one_watermark() {
     assert_eq!((found.report.watermark, found.wal.deadline()), (Lsn(1), None));
 }
 
-/// What follows a write on a slow disk does not find it busy with a watermark.
+/// On a slow disk, a follow-up write should not have to wait behind a watermark record.
 #[test]
 fn watermark_delay_grows_with_sync_latency() {
     let ms = |count| Time::ZERO + Duration::from_millis(count);
@@ -268,11 +283,12 @@ fn watermark_delay_grows_with_sync_latency() {
         let write = wal.next_op(ms(0)).unwrap();
         wal.on_done(ms(sync), disk.perform(write)).unwrap();
         wal.committed(ms(sync), GroupId(1), Incarnation(1), Index(1));
-        assert_eq!(wal.deadline(), Some(ms(watermark)), "a sync of {sync} ms");
+        assert_eq!(wal.deadline(), Some(ms(watermark)), "with a sync latency of {sync} ms");
     }
 }
 
-/// With the next entry of the group, or with the watermark: no sync is for it alone.
+/// The commit index is stored with the group's next entry or with the watermark, so it never needs
+/// a sync of its own.
 #[test]
 fn commit_index_is_persisted_with_the_next_entry_or_watermark() {
     let mut disk = MemoryDisk::new();
@@ -285,7 +301,11 @@ fn commit_index_is_persisted_with_the_next_entry_or_watermark() {
     wal.committed(Time(0), group, life, Index(1));
     let due = Time::ZERO + base::limits::WATERMARK_DELAY;
     assert_eq!((wal.deadline(), wal.next_op(Time(due.0 - 1))), (Some(due), None));
-    assert_eq!(drain(&mut wal, &mut disk, due).len(), 1, "the witness says it");
+    assert_eq!(
+        drain(&mut wal, &mut disk, due).len(),
+        1,
+        "the watermark record should include the commit index"
+    );
     assert_eq!(wal.deadline(), None);
     let found = start(&mut disk);
     assert_eq!(
@@ -304,7 +324,11 @@ fn commit_index_is_persisted_with_the_next_entry_or_watermark() {
     let before = wal.last_lsn();
     drain(&mut wal, &mut disk, due);
     drain(&mut wal, &mut disk, due + base::limits::WATERMARK_DELAY);
-    assert_eq!(wal.last_lsn(), before.next(), "one witness, and no record for the group");
+    assert_eq!(
+        wal.last_lsn(),
+        before.next(),
+        "expected one watermark record and no separate commit record"
+    );
     assert_eq!(start(&mut disk).groups[&group].committed, Index(2));
 }
 
@@ -317,7 +341,8 @@ fn watermark_is_due_immediately_after_recovering_unconfirmed_records() {
     assert_eq!(start(&mut disk).wal.deadline(), Some(Time::ZERO));
 }
 
-/// The next segment's file is made beside the log, at once; the log only opens it.
+/// Maintenance creates the next segment's file in advance, so the write path only has to write its
+/// header.
 #[test]
 fn next_segment_is_preallocated() {
     let mut disk = MemoryDisk::new();
@@ -327,7 +352,7 @@ fn next_segment_is_preallocated() {
         wal.next_maintenance(),
         Some(vec![DiskOp::Create { file, size: 16 << 10, prewritten: true }])
     );
-    assert_eq!(wal.next_maintenance(), None, "one job at a time");
+    assert_eq!(wal.next_maintenance(), None, "only one maintenance task may run at a time");
     wal.append(entry(1, 1, false, &[1; 6000]));
     wal.append(entry(1, 2, false, &[1; 9000]));
     let write = wal.next_op(Time(1)).unwrap();
@@ -343,17 +368,24 @@ fn next_segment_is_preallocated() {
     wal.on_maintenance(Ok(()));
     assert!(!wal.waits_for_segment());
     let head = wal.next_op(Time(1)).unwrap();
-    assert!(matches!(head, DiskOp::Write { offset: 0, .. }), "only the head: {head:?}");
-    assert_eq!(wal.next_maintenance(), None, "the file is in use");
+    assert!(
+        matches!(head, DiskOp::Write { offset: 0, .. }),
+        "expected a write of the segment header: {head:?}"
+    );
+    assert_eq!(
+        wal.next_maintenance(),
+        None,
+        "maintenance must wait while the segment is being opened"
+    );
     wal.on_done(Time(1), disk.perform(head)).unwrap();
     assert_eq!(wal.stored_bytes(), 32 << 10);
     assert!(
         matches!(&wal.next_maintenance().unwrap()[..], [DiskOp::Create { .. }]),
-        "the one after"
+        "the following segment should be preallocated"
     );
 }
 
-/// A record that is larger than the file that was made gets a file of its own.
+/// If a record does not fit in the preallocated file, the file is recreated with a larger size.
 #[test]
 fn preallocated_segment_is_recreated_for_an_oversized_record() {
     let mut disk = MemoryDisk::new();
@@ -380,8 +412,8 @@ fn maintenance_io_error_stops_the_log() {
     assert_eq!((wal.failed(), wal.deadline()), (Some(&error), None));
 }
 
-/// Nothing is lost by a full disk: the log goes on in what it has, waits, and asks
-/// again for the same file.
+/// A full disk loses no data. The log fills the space that it has already allocated, and then waits
+/// and retries creating the next segment.
 #[test]
 fn log_waits_on_a_full_disk_and_resumes_when_space_is_free() {
     let mut disk = MemoryDisk::new();
@@ -402,16 +434,25 @@ fn log_waits_on_a_full_disk_and_resumes_when_space_is_free() {
     assert_eq!(wal.free_bytes(), (12 << 10) - 9112);
     wal.append(entry(1, 2, false, &[2; 9000]));
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment(), wal.free_bytes()), (None, true, 0));
-    assert_eq!(maintenance(&mut wal, &mut disk).len(), 1, "the durable position needs no room");
+    assert_eq!(
+        maintenance(&mut wal, &mut disk).len(),
+        1,
+        "updating the durable position needs no free space"
+    );
     assert_eq!(refused(&mut wal, &mut disk), first);
-    assert_eq!(start(&mut disk.clone()).groups[&GroupId(1)].entries.len(), 1, "a restart works");
+    assert_eq!(
+        start(&mut disk.clone()).groups[&GroupId(1)].entries.len(),
+        1,
+        "recovery should succeed on a full disk"
+    );
     disk.limit(None);
     drain(&mut wal, &mut disk, Time(1));
     assert_eq!((wal.durable(), wal.waits_for_segment()), (Lsn(2), false));
     assert_eq!(start(&mut disk).groups[&GroupId(1)].entries.len(), 2);
 }
 
-/// The file that was there stays, and so does one that could not be renamed.
+/// A failed attempt keeps both the existing next segment and the spare file that could not be
+/// renamed.
 #[test]
 fn segment_creation_that_fails_on_a_full_disk_is_retried() {
     let mut disk = MemoryDisk::new();
@@ -425,7 +466,7 @@ fn segment_creation_that_fails_on_a_full_disk_is_retried() {
     let DiskDone::Failed(error) = disk.perform(ops[0].clone()) else { panic!("{ops:?}") };
     wal.on_maintenance(Err(error));
     assert_eq!((wal.free_bytes(), room), (0, (12 << 10) + (12 << 10)));
-    assert_eq!(wal.next_maintenance(), Some(ops), "the same again");
+    assert_eq!(wal.next_maintenance(), Some(ops), "the same operations should be retried");
 }
 
 #[test]

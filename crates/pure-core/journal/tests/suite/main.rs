@@ -1,10 +1,7 @@
-//! The integration tests of `journal`, in one program so that they are compiled and linked once.
+//! The integration tests of `journal`. They are built as a single binary, so that they are compiled
+//! and linked only once.
 
-#![allow(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "in a test a panic is the message"
-)]
+#![allow(clippy::indexing_slicing, clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod checkpoint;
 mod crash_points;

@@ -1,5 +1,5 @@
-//! The front of the log goes when checkpoints hold it, and takes no promise with
-//! it; what is left of an old file is never believed.
+//! Tests the retirement of segments that are covered by checkpoints. Votes must survive, and stale
+//! records in recycled files must never be replayed.
 
 use crate::kit::{choose_mutant, drain, entry, maintenance, restore, vote};
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
@@ -29,7 +29,7 @@ fn begin(disk: &mut MemoryDisk) -> Wal {
     recover(disk, &options, &BTreeMap::new()).unwrap().wal
 }
 
-/// Entries `from` to `to` of group 1, three to a segment.
+/// Writes the entries `from` to `to` of group 1, three per segment.
 fn write(wal: &mut Wal, disk: &mut MemoryDisk, from: u64, to: u64) {
     for index in from..=to {
         wal.append(entry(1, index, false, &[index as u8; 1200]));
@@ -42,7 +42,7 @@ fn segments(disk: &mut MemoryDisk) -> Vec<u64> {
     files.iter().filter_map(|(name, _)| segment::number_of(0, name)).collect()
 }
 
-/// A log of several segments whose front is retired: the log start is at segment 4.
+/// Builds a log whose first segments have been retired, so that it starts at segment 4.
 fn retired() -> (MemoryDisk, Wal) {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
@@ -67,11 +67,11 @@ fn checkpointed_segments_are_deleted_and_votes_are_kept() {
     assert!(one.released <= Index(9) && one.entries.contains_key(&Index(10)));
     assert_eq!(two.vote, Some((Ballot::new(7, NodeId(3)), Bytes::from("vote 7"))));
     assert_eq!((two.entries.len(), two.released), (0, Index(0)));
-    assert_eq!(found.wal.last_lsn(), wal.last_lsn(), "serials go on");
+    assert_eq!(found.wal.last_lsn(), wal.last_lsn(), "LSNs should continue after a restart");
 }
 
-/// A checkpoint of another node was taken over. Until the log says so, the entry at its place shows
-/// that those behind it are void.
+/// After a checkpoint from another node is installed, the entry at its index is the only evidence
+/// that the later entries are invalid, until the restore record is durable.
 #[test]
 fn log_start_advances_only_after_the_restore_record_is_durable() {
     let mut disk = MemoryDisk::new();
@@ -80,12 +80,12 @@ fn log_start_advances_only_after_the_restore_record_is_durable() {
     wal.append(restore(1, 9, false));
     wal.release_behind(ONE, Index(9));
     maintenance(&mut wal, &mut disk);
-    assert_eq!(disk.content(FLOOR), None, "its record is not on disk");
+    assert_eq!(disk.content(FLOOR), None, "the restore record is not durable yet");
     drain(&mut wal, &mut disk, Time(1));
     assert!(disk.content(FLOOR).is_some());
 }
 
-/// A second checkpoint at the same index may be written before the log has the record.
+/// A second checkpoint at the same index can be written before the restore record is durable.
 #[test]
 fn no_release_discards_the_entry_at_an_installed_checkpoint_before_the_restore_record_is_durable() {
     for index in 1..11 {
@@ -100,7 +100,7 @@ fn no_release_discards_the_entry_at_an_installed_checkpoint_before_the_restore_r
     }
 }
 
-/// The earlier checkpoint is the fallback of the later one.
+/// The node falls back to the earlier checkpoint if the later one is damaged.
 #[test]
 fn a_second_install_keeps_the_entry_at_the_first_until_its_restore_record_is_durable() {
     for index in 1..11 {
@@ -136,8 +136,8 @@ fn one_unreleased_group_blocks_segment_deletion() {
     assert!(start(&mut disk).report.log_start > 2);
 }
 
-/// A shard took over a checkpoint and moved away, and the node started again: entries below that checkpoint
-/// kept the log from dropping a single file, for ever.
+/// Regression test: a shard installed a checkpoint and then moved away. After a restart, its
+/// entries below that checkpoint prevented the log from ever retiring a segment.
 #[test]
 fn entries_below_a_restore_do_not_block_segment_deletion_after_restart() {
     let mut disk = MemoryDisk::new();
@@ -154,9 +154,10 @@ fn entries_below_a_restore_do_not_block_segment_deletion_after_restart() {
     assert!(start(&mut disk).report.log_start > 2);
 }
 
-/// A node restarted while it created a shard that it had held before. The log then dropped the new replica's entries.
+/// Regression test: a node restarted while it was recreating a shard that it had held before. The
+/// log then discarded the new replica's entries.
 #[test]
-fn the_entries_of_an_earlier_replica_release_none_of_a_later_one() {
+fn earlier_incarnation_does_not_release_entries_of_a_later_one() {
     let of_new_replica = |record| Record { incarnation: Incarnation(2), ..record };
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
@@ -174,7 +175,8 @@ fn the_entries_of_an_earlier_replica_release_none_of_a_later_one() {
     assert_eq!(start(&mut disk).groups[&TWO].entries.len(), 1);
 }
 
-/// Their votes would be kept for ever, and their entries would keep the log.
+/// Otherwise, their votes would be kept forever, and their entries would prevent segments from
+/// being retired.
 #[test]
 fn a_log_start_leaves_out_deleted_groups() {
     let mut disk = MemoryDisk::new();
@@ -186,7 +188,7 @@ fn a_log_start_leaves_out_deleted_groups() {
     wal.release(ONE, Index(11));
     drain(&mut wal, &mut disk, Time(1));
     let found = start(&mut disk);
-    assert_eq!(found.groups.len(), 199, "they may be needed");
+    assert_eq!(found.groups.len(), 199, "the groups have not been deleted yet");
     let mut wal = found.wal;
     wal.append(entry(2, 1, false, b"never released"));
     (2..200).for_each(|group| wal.delete(GroupId(group)));
@@ -197,8 +199,8 @@ fn a_log_start_leaves_out_deleted_groups() {
     assert!(found.groups.keys().eq([&ONE]), "{:?}", found.groups.keys());
 }
 
-/// The file that names them once had a limit. Where 20,000 shards had been made and deleted, all nodes
-/// of a cluster reached it at the same time, and again at every start.
+/// Regression test: the floor file used to have a size limit. After 20,000 shards had been created
+/// and deleted, all nodes of a cluster hit the limit at the same time, and again on every restart.
 #[test]
 #[ignore = "long"]
 fn log_start_handles_250_000_groups_and_shrinks_after_their_deletion() {
@@ -223,8 +225,8 @@ fn log_start_handles_250_000_groups_and_shrinks_after_their_deletion() {
     recover(&mut disk, &options, &BTreeMap::new()).unwrap();
 }
 
-/// Entries that a newer segment voids hold nothing back; but the record that
-/// voids them must be durable, so its segment is closed.
+/// Entries that are invalidated by a newer segment do not need to be kept. However, the
+/// invalidating record must be durable, so it only counts once its segment is closed.
 #[test]
 fn superseded_entries_do_not_block_segment_deletion() {
     for last in [restore(1, 20, false), entry(1, 1, true, b"cut"), {
@@ -305,7 +307,7 @@ fn recovery_omits_entries_below_the_checkpoint() {
     assert!(found.groups[&ONE].entries.is_empty());
 }
 
-/// One retired file waits to be the next segment, the others are removed, and the
+/// One retired file is kept for use as the next segment and the others are removed, so the
 /// directory stops growing.
 #[test]
 fn retired_segment_files_are_recycled() {
@@ -332,12 +334,13 @@ fn retired_segment_files_are_recycled() {
     }
     assert!(reused > 10, "{reused}");
     let found = start(&mut disk);
-    assert_eq!(found.report.cut_bytes, 0, "an old file is not rewritten");
+    assert_eq!(found.report.cut_bytes, 0, "a recycled file should not be zeroed");
     assert!(found.groups[&ONE].entries.contains_key(&Index(60)));
     assert_eq!(found.wal.durable(), wal.durable());
 }
 
-/// A restart finds the file that was made ahead, and makes no other.
+/// After a restart, the log uses the segment that was already preallocated instead of creating
+/// another.
 #[test]
 fn preallocated_segment_is_reused_after_restart() {
     let (mut disk, _) = retired();
@@ -394,7 +397,8 @@ fn missing_first_segment_or_log_start_is_reported_as_corruption() {
     assert!(matches!(error, RecoverError::Damage { .. }), "{error}");
 }
 
-/// The power may go between the log start and the removal of what is below it.
+/// Simulates a power loss after the floor file is written, but before the segments below it are
+/// removed.
 #[test]
 fn segments_below_the_log_start_are_ignored_and_removed() {
     let (disk, _) = retired();
@@ -409,15 +413,15 @@ fn segments_below_the_log_start_are_ignored_and_removed() {
     start(&mut disk);
 }
 
-/// A file that was used before, and whose new head is gone, is damage as soon as
-/// a record of its new use stands in it, and nothing before that.
+/// A recycled file that still has its old header is harmless until it contains a record of the new
+/// generation. From then on, it indicates that the new header was lost.
 #[test]
 fn recycled_segment_with_its_old_header_is_reported_as_corruption() {
     let (mut disk, mut wal) = retired();
     let number_in = |file: &[u8]| segment::decode(&file[..HEAD_BYTES]).ok().map(|head| head.number);
     let mut index = 11;
     let (name, old) = loop {
-        assert!(index < 10_000, "no file is used again");
+        assert!(index < 10_000, "no segment file was recycled");
         let before: BTreeMap<u64, Vec<u8>> = segments(&mut disk)
             .into_iter()
             .map(|it| (it, disk.content(&segment::file_name(0, it)).unwrap().to_vec()))
@@ -441,7 +445,8 @@ fn recycled_segment_with_its_old_header_is_reported_as_corruption() {
     assert!(matches!(&error, RecoverError::Damage { file, offset: 0, .. } if *file == name));
 }
 
-/// Voids the log of group 1 and begins it again under the same incarnation, as the discard of a replica does.
+/// Discards the log of group 1 and restarts it with the same incarnation, as happens when a replica
+/// is discarded.
 fn discard(wal: &mut Wal, disk: &mut MemoryDisk) {
     wal.append(Record { incarnation: Incarnation(0), ..vote(1, 7) });
     wal.append(vote(1, 7));
@@ -458,9 +463,10 @@ fn roll_segments(wal: &mut Wal, disk: &mut MemoryDisk) {
     drain(wal, disk, Time(u64::MAX));
 }
 
-/// The floor file kept the released index of the old replica, so the empty one seemed to have lost entries.
+/// Regression test: the floor file kept the old replica's released index, so the new, empty replica
+/// appeared to have lost entries.
 #[test]
-fn the_floor_forgets_a_replica_whose_successor_has_the_same_incarnation() {
+fn floor_file_drops_the_old_state_of_a_recreated_replica() {
     let (mut disk, mut wal) = retired();
     discard(&mut wal, &mut disk);
     let last_segment_of_discard = segments(&mut disk).into_iter().max().unwrap();
@@ -473,7 +479,7 @@ fn the_floor_forgets_a_replica_whose_successor_has_the_same_incarnation() {
 }
 
 #[test]
-fn releasing_the_held_entries_spares_those_that_a_successor_with_the_same_incarnation_will_write() {
+fn release_held_keeps_future_entries_of_a_recreated_replica() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     write(&mut wal, &mut disk, 1, 11);

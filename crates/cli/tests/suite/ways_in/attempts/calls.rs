@@ -112,8 +112,8 @@ own_calls! {
     Administration "Backups/Save" SaveRequest { etcd_format: true };
     Administration "Backups/Confirm" ConfirmBackupRequest {};
     Administration "Keyspaces/Create" CreateKeyspaceRequest { name: "spare".into(), shards: 1 };
-    Administration "Keyspaces/Create" CreateKeyspaceRequest { name: "consul".into(), shards: 1 } or "of this name";
-    Administration "Keyspaces/Create" CreateKeyspaceRequest { name: "zookeeper".into(), shards: 1 } or "of this name";
+    Administration "Keyspaces/Create" CreateKeyspaceRequest { name: "consul".into(), shards: 1 } or "with this name";
+    Administration "Keyspaces/Create" CreateKeyspaceRequest { name: "zookeeper".into(), shards: 1 } or "with this name";
     Administration "Keyspaces/Remove" RemoveKeyspaceRequest { name: "spare".into() };
     Administration "Keyspaces/Replicate" ReplicateRequest { name: "orders".into(), replicas: 2 };
     Administration "Keyspaces/SetQuota" SetQuotaRequest { name: "orders".into(), bytes: 1 << 30 };
@@ -123,7 +123,7 @@ own_calls! {
     Administration "Keyspaces/Upload" UploadRequest { page: vec![0; 4].into() } or "uploaded data";
     Administration "Keyspaces/EndUpload" EndUploadRequest {} or "rebuild";
     Administration "Keyspaces/CancelRebuild" CancelRebuildRequest {} or "rebuild";
-    Administration "Keyspaces/Place" PlaceRequest { group: 99, members: vec![99] } or "not been heard";
+    Administration "Keyspaces/Place" PlaceRequest { group: 99, members: vec![99] } or "is unresponsive";
     Administration "Keyspaces/Offline" OfflineRequest { member: 99 } or "no such member";
     Administration "Keyspaces/Drain" DrainRequest { member: 99 } or "no such member";
 }

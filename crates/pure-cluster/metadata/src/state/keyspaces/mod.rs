@@ -1,9 +1,13 @@
-//! Stores the keyspaces other than `default` and the placement of their shards.
+//! Stores the keyspaces other than `default`, and the placement of their shards.
 //!
-//! A move takes time, and a node that deleted its replica when the move began could take the shard's quorum with it. So
-//! a shard has two lists: `nodes` should hold it, and `holders` may take part in its group. An assignment only adds
-//! holders. The old ones are dropped when the group reports that it has carried out the newest assignment. Group ids
-//! are never reused, so the files and messages of a deleted shard cannot pass for those of a new one.
+//! Moving a shard takes time. If a node deleted its replica as soon as the move started, the shard
+//! could lose its quorum. Each shard therefore has two lists: `nodes`, which should hold it, and
+//! `holders`, which may take part in its group. An assignment only ever adds holders. The old
+//! holders are dropped when the group reports that it has completed the latest assignment. See
+//! [`Shard`] for an example.
+//!
+//! Group IDs are never reused, so the files and messages of a deleted shard cannot be mistaken for
+//! those of a new one.
 
 mod removed;
 pub(super) mod tombstones;
@@ -20,19 +24,21 @@ use base::{GroupId, Index, KeyspaceId, NodeId};
 use placement::place::Placed;
 use placement::risk::ShardLayout;
 
-/// The first group id after the built-in groups.
+/// The first group ID after the built-in groups.
 const FIRST_GROUP: GroupId = GroupId(GroupId::DEFAULT.0 + 1);
 
-/// All keyspaces that were made.
+/// All keyspaces other than `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Keyspaces {
-    /// Each has shards, and one to seven replicas (I211).
+    /// The keyspaces by ID. Each has at least one shard, and a replication factor from one to seven
+    /// (I211).
     all: BTreeMap<KeyspaceId, Keyspace>,
-    /// The next group id. Ids are never reused, so leftovers of an old group cannot be mistaken for a new one (I211).
+    /// The next group ID to assign. IDs are never reused, so the remains of an old group cannot be
+    /// mistaken for a new one (I211).
     next: GroupId,
-    /// The keyspace and shard number of exactly the groups in `all` (I211).
+    /// Maps each group in `all` to its keyspace and shard number. It has no other entries (I211).
     places: BTreeMap<GroupId, (KeyspaceId, usize)>,
-    /// Deleted keyspaces whose names are not free yet.
+    /// The deleted keyspaces whose names cannot be reused yet.
     tombstones: Tombstones,
 }
 
@@ -48,48 +54,49 @@ impl Default for Keyspaces {
 }
 
 impl Keyspaces {
-    /// All keyspaces, ascending by id.
+    /// Returns all keyspaces, sorted by ID.
     pub fn all(&self) -> impl Iterator<Item = &Keyspace> {
         self.all.values()
     }
 
-    /// Whether there is no such keyspace.
+    /// Returns true if the keyspace does not exist. The keyspace `default` always exists.
     pub fn lacks(&self, id: KeyspaceId) -> bool {
         id != KeyspaceId::DEFAULT && !self.all.contains_key(&id)
     }
 
-    /// The keyspace with this id.
+    /// Returns the keyspace with the given ID.
     pub fn get(&self, id: KeyspaceId) -> Option<&Keyspace> {
         self.all.get(&id)
     }
 
-    /// The shards of all keyspaces.
+    /// Returns the shards of all keyspaces.
     pub fn shards(&self) -> impl Iterator<Item = &Shard> {
         self.all.values().flat_map(|keyspace| &keyspace.shards)
     }
 
-    /// The shard that this group replicates.
+    /// Returns the shard that the given group replicates.
     pub fn shard(&self, group: GroupId) -> Option<&Shard> {
         let (keyspace, at) = self.places.get(&group)?;
         self.all.get(keyspace)?.shards.get(*at)
     }
 
-    /// The keyspace of the shard that this group replicates.
+    /// Returns the keyspace that the given group belongs to.
     pub fn of_shard(&self, group: GroupId) -> Option<&Keyspace> {
         self.places.get(&group).and_then(|(keyspace, _)| self.all.get(keyspace))
     }
 
-    /// Whether this group was deleted.
+    /// Returns true if the group used to exist and has been deleted.
     pub fn is_gone(&self, group: GroupId) -> bool {
         (FIRST_GROUP..self.next).contains(&group) && self.shard(group).is_none()
     }
 
-    /// How many more shards can be created.
+    /// Returns the number of additional shards that can be created.
     pub fn shards_left(&self) -> usize {
         GROUPS_MAX.saturating_sub(self.places.len())
     }
 
-    /// The id of a new keyspace of this name, if there can be one.
+    /// Returns the ID for a new keyspace with the given name, or an error if the name is invalid or
+    /// unavailable.
     pub fn free_id(&self, name: &str) -> Result<KeyspaceId, KeyspaceError> {
         let id = KeyspaceId::named(name);
         if !is_name(name) {
@@ -102,12 +109,12 @@ impl Keyspaces {
         holder.map_or(Ok(id), |node| Err(KeyspaceError::Deleted(node)))
     }
 
-    /// The newest keyspace deletion that `node` has yet to confirm.
+    /// Returns the index of the latest keyspace deletion that `node` has not confirmed yet.
     pub fn deletion_to_confirm(&self, node: NodeId) -> Option<Index> {
         self.tombstones.newest_of(node)
     }
 
-    /// Creates a keyspace and assigns its group ids.
+    /// Creates a keyspace and assigns group IDs to its shards.
     pub(super) fn create(
         &mut self,
         index: Index,
@@ -118,7 +125,7 @@ impl Keyspaces {
         self.insert(index, keyspace, is_member).map(drop)
     }
 
-    /// Creates a keyspace without checking its name. Returns the first group.
+    /// Creates a keyspace without validating its name, and returns the ID of its first group.
     pub(super) fn insert(
         &mut self,
         index: Index,
@@ -150,8 +157,9 @@ impl Keyspaces {
         Ok(first)
     }
 
-    /// Gives this name to the keyspace `staging`. If another one has it, that is removed. Its quota stays, and
-    /// its number of replicas if an operator has chosen that.
+    /// Renames the keyspace `staging` to `name`, replacing any existing keyspace with that name.
+    /// The existing keyspace's quota is carried over, and so is its replication factor if an
+    /// operator set it.
     pub(super) fn replace(&mut self, name: &str, staging: KeyspaceId) {
         let Ok(new) = self.remove(staging) else { return };
         let id = KeyspaceId::named(name);
@@ -181,7 +189,7 @@ impl Keyspaces {
             let added = nodes.iter().filter(|node| shard.since(**node).is_none());
             shard.holders.len() + added.count() <= HOLDERS_MAX
         };
-        // The number of replicas may have risen since the assignment was planned.
+        // The replication factor may have been raised since the assignment was planned.
         let replicas = self.of_shard(group).map_or(0, |keyspace| keyspace.replicas);
         let keeps_enough = |shard: &Shard| {
             let complete = shard.complete_holders().filter(|node| shard.nodes.contains(node));
@@ -212,12 +220,13 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// Changes a replication factor that stays automatic.
+    /// Updates an automatic replication factor, which remains automatic.
     pub(super) fn adjust_replicas(&mut self, id: KeyspaceId, replicas: usize) {
         self.all.entry(id).and_modify(|it| it.replicas = replicas);
     }
 
-    /// Records that `node` has removed all keyspaces deleted up to `until`.
+    /// Records that `node` has removed its replicas of all keyspaces that were deleted up to
+    /// `until`.
     pub(super) fn on_cleared(&mut self, node: NodeId, until: Index) {
         self.tombstones.on_cleared(node, until);
     }
@@ -231,7 +240,8 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// Moves a shard to `nodes`, which must be eligible. Keeps the leader if possible.
+    /// Moves a shard to `nodes`, which must be eligible to hold it. Keeps the preferred leader if
+    /// possible.
     pub(super) fn place(
         &mut self,
         index: Index,
@@ -253,8 +263,8 @@ impl Keyspaces {
         Ok(())
     }
 
-    /// Completes the move assigned at index `assigned`. A delayed report about an older assignment is ignored,
-    /// because the holders that it would drop may be needed.
+    /// Completes the move that was assigned at index `assigned`. A delayed report about an older
+    /// assignment is ignored, because it would drop holders that may still be needed.
     pub(super) fn on_settled(&mut self, index: Index, group: GroupId, assigned: Index) {
         if let Some(shard) = self.shard_mut(group)
             && base::mutant!(StaleReportEndsMove, shard.assigned == assigned, true)
@@ -271,7 +281,7 @@ impl Keyspaces {
         self.all.get_mut(keyspace)?.shards.get_mut(*at)
     }
 
-    /// Deletes a keyspace and reserves its name until its nodes have confirmed.
+    /// Deletes a keyspace, and reserves its name until its holders have confirmed the deletion.
     pub(super) fn delete(
         &mut self,
         index: Index,
@@ -308,7 +318,8 @@ impl Keyspaces {
         }
     }
 
-    /// The format has the drained members between the keyspaces and the tombstones.
+    /// Encodes the keyspaces. The format places the list of drained members between the keyspaces
+    /// and the tombstones, so it is passed in here.
     pub(super) fn put(&self, drained: &[NodeId], bytes: &mut Vec<u8>) {
         self.next.put(bytes);
         write_list(bytes, self.all.values(), |bytes, keyspace| keyspace.put(bytes));
@@ -316,7 +327,7 @@ impl Keyspaces {
         self.tombstones.put(bytes);
     }
 
-    /// The inverse of [`Keyspaces::put`].
+    /// Decodes the output of [`Keyspaces::put`].
     pub(super) fn take(reader: &mut Reader) -> Result<(Self, Vec<NodeId>), CodecError> {
         let next = GroupId::take(reader)?;
         let all: Vec<Keyspace> = List::<Usual, KEYSPACES_MAX>::take(reader)?;
@@ -328,10 +339,10 @@ impl Keyspaces {
     }
 }
 
-/// Adapts the keyspaces of a backup to the new cluster that is restored from it.
+/// Methods that adapt the keyspaces in a backup to the cluster that is restored from it.
 impl Keyspaces {
-    /// Assigns shards and leaders to `members` round-robin, as of `index`. Groups keep their ids, which are part of
-    /// their states.
+    /// Assigns shards and leaders to `members` round-robin, as of `index`. The groups keep their
+    /// IDs, because those are embedded in their state.
     pub(super) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
         self.tombstones = Tombstones::default();
         let mut first = 0;
@@ -350,8 +361,8 @@ impl Keyspaces {
         self
     }
 
-    /// Drops the keyspaces that have no shard in `groups`. Returns a missing shard if a remaining keyspace is
-    /// incomplete.
+    /// Drops the keyspaces that have no shard in `groups`. If a remaining keyspace is incomplete,
+    /// returns one of its missing shards.
     pub(super) fn keep(&mut self, groups: &BTreeSet<GroupId>) -> Option<GroupId> {
         let has = |shard: &Shard| groups.contains(&shard.group);
         self.all.retain(|_, keyspace| keyspace.shards.iter().any(has));
@@ -361,7 +372,7 @@ impl Keyspaces {
     }
 }
 
-/// The fields of a shard that [`Planned`] omits.
+/// Encodes the fields of a shard that [`Planned`] omits.
 struct Created;
 base::record!(Shard as Created {
     group, made, assigned, settled, founders: Nodes, moving: Flag, holders: List<Usual, HOLDERS_MAX>,
@@ -393,12 +404,12 @@ fn places(keyspace: &Keyspace) -> impl Iterator<Item = (GroupId, (KeyspaceId, us
 }
 
 impl Shard {
-    /// A shard that is not in the metadata yet.
+    /// Creates a placement for a shard that has not been added to the metadata yet.
     pub fn new(nodes: Vec<NodeId>, leader: NodeId) -> Self {
         Self { founders: nodes.clone(), nodes, leader, ..Self::default() }
     }
 
-    /// Records that the entry at `index` has created the shard on its assigned nodes.
+    /// Records that the entry at `index` created the shard on its assigned nodes.
     fn found(&mut self, index: Index) {
         self.made = index;
         self.assigned = index;
@@ -406,7 +417,7 @@ impl Shard {
         self.hold(index);
     }
 
-    /// Adds the newly assigned nodes as holders since `index`.
+    /// Makes every assigned node that is not yet a holder a holder as of `index`.
     pub fn hold(&mut self, index: Index) {
         let Self { nodes, holders, .. } = self;
         let new = nodes.iter().filter(|node| holders.iter().all(|it| it.node != **node));
@@ -414,8 +425,9 @@ impl Shard {
         holders.extend(new);
     }
 
-    /// Whether the reachable nodes are a majority both of all holders and of those from before the current move. New
-    /// holders may have no data yet.
+    /// Returns true if the reachable nodes form a majority of all holders, and also of the holders
+    /// from before the current move. Both are required because new holders may not have any data
+    /// yet.
     pub fn has_majority(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
         self.layout().has_majority(is_reachable)
     }
@@ -425,22 +437,23 @@ impl Shard {
         ShardLayout { group: self.group, complete: self.complete_holders().collect(), holders }
     }
 
-    /// The holders from before the current move. The others may have no data yet.
+    /// Returns the holders that have a complete replica, namely those from before the current move.
+    /// The others may not have any data yet.
     pub fn complete_holders(&self) -> impl Iterator<Item = NodeId> {
         self.holders.iter().filter(|holder| holder.since <= self.settled).map(|holder| holder.node)
     }
 
-    /// Whether a node is one of those.
+    /// Returns true if `node` has a complete replica.
     pub fn is_complete_on(&self, node: NodeId) -> bool {
         self.complete_holders().any(|it| it == node)
     }
 
-    /// Its assignment, as the input of a plan.
+    /// Returns the shard's current assignment, as input for the planner.
     pub fn placed(&self) -> Placed {
         Placed { replicas: self.nodes.clone(), leader: Some(self.leader) }
     }
 
-    /// The index at which a node became a holder.
+    /// Returns the index at which `node` became a holder, or `None` if it is not one.
     pub fn since(&self, node: NodeId) -> Option<Index> {
         self.holders.iter().find(|holder| holder.node == node).map(|holder| holder.since)
     }
@@ -460,7 +473,7 @@ pub(super) mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// One shard, made at 5.
+    /// Returns a keyspace with a single shard, created at index 5.
     pub(in super::super) fn keyspaces() -> Keyspaces {
         let name = String::from("orders");
         let partition = Partition::default();
@@ -488,7 +501,8 @@ pub(super) mod tests {
         all.assign(Index(index), GROUP, &nodes(to), NodeId(1), |_| true);
     }
 
-    /// A recovery on two members left a keyspace with two replicas for good.
+    /// Regression test: a recovery onto two members permanently reduced the replication factor to
+    /// two.
     #[test]
     fn new_shards_keep_the_chosen_number_of_replicas() {
         let mut all = keyspaces();
@@ -511,11 +525,12 @@ pub(super) mod tests {
         assign(&mut all, 6, &[1, 2, 4]);
         all.on_settled(Index(7), GROUP, Index(6));
         assign(&mut all, 8, &[1, 2, 3]);
-        // A stale report about the same set of nodes. Node 3 now starts empty, and node 4 is needed.
+        // This is a stale report about the same set of nodes. Node 3 is starting from scratch, so
+        // node 4 is still needed.
         all.on_settled(Index(9), GROUP, Index(5));
         let shard = all.shard(GROUP).unwrap();
         assert!(shard.moving && shard.since(NodeId(4)) == Some(Index(6)));
-        assert_eq!(shard.since(NodeId(3)), Some(Index(8)), "not since it was made");
+        assert_eq!(shard.since(NodeId(3)), Some(Index(8)), "node 3 should count as a new holder");
         all.on_settled(Index(10), GROUP, Index(8));
         let shard = all.shard(GROUP).unwrap();
         assert!(!shard.moving && shard.since(NodeId(4)).is_none());
@@ -539,7 +554,8 @@ pub(super) mod tests {
         assert_eq!(place(&mut all, GROUP.0, &[1, 2, 4]), Err(KeyspaceError::Moving));
     }
 
-    /// Two of three died, and two others are to take their places, but have nothing yet.
+    /// Two of the three holders have died. Their replacements have been assigned, but have no data
+    /// yet.
     #[test]
     fn replicas_of_an_unfinished_move_do_not_count_toward_a_majority() {
         let mut all = keyspaces();
@@ -560,7 +576,8 @@ pub(super) mod tests {
         assert_eq!(Keyspaces::take(&mut reader), Ok((all, nodes(&[3]))));
     }
 
-    /// A plan for two replicas was applied after the automatic number had risen to three, and dropped a live one.
+    /// Regression test: a plan for two replicas was applied after the automatic replication factor
+    /// had risen to three, and dropped a live replica.
     #[test]
     fn a_stale_assignment_drops_no_replica_that_is_needed() {
         let mut all = keyspaces();

@@ -1,8 +1,9 @@
 //! Updates shard placement when a node is removed.
 //!
-//! The removed node may still vote in a shard's group, so it loses its assignment but stays a holder until the shard
-//! has settled. If it was the target of a move, finishing that move would drop a good replica and add none. So a holder
-//! that was to leave is assigned again.
+//! The removed node may still be a voter in a shard's group, so it loses its assignment but remains
+//! a holder until the shard has settled. If it was the target of a move, completing that move would
+//! drop a good replica without adding one. In that case, the holder that was going to be dropped is
+//! assigned again.
 
 use super::Keyspaces;
 use super::tombstones::HOLDERS_MAX;
@@ -11,13 +12,16 @@ use alloc::vec::Vec;
 use base::{Index, NodeId};
 
 impl Keyspaces {
-    /// Whether a node may still take part in the group of a shard.
+    /// Returns true if `node` is a holder of any shard.
     pub fn has_holder(&self, node: NodeId) -> bool {
         self.shards().any(|shard| shard.since(node).is_some())
     }
 
-    /// Assigns the shards of `old` to `new`. That is a holder since `index`, so it founds no group. A shard without room
-    /// for another holder must settle first, and gets its missing replica from the planner.
+    /// Reassigns the shards of `old` to `new`. The new node becomes a holder as of `index`, so it
+    /// never bootstraps one of their groups.
+    ///
+    /// A shard that already has the maximum number of holders is skipped. It has to settle first,
+    /// after which the planner adds the missing replica.
     pub(in crate::state) fn on_replaced(&mut self, index: Index, old: NodeId, new: NodeId) {
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
             if shard.nodes.contains(&old) && shard.holders.len() < HOLDERS_MAX {
@@ -33,7 +37,7 @@ impl Keyspaces {
         }
     }
 
-    /// Unassigns all shards from a node.
+    /// Removes a node from the assignments of all shards.
     fn on_left(&mut self, index: Index, node: NodeId) {
         self.tombstones.on_cleared(node, Index(u64::MAX));
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
@@ -48,8 +52,9 @@ impl Keyspaces {
         }
     }
 
-    /// Unassigns a removed node. Where it was about to replace another holder, the oldest such holder stays. Even one
-    /// that an unfinished move has added may have the data and vote already.
+    /// Unassigns a removed node. Wherever it was about to replace another holder, the oldest such
+    /// holder is assigned again. That includes holders added by an unfinished move, which may
+    /// already have the data and be voting.
     pub(in crate::state) fn on_removed(
         &mut self,
         index: Index,
@@ -88,8 +93,8 @@ mod tests {
                 ![2, 3].contains(&node.0)
             })
         };
-        assert!(!has_last_replica_on(&all, 4), "it has nothing yet");
-        assert!(has_last_replica_on(&all, 1), "two more are to hold it, and do not yet");
+        assert!(!has_last_replica_on(&all, 4), "node 4 has no data yet");
+        assert!(has_last_replica_on(&all, 1), "the two new holders have no data yet");
         all.on_settled(Index(9), GROUP, Index(8));
         assert!(!has_last_replica_on(&all, 1));
     }
@@ -103,10 +108,15 @@ mod tests {
         assert_eq!((shard.nodes.clone(), shard.assigned), (nodes(&[1, 2, 3]), Index(7)));
         all.on_settled(Index(8), GROUP, Index(7));
         all.on_removed(Index(9), NodeId(3), |_| true);
-        assert_eq!(all.shard(GROUP).unwrap().nodes, nodes(&[1, 2]), "nobody else has it");
+        assert_eq!(
+            all.shard(GROUP).unwrap().nodes,
+            nodes(&[1, 2]),
+            "no other node holds the shard"
+        );
     }
 
-    /// The shard once dropped a voter for a replacement that no longer existed, and had a copy less.
+    /// Regression test: the shard dropped a voter in favor of a replacement that no longer existed,
+    /// and ended up one replica short.
     #[test]
     fn removing_a_move_target_keeps_the_target_of_an_earlier_unfinished_move() {
         let mut all = keyspaces();

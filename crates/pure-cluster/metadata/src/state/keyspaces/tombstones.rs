@@ -1,8 +1,9 @@
-//! Reserves the names of deleted keyspaces that some nodes may still serve.
+//! Reserves the names of deleted keyspaces that some nodes may still be serving.
 //!
-//! A quorum of holders that have not applied a deletion keeps serving the shard. If the name were reused by then,
-//! their clients would read deleted data and lose their writes. So each node confirms when its replicas are
-//! permanently removed, and the name is freed when no shard has a majority left.
+//! A shard keeps serving requests as long as a quorum of its holders has not applied the deletion.
+//! If the name were reused during that time, their clients would read deleted data and lose their
+//! writes. Each node therefore confirms when it has permanently removed its replicas, and the name
+//! becomes available once no shard has a majority left.
 
 use crate::keyspace::{Keyspace, Shard};
 use alloc::collections::BTreeMap;
@@ -11,7 +12,8 @@ use base::codec::{Fixed, List, Usual};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{Index, KeyspaceId, NodeId};
 
-/// The limit on holders of one shard. They accumulate if a move is reassigned before it completes.
+/// The maximum number of holders of a shard. Holders accumulate when a shard is reassigned before
+/// its previous move has completed.
 pub(in crate::state) const HOLDERS_MAX: usize = 32;
 
 /// The deleted keyspaces whose names are still reserved.
@@ -23,18 +25,19 @@ pub(in crate::state) struct Tombstones {
 /// A deleted keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Tombstone {
-    /// The entry that deleted it.
+    /// The index of the entry that deleted the keyspace.
     deleted: Index,
-    /// The distinct holder sets that may still have a shard. Most shards share the same few sets.
+    /// The distinct sets of holders that may still have one of its shards. Most shards share the
+    /// same few sets.
     left: Vec<RemainingHolders>,
 }
 
-/// Nodes that held a shard together and may still have it.
+/// A set of nodes that held a shard together and may still have it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct RemainingHolders {
-    /// How many of them are needed to serve it.
+    /// The number of nodes needed to serve the shard.
     quorum: u64,
-    /// Ascending.
+    /// The nodes, sorted by ID.
     nodes: Vec<NodeId>,
 }
 
@@ -43,7 +46,8 @@ base::record!(Tombstone { deleted, left: List<Usual, GROUPS_MAX> });
 base::record!(RemainingHolders { quorum, nodes: List<Fixed, HOLDERS_MAX> });
 
 impl RemainingHolders {
-    /// A removed member stays a holder until the move has settled. It would never confirm the deletion, so it is left out.
+    /// Collects the holders of a shard that are still members. A removed member remains a holder
+    /// until the move has settled, but would never confirm the deletion.
     fn of(shard: &Shard, is_member: impl Fn(NodeId) -> bool) -> Self {
         let holders = shard.holders.iter().map(|holder| holder.node);
         let mut nodes: Vec<NodeId> = holders.filter(|node| is_member(*node)).collect();
@@ -60,8 +64,9 @@ impl Tombstones {
         self.all.len()
     }
 
-    /// A node that has yet to confirm a deletion, if more than [`GROUPS_MAX`] sets of holders are left. No keyspace is
-    /// created then, so the sets never exceed twice that number.
+    /// Returns a node that has not confirmed a deletion, if more than [`GROUPS_MAX`] sets of
+    /// holders are outstanding. No keyspace can be created in that state, so the number of sets
+    /// never exceeds twice that limit.
     pub(super) fn overdue(&self) -> Option<NodeId> {
         let sets = || self.all.values().flat_map(|it| &it.left);
         sets().nth(GROUPS_MAX).and_then(|_| sets().find_map(|it| it.nodes.first().copied()))
@@ -80,18 +85,19 @@ impl Tombstones {
         self.all.insert(keyspace.id, Tombstone { deleted, left });
     }
 
-    /// A node that may still answer for the deleted keyspace of this id.
+    /// Returns a node that may still be serving the deleted keyspace with the given ID.
     pub(super) fn holder(&self, id: KeyspaceId) -> Option<NodeId> {
         self.all.get(&id)?.left.first()?.nodes.first().copied()
     }
 
-    /// The newest deletion that `node` has not confirmed.
+    /// Returns the index of the latest deletion that `node` has not confirmed.
     pub(super) fn newest_of(&self, node: NodeId) -> Option<Index> {
         let held = |it: &&Tombstone| it.left.iter().any(|left| left.nodes.contains(&node));
         self.all.values().filter(held).map(|it| it.deleted).max()
     }
 
-    /// Records that `node` has removed all keyspaces deleted up to `until`.
+    /// Records that `node` has removed its replicas of all keyspaces that were deleted up to
+    /// `until`.
     pub(in crate::state) fn on_cleared(&mut self, node: NodeId, until: Index) {
         self.all.retain(|_, it| {
             if it.deleted <= until {
@@ -112,7 +118,7 @@ mod tests {
 
     const ORDERS: &str = "orders";
 
-    /// The keyspace of one shard on the nodes 1, 2 and 3 is deleted at 9.
+    /// Deletes, at index 9, a keyspace with one shard on nodes 1, 2 and 3.
     fn deleted(moving: bool) -> (Tombstones, impl Fn(&Tombstones) -> bool) {
         let mut all = keyspaces();
         if moving {
@@ -120,7 +126,7 @@ mod tests {
         }
         let id = KeyspaceId::named(ORDERS);
         let mut tombstones = Tombstones::default();
-        tombstones.add(Index(9), all.get(id).expect("it was made"), |_| true);
+        tombstones.add(Index(9), all.get(id).expect("the keyspace should exist"), |_| true);
         (tombstones, move |it| it.holder(id).is_none())
     }
 
@@ -128,7 +134,11 @@ mod tests {
     fn a_name_is_free_once_a_majority_has_cleared_the_deleted_keyspace() {
         let (mut all, is_free) = deleted(false);
         all.on_cleared(NodeId(1), Index(8));
-        assert_eq!(all.newest_of(NodeId(1)), Some(Index(9)), "it spoke of an older one");
+        assert_eq!(
+            all.newest_of(NodeId(1)),
+            Some(Index(9)),
+            "the confirmation was for an older deletion"
+        );
         all.on_cleared(NodeId(1), Index(9));
         assert_eq!((all.newest_of(NodeId(1)), is_free(&all)), (None, false));
         all.on_cleared(NodeId(3), Index(12));

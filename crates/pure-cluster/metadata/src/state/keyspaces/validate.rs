@@ -1,4 +1,4 @@
-//! Asserts what holds for the keyspaces and their shards, at every cluster version.
+//! Checks the invariants of keyspaces and shards, which hold at every cluster version.
 
 use super::tombstones::HOLDERS_MAX;
 use super::{FIRST_GROUP, Keyspaces};
@@ -9,7 +9,7 @@ use base::limits::{GROUPS_MAX, KEYSPACES_MAX, VOTERS_MAX};
 use base::{Index, KeyspaceId, invariant};
 
 impl Keyspaces {
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     pub(in crate::state) fn validate(&self, members: &Membership, applied: Index) {
         invariant!(I211, self.places.len() == self.shards().count());
         invariant!(I211, self.places.len() <= GROUPS_MAX);

@@ -1,4 +1,4 @@
-//! Encodes the members' two sections of the metadata checkpoint.
+//! Encodes the two membership sections of the metadata checkpoint.
 
 use super::Membership;
 use crate::codec::{Address, ByMember, Urls};
@@ -12,7 +12,8 @@ type Gone = List<(Fixed, Urls), GONE_MAX>;
 type Retired = List<Fixed, { MEMBERS_MAX + GONE_MAX }>;
 
 impl Membership {
-    /// Appends the first section, without the number of members that precedes it: the state's hash omits that.
+    /// Encodes the first section. The member count that precedes it is written by the caller,
+    /// because it is not part of the state hash.
     pub(crate) fn put(&self, bytes: &mut Vec<u8>) {
         for member in self.all() {
             put_record(bytes, member, self.incarnation(member.id).unwrap_or_default());
@@ -20,7 +21,7 @@ impl Membership {
         AfterMembers::put(self, bytes);
     }
 
-    /// Reads the number of members and the first section.
+    /// Decodes the member count and the first section.
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
         let count = reader.varint()?;
         if count > MEMBERS_MAX as u64 {
@@ -37,7 +38,7 @@ impl Membership {
         Ok(members)
     }
 
-    /// Appends the section that a checkpoint has from cluster version 2 on.
+    /// Encodes the second section, which exists from cluster version 2 on.
     pub(crate) fn put_v2(&self, bytes: &mut Vec<u8>) {
         ByMember::put(&self.transitions, bytes);
         Retired::put(&self.retired, bytes);
@@ -50,7 +51,7 @@ impl Membership {
     }
 }
 
-/// The rest of the first section.
+/// Encodes the part of the first section that follows the member records.
 struct AfterMembers;
 base::record!(Membership as AfterMembers {
     roles_changed: Fixed, list_changed: Fixed, voters_limit: ZeroAsNone, gone: Gone,
@@ -80,7 +81,7 @@ fn take_record(reader: &mut Reader) -> Read<(Member, Incarnation)> {
 
 base::record!(Transition { since: Fixed, shown, is_newcomer: Flag, removed: Removed });
 
-/// A flag, and then the record of a removed member, which has no incarnation.
+/// Encodes an optional removed member as a flag followed by its record, with no incarnation.
 struct Removed;
 
 impl Format<Option<Member>> for Removed {

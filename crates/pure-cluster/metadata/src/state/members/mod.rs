@@ -1,7 +1,9 @@
-//! Stores the members of the cluster and the removed ones. It reads the keyspaces, and changes none.
+//! Stores the current and removed members of the cluster. This module reads the keyspaces, but
+//! never modifies them.
 //!
-//! A removed member may start again, and groups may still count it as a voter. So the ids of removed members are
-//! remembered, up to a limit: none joins again, and the groups can drop them.
+//! A removed member may be started again, and some groups may still count it as a voter. The IDs of
+//! removed members are therefore kept, up to a limit, so that they cannot rejoin and so that the
+//! groups know to drop them.
 
 mod encode;
 mod roles;
@@ -18,32 +20,42 @@ use alloc::vec::Vec;
 use base::limits::{GONE_MAX, LEARNERS_MAX, MEMBERS_MAX, VOTERS_MAX};
 use base::{Incarnation, Index, NodeId, invariant};
 
-/// The bytes of the URLs of all members. They share one chunk with the users and shards.
+/// The maximum total size of all members' URLs, in bytes. They have to fit in one chunk together
+/// with the users and shards.
 pub(super) const URLS_BYTES_MAX: usize = 1 << 20;
 
-/// The bytes at which no more members can join. The rest is for the URLs that members publish or change later.
+/// The total URL size above which no more members can join. The remaining space is kept for URLs
+/// that existing members publish or change later.
 const URLS_BYTES_AT_JOIN_MAX: usize = 192 << 10;
 
-/// The members with their intended roles. Clients get [`Self::shown`].
+/// The members of the cluster, with their intended roles.
+///
+/// The groups may not have caught up with these roles yet. Clients see [`Self::shown`] instead,
+/// which hides the changes that are still in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Membership {
-    /// Empty only before the bootstrap record. Afterwards one to [`VOTERS_MAX`] of them vote (I210).
+    /// The current members. Empty only before the bootstrap record is applied. After that, there
+    /// are between one and [`VOTERS_MAX`] voters (I210).
     current: BTreeMap<NodeId, Member>,
-    /// The first incarnation that each member registered. Never changes, and names only members (I210).
+    /// The first incarnation that each member registered. An entry never changes, and only current
+    /// members have one (I210).
     incarnations: BTreeMap<NodeId, Incarnation>,
-    /// The nodes that must hold no shards. All are members (I210).
+    /// The members that must not hold any shards. All are current members (I210).
     drained: BTreeSet<NodeId>,
-    /// Removed members and their URLs, for removal notices. At most [`GONE_MAX`], and none is a member (I210).
+    /// The removed members, with the URLs to send removal notices to. There are at most
+    /// [`GONE_MAX`], and none is a current member (I210).
     gone: BTreeMap<NodeId, Vec<String>>,
-    /// The members, and the removed ones, whose last change some group may not have committed. No learner has one (I210).
+    /// The current and removed members whose last change may not have been committed by every
+    /// group. Learners never have a transition (I210).
     transitions: BTreeMap<NodeId, Transition>,
-    /// The present and former members that have asked to leave, and whose address no member has had since (I210).
+    /// The current and former members that left at their own request, and whose address has not
+    /// been reused since (I210).
     retired: BTreeSet<NodeId>,
     /// The index of the last entry that changed the voters or the learners (I236).
     roles_changed: Index,
-    /// The index of the last entry that changed the list of servers (I236).
+    /// The index of the last entry that changed the server list (I236).
     list_changed: Index,
-    /// How many members vote at most, if that was ever set. Never 0.
+    /// The maximum number of voters, if one has been set. Never 0.
     voters_limit: Option<u8>,
 }
 
@@ -51,58 +63,60 @@ pub struct Membership {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CurrentEntry {
     pub(super) index: Index,
-    /// The cluster version whose rules hold for it.
+    /// The cluster version whose rules apply to the entry.
     pub(super) version: Version,
 }
 
 impl Membership {
-    /// The members, ascending by id.
+    /// Returns the current members, sorted by ID.
     pub fn all(&self) -> impl Iterator<Item = &Member> {
         self.current.values()
     }
 
-    /// The member with this id.
+    /// Returns the member with the given ID.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.current.get(&node)
     }
 
-    /// Whether this node is a member.
+    /// Returns true if `node` is a current member.
     pub fn has(&self, node: NodeId) -> bool {
         self.current.contains_key(&node)
     }
 
-    /// A member's registered incarnation.
+    /// Returns the incarnation that a member has registered, if any.
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.incarnations.get(&node).copied()
     }
 
-    /// The peer URLs of a removed member.
+    /// Returns the peer URLs of a removed member, or `None` if `node` is not known to have been
+    /// removed.
     pub fn gone(&self, node: NodeId) -> Option<&Vec<String>> {
         self.gone.get(&node)
     }
 
-    /// The removed members that [`Self::gone`] knows.
+    /// Returns the IDs of the removed members that are still remembered.
     pub fn all_gone(&self) -> impl Iterator<Item = NodeId> {
         self.gone.keys().copied()
     }
 
-    /// Whether a node has left at its own request, and so may come back once without an administrator.
+    /// Returns true if the node left at its own request, which allows it to rejoin once without an
+    /// administrator.
     pub fn has_retired(&self, node: NodeId) -> bool {
         self.retired.contains(&node)
     }
 
-    /// The member that has the peer URL of a removed one.
+    /// Returns the current member that has taken over a removed member's peer URL.
     pub fn successor(&self, node: NodeId) -> Option<&Member> {
         let urls = self.gone(node)?;
         self.all().find(|member| member.peer_urls.iter().any(|url| urls.contains(url)))
     }
 
-    /// Whether the node must hold no shards.
+    /// Returns true if the node must not hold any shards.
     pub fn is_drained(&self, node: NodeId) -> bool {
         self.drained.contains(&node)
     }
 
-    /// The drained nodes, ascending.
+    /// Returns the drained members, sorted by ID.
     pub fn drained(&self) -> impl Iterator<Item = NodeId> {
         self.drained.iter().copied()
     }
@@ -115,23 +129,23 @@ impl Membership {
         }
     }
 
-    /// Whether a node is a member, and is not dead.
+    /// Returns true if `node` is a member and has not been declared dead.
     pub(super) fn lives(&self, node: NodeId) -> bool {
         self.get(node).is_some_and(|it| it.presence != Presence::Dead)
     }
 
-    /// Whether the bootstrap record has yet to be applied.
+    /// Returns true if the bootstrap record has not been applied yet.
     pub fn is_empty(&self) -> bool {
         self.current.is_empty()
     }
 
-    /// The members that may hold shards and are not drained.
+    /// Returns the members that are eligible to hold shards and are not drained.
     pub(super) fn holders(&self) -> impl Iterator<Item = &Member> {
         self.all().filter(|it| it.may_hold() && !self.is_drained(it.id))
     }
 
-    /// Applies a change that only records a fact. A second bootstrap record and reports of unknown nodes are ignored,
-    /// and give `None`.
+    /// Applies a change that only records a fact. Returns `None` if the change is ignored, such as
+    /// a second bootstrap record or a report about an unknown node.
     pub(super) fn record(&mut self, change: Change) -> Option<()> {
         match change {
             Change::Bootstrap(record) if self.is_empty() => {
@@ -160,7 +174,8 @@ impl Membership {
             }
             Change::Silent { node, on } => self.current.get_mut(&node)?.is_silent = on,
             Change::LimitVoters(count) => self.voters_limit = Some(count.max(1)),
-            // The member may have changed again since the entry that the report is about.
+            // Ignore the confirmation if the member has changed again since the entry that it
+            // refers to.
             Change::Followed { node, since } if self.transition(node)?.since == since => {
                 self.transitions.remove(&node);
             }
@@ -193,7 +208,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Retires the id of `member`, and gives its name, addresses, role and drain to `new`.
+    /// Retires the ID of `member`, and transfers its name, addresses, role and drain state to
+    /// `new`.
     pub(super) fn replace(
         &mut self,
         entry: CurrentEntry,
@@ -228,7 +244,8 @@ impl Membership {
             self.gone.insert(node, member.peer_urls);
         }
         if self.gone.len() > GONE_MAX {
-            // Avoid evicting this node or one that still holds shards: groups have yet to act on their removal.
+            // Avoid evicting this node or one that still holds shards, because the groups have not
+            // acted on their removal yet.
             let others = self.gone.keys().filter(|other| **other != node);
             let is_needed = |node| self.is_departing(node) || keyspaces.has_holder(node);
             let old = others.copied().min_by_key(|other| is_needed(*other));
@@ -239,7 +256,7 @@ impl Membership {
         }
     }
 
-    /// The membership of a new cluster that has only this member.
+    /// Returns the membership for a new cluster in which `me` is the only member.
     pub(super) fn rescued(&self, me: Member) -> Self {
         let Self { list_changed, voters_limit, .. } = *self;
         Self { current: [(me.id, me)].into(), list_changed, voters_limit, ..Self::default() }
@@ -254,7 +271,8 @@ impl Membership {
         self.set_peer_urls(node, peer_urls)
     }
 
-    /// The change that records a member's new URLs, if it would have an effect.
+    /// Returns the change that records a member's new peer URLs, or `None` if it would have no
+    /// effect.
     pub(super) fn change_of_urls(&self, member: &Member, urls: &[String]) -> Option<Change> {
         if urls.is_empty()
             || member.peer_urls == urls
@@ -283,7 +301,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Whether the URLs of all members stay within their limit if `new` replaces `old`.
+    /// Returns true if replacing `old` with `new` keeps the total size of all URLs within the
+    /// limit.
     pub(super) fn may_replace_urls(&self, old: &[String], new: &[String]) -> bool {
         self.urls_bytes() + bytes_of(new) <= URLS_BYTES_MAX + bytes_of(old)
     }
@@ -300,7 +319,7 @@ impl Membership {
         if taken { Err(MemberError::UrlsTaken) } else { Ok(()) }
     }
 
-    /// Stops the process on a violation. `last` is the entry that was applied last.
+    /// Checks the invariants, and panics if one is violated. `last` is the last applied entry.
     pub(super) fn validate(&self, last: CurrentEntry) {
         invariant!(I210, self.current.len() <= MEMBERS_MAX && self.gone.len() <= GONE_MAX);
         invariant!(I210, self.urls_bytes() <= URLS_BYTES_MAX);

@@ -1,8 +1,11 @@
-//! Decides how many members may vote, and changes their roles.
+//! Determines how many members may vote, and changes their roles.
 //!
-//! A new member that voted at once would raise the quorum before it could help to form one. So a member joins as a
-//! standby or a learner, and gets its vote in a later entry. A move of a vote names the last change of roles that its
-//! proposer saw, and is ignored if there has been another since.
+//! If a new member voted immediately, it would increase the quorum size before it was able to help
+//! form a quorum. A member therefore joins as a standby or a learner, and is promoted by a later
+//! entry.
+//!
+//! A change of voters includes the index of the last role change that its proposer saw, and is
+//! ignored if there has been another since.
 
 use super::{CurrentEntry, Membership};
 use crate::member::{Member, MemberError, Presence, Role};
@@ -13,17 +16,17 @@ use base::{Index, NodeId, invariant};
 use placement::tolerance::majority;
 
 impl Membership {
-    /// The index of the last entry that changed the voters or the learners.
+    /// Returns the index of the last entry that changed the voters or the learners.
     pub const fn roles_changed(&self) -> Index {
         self.roles_changed
     }
 
-    /// The members with this role, ascending by id.
+    /// Returns the members with the given role, sorted by ID.
     pub fn with_role(&self, role: Role) -> impl Iterator<Item = &Member> {
         self.current.values().filter(move |member| member.role == role)
     }
 
-    /// Whether this node is a member with this role.
+    /// Returns true if `node` is a member with the given role.
     pub fn has_role(&self, node: NodeId, role: Role) -> bool {
         self.current.get(&node).is_some_and(|member| member.role == role)
     }
@@ -32,14 +35,19 @@ impl Membership {
         self.with_role(Role::Voter).count()
     }
 
-    /// The limit on voters that operators have set.
+    /// Returns the configured limit on the number of voters.
     pub fn voters_limit(&self) -> usize {
         self.voters_limit.map_or(VOTERS_MAX, usize::from).min(VOTERS_MAX)
     }
 
-    /// How many members vote at most. It is below the limit if that many votes would give half of them or more to one
-    /// zone, and fewer would not: zones of 4, 2 and 1 members have 5 votes. Members that are dead or drained
-    /// give up their votes if that lets one zone have half of the rest, so the rule must also hold without them.
+    /// Returns the maximum number of voters, taking zones into account.
+    ///
+    /// The result is below [`Self::voters_limit`] if the full number would put half or more of the
+    /// voters in one zone, and a smaller number would not. For example, zones with 4, 2 and 1
+    /// members get 5 voters.
+    ///
+    /// Dead and drained members give up their votes if one zone could otherwise have half of the
+    /// remaining votes, so the rule must also hold without them.
     pub fn voters_max(&self) -> usize {
         let stays = |it: &Member| it.presence != Presence::Dead && !self.is_drained(it.id);
         self.voters_max_of(|_| true).min(self.voters_max_of(stays))
@@ -50,7 +58,7 @@ impl Membership {
         for member in self.all().filter(|member| member.may_hold() && counts(member)) {
             *sizes.entry(&member.site.zone).or_default() += 1;
         }
-        // A member without a zone may be about to publish one.
+        // A member without a zone may be about to publish one, so do not apply the zone rule yet.
         if sizes.contains_key("") {
             return self.voters_limit();
         }
@@ -60,13 +68,15 @@ impl Membership {
         };
         let most = self.voters_limit().min(sizes.values().sum());
         let best = (1..=most).rev().find(survives_any_zone);
-        // If all members fit, the next one that joins may vote. But drained ones must not give their zone half.
+        // If all members can vote, leave space for the next one that joins. However, drained
+        // members must not give their zone half of the votes.
         let has_others = self.all().any(|member| member.may_hold() && !counts(member));
         let is_needed = |best: &usize| *best < most || has_others && self.has_dominant_zone();
         best.filter(is_needed).unwrap_or(self.voters_limit())
     }
 
-    /// Whether one zone could get half of the votes if every member that is not dead may vote.
+    /// Returns true if one zone could have half of the votes, assuming that every live member is
+    /// eligible to vote.
     fn has_dominant_zone(&self) -> bool {
         let living = || self.all().filter(|it| it.may_hold() && it.presence != Presence::Dead);
         let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
@@ -75,12 +85,13 @@ impl Membership {
         sizes.values().any(|size| votes < size + majority(votes))
     }
 
-    /// Whether one more member may vote.
+    /// Returns true if the cluster has fewer voters than the maximum.
     pub fn has_free_vote(&self) -> bool {
         self.voters() < self.voters_max()
     }
 
-    /// Whether a member is a standby for which a vote is free.
+    /// Returns true if the member is a standby that can be promoted to fill a vacancy among the
+    /// voters.
     pub fn awaits_vote(&self, node: NodeId) -> bool {
         let may_vote = |it: &Member| {
             it.role == Role::Standby && it.presence != Presence::Offline && !it.is_vacating()
@@ -102,8 +113,9 @@ impl Membership {
         Ok(())
     }
 
-    /// Moves a vote, if the roles are still those that the proposer saw. The number of voters changes only towards
-    /// the limit, or because a member vacates or is dead.
+    /// Demotes `from` and promotes `to`, provided that the roles have not changed since the
+    /// proposer saw them. The number of voters may only move towards the limit, or decrease because
+    /// a voter is vacating or dead.
     pub(in crate::state) fn move_vote(
         &mut self,
         entry: CurrentEntry,
@@ -136,7 +148,8 @@ impl Membership {
         let before = core::mem::replace(&mut member.role, role);
         self.roles_changed = entry.index;
         if role == Role::Learner {
-            // Only a standby without a vote and without shards becomes a learner, so no quorum changes.
+            // Only a standby with no vote and no shards becomes a learner. No quorum changes, so no
+            // transition is needed.
             self.transitions.remove(&node);
         } else if let Some(transition) = self.begin_transition(entry, node, before) {
             transition.is_newcomer = false;

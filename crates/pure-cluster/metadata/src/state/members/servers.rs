@@ -1,14 +1,13 @@
-//! Shows the members as a list of numbered servers, and applies changes of that list
-//! (docs/decisions/0077-server-list.md).
+//! Presents the members as a ZooKeeper-style list of numbered servers, and applies changes to that
+//! list. See docs/decisions/0077-server-list.md.
 //!
-//! ZooKeeper's `reconfig` may add, remove and demote several servers in one call. Doing all of that at once could leave
-//! a group without a quorum that has its data.
+//! A ZooKeeper `reconfig` can add, remove and demote several servers in a single call. Doing all of
+//! that at once could leave a group without a quorum that has its data. A reconfiguration therefore
+//! only records the desired state, and the planner then moves votes and shards one at a time.
 //!
 //! ```text
-//!   a member's file, or a reconfiguration --> listed --a reconfiguration--> demoted or leaving
+//!   zoo.cfg or reconfig --> Listed --reconfig--> Demoted or Leaving
 //! ```
-//!
-//! A reconfiguration only records what is wanted. The planner then moves votes and shards one at a time.
 
 use super::{CurrentEntry, Membership};
 use crate::member::ListingState::{Demoted, Leaving, Listed, Unconfirmed};
@@ -24,14 +23,16 @@ use base::limits::LEARNERS_MAX;
 use model::servers::{self, Reconfiguration, Server, ServerList, address_of};
 
 impl Membership {
-    /// The list of servers. `awaits_replicas` says whether a member is owed a replica of some shard.
+    /// Builds the server list. `awaits_replicas` returns true for a member that is still due to
+    /// receive a replica.
     pub(in crate::state) fn server_list(
         &self,
         version: Version,
         awaits_replicas: impl Fn(NodeId) -> bool,
     ) -> ServerList {
         let is_arriving = |it: &Member| {
-            // An observer may run before the metadata knows that, and the list does not show its promotion yet.
+            // An observer may be running before the metadata records that, and the list does not
+            // show its promotion yet.
             let is_expected = it.has_started() || it.role == Role::Learner;
             is_expected && it.presence != Presence::Dead && self.is_arriving(it.id)
                 || it.is_up() && (self.awaits_vote(it.id) || awaits_replicas(it.id))
@@ -46,7 +47,7 @@ impl Membership {
         }
     }
 
-    /// Gives the list a new version if it no longer shows the servers from `before` this entry.
+    /// Updates the version of the server list if this entry has changed the list from `before`.
     pub(in crate::state) fn update_list_version(&mut self, entry: CurrentEntry, before: &[Server]) {
         if self.servers(entry.version) != before {
             self.list_changed = entry.index;
@@ -58,7 +59,8 @@ impl Membership {
     }
 
     pub(in crate::state) fn servers(&self, version: Version) -> Vec<Server> {
-        // Version 1 shows the result of a reconfiguration at once, and the version of the list follows what is shown.
+        // Cluster version 1 shows the result of a reconfiguration immediately, and the list's
+        // version reflects what is shown.
         let shows_intent = version < Version::V2;
         let mut servers = Vec::new();
         for (number, member) in numbered(&self.shown()) {
@@ -83,7 +85,8 @@ impl Membership {
         self.all().any(|it| it.listing.as_ref().is_some_and(|it| it.number == number))
     }
 
-    /// Refuses a new member whose address is taken, or whose line comes from a file that is older than a change of the members.
+    /// Rejects a new member if its address is taken, or if its listing comes from a `zoo.cfg` that
+    /// predates a membership change.
     pub fn check_new_member(&self, member: &Member) -> Result<(), MemberError> {
         self.check_urls_unused(member.id, &member.peer_urls)?;
         let Some(listing) = &member.listing else { return Ok(()) };
@@ -93,7 +96,8 @@ impl Membership {
         if is_stale { Err(MemberError::IdTaken) } else { Ok(()) }
     }
 
-    /// The member that this line of a voter's file would give its listing.
+    /// Returns the member whose listing would be set or confirmed by this line of a voter's
+    /// `zoo.cfg`.
     pub(in crate::state) fn confirmed_by(&self, server: &Server) -> Option<NodeId> {
         let member = self.member_at(server).filter(|_| server.fits())?;
         let is_due = match &member.listing {
@@ -103,7 +107,8 @@ impl Membership {
         is_due.then_some(member.id)
     }
 
-    /// Applies the lines of a voter's file. They add nobody, and change no member that is listed already.
+    /// Applies the server lines from a voter's `zoo.cfg`. This never adds a member, and never
+    /// changes one that is already listed.
     pub(in crate::state) fn confirm(&mut self, entry: CurrentEntry, servers: &[Server]) {
         for server in servers {
             let Some(node) = self.confirmed_by(server) else { continue };
@@ -115,7 +120,8 @@ impl Membership {
         }
     }
 
-    /// Applies a change of the list, or fails without an effect. New members get their ids from `seed`.
+    /// Applies a change to the server list atomically. The IDs of new members are derived from
+    /// `seed`.
     pub(in crate::state) fn reconfigure(
         &mut self,
         entry: CurrentEntry,
@@ -133,7 +139,8 @@ impl Membership {
             return Err(MemberError::TooManyMembers);
         }
         let mut new = self.clone();
-        // From now on no number depends on who else is a member.
+        // Give every member an explicit number, so that numbers no longer depend on who else is a
+        // member.
         for (number, member) in numbered(self.all()) {
             let is_leaving = match &change.leaving {
                 servers::Leaving::These(numbers) => numbers.contains(&number),
@@ -154,7 +161,7 @@ impl Membership {
         if observers.count() > LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
         }
-        // This same entry drains the members that vacate, so that no other drain counts on them.
+        // Drain the vacating members in this same entry, so that no other drain relies on them.
         let vacating = new.all().filter(|it| it.is_vacating() && it.role != Role::Learner);
         for node in vacating.map(|it| it.id).collect::<Vec<_>>() {
             new.drain(node, true);
@@ -164,8 +171,11 @@ impl Membership {
         Ok(())
     }
 
-    /// Lets a member leave the list, if `kept` running voters stay. Members leave one at a time, so those that ask in the same
-    /// instant do not count on each other, and one that is refused is needed for no earlier departure.
+    /// Marks a member as leaving, provided that at least `kept` running voters remain.
+    ///
+    /// Members leave one at a time. This ensures that simultaneous requests do not each count on
+    /// the other member staying, and that no earlier departure depends on a member whose request is
+    /// rejected.
     pub(in crate::state) fn retire(
         &mut self,
         entry: CurrentEntry,
@@ -181,7 +191,8 @@ impl Membership {
         if self.is_shrinking() {
             return Err(MemberError::ListChanging);
         }
-        // While a vote is free, a standby is one that cannot use it yet.
+        // If there is a vacancy among the voters, any remaining standby is evidently not able to
+        // fill it yet.
         let can_vote = |it: &Member| {
             it.role == Role::Voter || it.role == Role::Standby && !self.has_free_vote()
         };
@@ -231,7 +242,7 @@ impl Membership {
         self.current.entry(node).and_modify(|it| it.listing = Some(listing));
     }
 
-    /// Makes a demoted member a learner, if it has given up its vote and its shards.
+    /// Turns a demoted member into a learner, once it has given up its vote and its shards.
     pub(in crate::state) fn demote(
         &mut self,
         entry: CurrentEntry,
@@ -246,7 +257,7 @@ impl Membership {
         }
     }
 
-    /// Makes the list show a member with its role, unless it is leaving.
+    /// Marks a member as listed with its current role, unless it is leaving.
     pub(super) fn mark_listed(&mut self, node: NodeId) {
         let listing = self.current.get_mut(&node).and_then(|it| it.listing.as_mut());
         listing.into_iter().filter(|it| it.state != Leaving).for_each(|it| it.state = Listed);
@@ -257,7 +268,8 @@ fn has_address(urls: &[String], address: &str) -> bool {
     urls.iter().any(|url| address_of(url) == address)
 }
 
-/// All members by their numbers. One without a listing has that at the end of its name, or else the lowest free one.
+/// Returns all members by server number. A member without a listing gets the number at the end of
+/// its name, or else the lowest unused number.
 fn numbered<'a>(members: impl IntoIterator<Item = &'a Member>) -> BTreeMap<u64, &'a Member> {
     let members = Vec::from_iter(members);
     let mut numbered: BTreeMap<u64, &Member> =

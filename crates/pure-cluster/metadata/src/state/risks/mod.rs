@@ -1,7 +1,9 @@
-//! Keeps the invariant of the metadata: no change adds a [`Risk`] that it does not name.
+//! Enforces the central safety rule of the metadata: a change must not add a [`Risk`], unless that
+//! is its explicit purpose.
 //!
-//! Every change was planned from a state that may be stale by now, and checks of single steps miss the pair of changes that
-//! nobody thought of. So a change is applied to a copy, and that copy is judged (docs/decisions/0089-risks.md).
+//! Every change was planned against a state that may be stale by the time it is applied, and
+//! checking each kind of change separately misses unanticipated combinations. Instead, a change is
+//! applied to a copy of the state, and the result is checked. See docs/decisions/0089-risks.md.
 
 pub(super) mod v1;
 
@@ -18,7 +20,8 @@ use placement::plan::PlanError;
 use placement::risk::{KeyspaceLayout, Layout, Risk, Risks};
 
 impl Metadata {
-    /// The risks of this state if these members are up. A node that is no member never counts.
+    /// Returns the risks of the current state, given which members are up. Nodes that are not
+    /// members always count as down.
     pub fn risks(&self, is_up: impl Fn(NodeId) -> bool) -> Risks {
         let keyspace = |it: &Keyspace| KeyspaceLayout {
             id: it.id,
@@ -35,8 +38,9 @@ impl Metadata {
         };
         let mut risks = layout.risks(|node| self.members.has(node) && is_up(node));
         for shard in self.keyspaces.shards() {
-            // A shard loses its preferred leader only with its last assigned node. Former holders are assigned again then,
-            // but that node may have been the only voter already.
+            // A shard loses its preferred leader only when it loses its last assigned node. Its
+            // former holders are then assigned again, but that node may already have been the only
+            // voter.
             risks.require(
                 Risk::NoReplica(shard.group),
                 1,
@@ -46,7 +50,8 @@ impl Metadata {
         risks
     }
 
-    /// The risks that the loss of `node` adds to its shards, if these other members are up.
+    /// Returns the risks that losing `node` would add to its shards, given which other members are
+    /// up.
     pub fn risks_of_losing(&self, node: NodeId, is_up: impl Fn(NodeId) -> bool) -> Vec<Risk> {
         let remains = |other| other != node && self.members.has(other) && is_up(other);
         let mut added = Vec::new();
@@ -58,7 +63,8 @@ impl Metadata {
         added
     }
 
-    /// The state that `change` would give as the next entry, under the rules of the cluster version.
+    /// Returns the state that would result from applying `change` as the next entry, under the
+    /// rules of the current cluster version.
     #[must_use]
     pub fn after(&self, change: Change) -> Self {
         let mut after = self.clone();
@@ -66,7 +72,7 @@ impl Metadata {
         after
     }
 
-    /// Applies a change, unless it adds a risk that it does not name.
+    /// Applies a change, unless it adds a risk that it is not allowed to add.
     pub(super) fn apply_if_safe(&mut self, change: Change) -> Option<ChangeOutcome> {
         if self.version() < Version::V2 || !may_add_risk(&change) {
             return self.apply_change(change);
@@ -82,7 +88,8 @@ impl Metadata {
         outcome
     }
 
-    /// Removes a member that a recovery names as lost, unless it is the last voter or has the last replica of a shard.
+    /// Removes a member that a recovery has declared lost, unless it is the last voter or has the
+    /// last replica of a shard.
     pub(super) fn remove_lost(&mut self, node: NodeId) {
         if !self.members.has(node) {
             return;
@@ -91,7 +98,8 @@ impl Metadata {
         after.remove(node);
         let is_last = |risk: &Risk| match risk {
             Risk::NoReplica(_) => base::mutant!(LastReplicaHolderRemoved, true, false),
-            // The member must go even if all others are leaving, or its shards could commit again.
+            // The member must be removed even if all other voters are leaving. Otherwise, its
+            // shards could commit again.
             Risk::NoVoter => after.members.voters() == 0,
             _ => false,
         };
@@ -105,8 +113,11 @@ impl Metadata {
         }
     }
 
-    /// Every member counts as up, because the planner judges liveness. But no planner precedes a change of the list of
-    /// servers. If that gives up a member or its address, the recorded liveness counts.
+    /// Returns the risks that are new or worse in `after`.
+    ///
+    /// Normally every member counts as up, because the planner has already checked liveness.
+    /// Changes to the server list bypass the planner, so if one gives up a member or changes its
+    /// address, the recorded liveness is used instead.
     fn risks_added_by(&self, after: &Self) -> Vec<Risk> {
         let has_moved =
             |it: &Member| self.members.get(it.id).is_some_and(|old| old.peer_urls != it.peer_urls);
@@ -118,28 +129,33 @@ impl Metadata {
         if !after.members.all().any(is_given_up) {
             return after.risks(|_| true).added_since(&self.risks(|_| true));
         }
-        // A silent member could have returned, and a new address takes effect before the member has moved there.
+        // An unresponsive member could have come back, and a new address takes effect before the
+        // member has actually moved there.
         let was_up = |node| after.members.get(node).is_some_and(|it| it.is_up() || is_given_up(it));
         let is_up = |node| after.members.get(node).is_some_and(|it| it.is_up() && !has_moved(it));
         after.risks(is_up).added_since(&self.risks(was_up))
     }
 
-    /// Whether the risk is part of what the change asks for. These are all the exceptions from the invariant.
+    /// Returns true if the risk is an intended consequence of the change. These are the only
+    /// exceptions to the rule.
     fn is_named(&self, risk: Risk, change: &Change) -> bool {
         match (risk, change) {
-            // A cluster may be small or shrink. But a drain is maintenance, which must cost no fault tolerance.
+            // A cluster is allowed to be small or to shrink. A drain, however, is routine
+            // maintenance and must not reduce fault tolerance.
             (Risk::FewReplicas(_), _) => !matches!(change, Change::Drain { .. }),
-            // A dead member can take no replica anyway, and etcd's scripts remove it before they add its successor.
+            // A dead member cannot hold replicas anyway, and scripts written for etcd remove it
+            // before they add its replacement.
             (Risk::TooFewHolders(_), Change::Remove { node, dead }) => {
                 *dead || !self.members.get(*node).is_some_and(Member::is_up)
             }
-            // The proposer of a replacement has seen a leader of each moving shard, and a server that leaves the list stays
-            // a member until its shards have settled.
+            // The proposer of a replacement has checked that each moving shard has a leader, and a
+            // server that leaves the list remains a member until its shards have settled.
             (
                 Risk::MajorityInDoubt(_),
                 Change::Replace { .. } | Change::Reconfigure { .. } | Change::Retire { .. },
             ) => true,
-            // A recovery names the members that are lost, and with them all that their loss does to the existing keyspaces.
+            // A recovery explicitly lists the lost members, so it accepts every consequence for the
+            // existing keyspaces.
             (Risk::TooFewHolders(id), Change::BeginRebuild(..)) if self.keyspaces.lacks(id) => {
                 false
             }
@@ -148,7 +164,7 @@ impl Metadata {
         }
     }
 
-    /// Words a risk for the client that has requested the change.
+    /// Converts a risk into the error for the client that requested the change.
     fn refusal(&self, risk: Risk, change: &Change) -> Option<ChangeOutcome> {
         let of_members = |why| Some(ChangeOutcome::Members(Err(why)));
         let of_keyspaces = |why| Some(ChangeOutcome::Keyspaces(Err(why)));
@@ -176,7 +192,8 @@ impl Metadata {
         }
     }
 
-    /// The replicas that an operator has set, or else those that tolerate one failure.
+    /// Returns the replication factor that an operator has set, or else the one needed to tolerate
+    /// one failure.
     fn replicas_wanted(&self, keyspace: &Keyspace) -> usize {
         if !keyspace.has_automatic_replicas {
             keyspace.replicas
@@ -187,13 +204,15 @@ impl Metadata {
         }
     }
 
-    /// A member that vacates does not count even if it was undrained, because the planner drains it again.
+    /// Counts the members that can hold shards in the long term. A vacating member is excluded even
+    /// if its drain was cancelled, because the planner will drain it again.
     fn lasting_holders(&self) -> usize {
         self.holders().filter(|it| !it.is_vacating()).count()
     }
 }
 
-/// Whether a change is judged. That costs a copy of the state, which frequent entries must not pay.
+/// Returns true if a change must be checked for new risks. The check copies the whole state, which
+/// is too expensive for frequent entries.
 const fn may_add_risk(change: &Change) -> bool {
     match change {
         Change::Remove { .. }
@@ -205,11 +224,12 @@ const fn may_add_risk(change: &Change) -> bool {
         | Change::Replicate { .. }
         | Change::CreateKeyspace(_)
         | Change::BeginRebuild(..) => true,
-        // A move adds only members to the holders, and drops holders only after their group has.
+        // A move only adds current members as holders, and only drops holders after their group has
+        // removed them.
         Change::Assign { .. } | Change::Place { .. } | Change::Settled { .. } => false,
-        // These continue what was judged when it began.
+        // These continue an operation that was checked when it started.
         Change::UpdateRebuild(..) | Change::Demote(_) => false,
-        // These take away no living holder, and never the last voter.
+        // These never remove a live holder or the last voter.
         Change::Bootstrap(_)
         | Change::Identify(_)
         | Change::Publish { .. }

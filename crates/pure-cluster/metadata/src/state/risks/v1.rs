@@ -1,7 +1,8 @@
-//! The preconditions with which release 0.1 applies entries. They must not change, and hold only at cluster version 1.
+//! The preconditions that release 0.1 checks when it applies entries. They are only used at cluster
+//! version 1, and must not change.
 //!
-//! During a rolling upgrade, both releases apply the same log. If one refused an entry that the other accepts, their
-//! copies of the metadata would diverge.
+//! During a rolling upgrade, both releases apply the same log. If one of them rejected an entry
+//! that the other accepted, their copies of the metadata would diverge.
 
 use crate::keyspace::{Keyspace, KeyspaceError};
 use crate::member::{Member, MemberError, Role};
@@ -36,7 +37,8 @@ pub(crate) fn has_majorities_without(
     held.all(|shard| shard.has_majority(|holder| holder != node && members.has(holder)))
 }
 
-/// Whether a shard cannot do without the replica of `node`: the other complete replicas that are up are no majority.
+/// Returns true if some shard depends on the replica on `node`, because its other complete replicas
+/// that are up do not form a majority.
 pub(crate) fn is_needed(
     keyspaces: &Keyspaces,
     node: NodeId,
@@ -49,8 +51,9 @@ pub(crate) fn is_needed(
     })
 }
 
-/// Checks that the participants can do without the members that vacate or move. A new participant is a risk to no
-/// quorum, because it gets its vote only when it has caught up.
+/// Checks that the cluster keeps its quorums without the members that are vacating or changing
+/// address. A new participant cannot endanger a quorum, because it only votes after it has caught
+/// up.
 pub(crate) fn check_participants(
     before: &Membership,
     members: &Membership,
@@ -63,7 +66,8 @@ pub(crate) fn check_participants(
         return Ok(());
     }
     let participants = || members.all().filter(|it| it.is_participant());
-    // A new address takes effect at once, and the groups must be able to act before any vote has moved.
+    // A new address takes effect immediately, and the groups must be able to make progress before
+    // any vote has moved.
     let answers = |it: &Member| it.is_up() && !has_moved(it);
     let has_majority =
         |all: Vec<&Member>| all.iter().filter(|it| answers(it)).count() >= majority(all.len());
@@ -85,8 +89,8 @@ pub(crate) fn check_participants(
     }
 }
 
-/// Fails if a new keyspace was placed on a member that has been drained since, and no other could take over.
-/// `removed` are the members that leave with the same change.
+/// Returns an error if a new keyspace was placed on a member that has since been drained, and no
+/// other member could take over. `removed` lists the members that the same change removes.
 pub(crate) fn check_placement(
     members: &Membership,
     new: &Keyspace,
@@ -101,19 +105,20 @@ pub(crate) fn check_placement(
     Ok(())
 }
 
-/// Whether the others are enough to hold everything.
+/// Returns true if the other members are enough to hold all keyspaces.
 pub(crate) fn can_leave(members: &Membership, keyspaces: &Keyspaces, node: NodeId) -> bool {
     let staying = members.holders().filter(|member| member.id != node).count();
     keyspaces.all().all(|it| staying >= holders_needed(it))
 }
 
-/// Fails if the remaining nodes would be too few to hold all replicas.
+/// Returns an error if draining `node` would leave too few members to hold all replicas.
 pub(crate) fn check_drain(
     members: &Membership,
     keyspaces: &Keyspaces,
     node: NodeId,
 ) -> Result<(), KeyspaceError> {
-    // An automatic number falls with the members, but a drain must not make it unsafe.
+    // An automatic replication factor shrinks with the cluster, but a drain must not reduce it to
+    // an unsafe level.
     let needed = |it: &Keyspace| match it.has_automatic_replicas {
         true => it.replicas.min(REPLICAS_USUAL),
         false => it.replicas,
@@ -125,7 +130,8 @@ pub(crate) fn check_drain(
     Ok(())
 }
 
-/// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
+/// Returns true if `node` has the last replica of a shard. Replicas on removed nodes do not count,
+/// because those nodes may be dead.
 pub(crate) fn has_last_replica(
     keyspaces: &Keyspaces,
     node: NodeId,
@@ -136,7 +142,8 @@ pub(crate) fn has_last_replica(
     })
 }
 
-/// The fewest members that can hold a keyspace. An automatic number of replicas falls with the number of members.
+/// Returns the minimum number of members needed to hold a keyspace. An automatic replication factor
+/// shrinks with the cluster, so one member is enough.
 const fn holders_needed(keyspace: &Keyspace) -> usize {
     if keyspace.has_automatic_replicas { 1 } else { keyspace.replicas }
 }

@@ -1,4 +1,5 @@
-//! What holds for the whole cluster and follows from what its members report: its version and its protection.
+//! Cluster-wide settings that are derived from what the members report: the cluster version and the
+//! protection level.
 
 pub(super) mod protection;
 mod upgrade;

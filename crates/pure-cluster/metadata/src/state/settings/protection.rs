@@ -1,8 +1,10 @@
-//! Keeps the level of protection: the highest that a member has asked for since an administrator last opened the cluster.
+//! Maintains the cluster's protection level, which is the highest level that any member has
+//! requested since an administrator last opened the cluster.
 //!
-//! If each node followed only its own configuration, one member that starts without the setting would expose the data
-//! of all. So the recorded level is at least what each member asks for (I213). It does not fall when a member stops
-//! asking or leaves, and an administrator can open the cluster only when no member asks for protection.
+//! If each node only followed its own configuration, a single member that started without the
+//! setting would expose everyone's data. The recorded level is therefore at least as high as every
+//! member's request (I213). It does not decrease when a member drops its request or leaves, and an
+//! administrator can only open the cluster when no member requests protection.
 
 use crate::codec::ByMember;
 use crate::keyspace::{KeyspaceError, ServiceKind};
@@ -17,31 +19,36 @@ use base::codec::{Codec, Format, Read, Reader};
 use base::{NodeId, invariant};
 use model::acl_memory::{AclMemory, SeenAcls};
 
-/// Who may use the cluster: the users, the level of protection, and what is remembered of Consul's ACLs.
+/// The cluster's access control state: the users, the protection level, and the recorded state of
+/// Consul ACLs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AccessControl {
     pub(in crate::state) users: Users,
     pub(super) acls: AclMemory,
-    /// The levels that the members have reported. Only those of removed ones may be above the recorded level (I213).
+    /// The level that each member has requested. Only a removed member's request can be above the
+    /// recorded level (I213).
     asked_levels: BTreeMap<NodeId, Protection>,
-    /// The data is from cluster version 1, and no node has recorded yet whether it has ACLs.
+    /// True if the data comes from cluster version 1, and no node has recorded yet whether it
+    /// contains ACLs.
     pub(super) inherits_protection: bool,
 }
 
 impl AccessControl {
-    /// What the cluster remembers of Consul's ACLs.
+    /// Returns the recorded state of Consul ACLs.
     pub const fn acls(&self) -> AclMemory {
         self.acls
     }
 
-    /// Whether a backup needs the metadata even without keyspaces: for the users, the level or the memory of Consul's ACLs.
+    /// Returns true if there is any access control state to preserve. If so, a backup must include
+    /// the metadata even if there are no keyspaces.
     pub fn is_restricted(&self) -> bool {
         !self.users.is_untouched()
             || self.users.protection > Protection::Open
             || self.acls != AclMemory::Never
     }
 
-    /// What a member asks for, if that is known. Only a closed cluster needs the reports of those that ask for nothing.
+    /// Returns the level that a member requests, or `None` if that is unknown. In an open cluster,
+    /// a member that has not reported a level is assumed to request `Open`.
     pub(crate) fn asked_level(&self, node: NodeId) -> Option<Protection> {
         let unreported = (self.users.protection == Protection::Open).then_some(Protection::Open);
         self.asked_levels.get(&node).copied().or(unreported)
@@ -61,7 +68,8 @@ impl AccessControl {
         }
     }
 
-    /// Applies a change of the users, unless it opens a cluster that a member would close again.
+    /// Applies a change to the users. Rejects opening the cluster if a member would immediately
+    /// close it again.
     pub(crate) fn change_users(
         &mut self,
         members: &Membership,
@@ -76,7 +84,8 @@ impl AccessControl {
         self.users.apply(change)
     }
 
-    /// The report about a replaced group is refused, because members may serve the new one already.
+    /// Records the ACL state reported by a shard. A report from a group that has been replaced is
+    /// rejected, because members may already be serving its replacement.
     pub(crate) fn remember_acls(
         &mut self,
         keyspaces: &Keyspaces,
@@ -87,12 +96,12 @@ impl AccessControl {
         Ok(())
     }
 
-    /// What a new cluster with these keyspaces must remember of Consul's ACLs.
+    /// Returns the Consul ACL state that a new cluster with these keyspaces must inherit.
     pub(super) fn inherited_acls(&self, keyspaces: &Keyspaces) -> AclMemory {
         self.acls.inherited(keyspaces.all().any(|it| it.service == ServiceKind::Consul))
     }
 
-    /// Keeps what holds in a new cluster with the same data and other members.
+    /// Adapts the state for a new cluster with the same data and different members.
     pub(crate) fn rescue(&mut self, keyspaces: &Keyspaces, version: Version) {
         if version >= Version::V2 {
             self.acls = self.inherited_acls(keyspaces);
@@ -100,7 +109,8 @@ impl AccessControl {
         self.asked_levels.clear();
     }
 
-    /// Appends what a checkpoint has beside the users, from cluster version 2 on.
+    /// Encodes the fields other than the users. They are part of the checkpoint from cluster
+    /// version 2 on.
     pub(crate) fn put_v2(&self, bytes: &mut Vec<u8>) {
         bytes.extend([self.users.protection as u8, u8::from(self.inherits_protection)]);
         ByMember::put(&self.asked_levels, bytes);
@@ -115,7 +125,7 @@ impl AccessControl {
         Ok(())
     }
 
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     pub(crate) fn validate(&self, members: &Membership, version: Version) {
         let level = self.users.protection();
         invariant!(I213, members.all().all(|it| self.asked_level(it.id) <= Some(level)));

@@ -1,8 +1,10 @@
-//! Keeps the cluster version. It never falls, and rises only to a version that every node supports.
+//! Maintains the cluster version. It never decreases, and can only be raised to a version that
+//! every node supports.
 //!
-//! A replica stops at an entry that it cannot decode, so a new release must not write new kinds of entries while an old
-//! one may read them. Each member reports the versions that it supports. Members that are down count too, as do removed
-//! nodes that still hold shards, because they may yet get entries.
+//! A replica halts at an entry that it cannot decode, so a new release must not write new kinds of
+//! entries while an old release might read them. Each member therefore reports the versions that it
+//! supports. Members that are down also count, as do removed nodes that still hold shards, because
+//! they may still receive entries.
 
 use crate::member::MemberError;
 use crate::state::change::Change;
@@ -12,18 +14,22 @@ use alloc::string::String;
 use base::NodeId;
 
 impl Metadata {
-    /// The cluster version as of the applied entries. The true one is never lower.
+    /// Returns the cluster version as of the last applied entry. The latest committed version may
+    /// be higher, but never lower.
     pub fn version(&self) -> Version {
         self.versions.cluster.unwrap_or(Version::V1)
     }
 
-    /// The version to tell operators and joining nodes. This build stops in a cluster below [`Version::OLDEST`], so a lower
-    /// [`Self::version`] only means that the cluster is new or that the log is being replayed.
+    /// Returns the cluster version to report to operators and joining nodes.
+    ///
+    /// This release does not run in a cluster below [`Version::OLDEST`], so a lower
+    /// [`Self::version`] only means that the cluster is new or that the log is still being
+    /// replayed.
     pub fn reported_version(&self) -> Version {
         self.version().max(Version::OLDEST)
     }
 
-    /// The cluster version, and what each node supports.
+    /// Returns the cluster version and the versions that each node supports.
     pub fn version_report(&self) -> VersionReport {
         let node = |id| NodeVersions {
             id,
@@ -36,18 +42,21 @@ impl Metadata {
         }
     }
 
-    /// How many nodes keep the cluster from rising to this version.
+    /// Returns the number of nodes that have not reported support for `version`, and so block an
+    /// upgrade to it.
     pub fn count_unsupporting(&self, version: Version) -> usize {
         let supports =
             |node| self.versions.supported_by(node).is_some_and(|it| it.check(version).is_ok());
         self.readers().filter(|node| !supports(*node)).count()
     }
 
-    /// Fails if this node must stop, because its build does not support the cluster version.
+    /// Returns an error if this node must stop because its release does not support the cluster
+    /// version.
     ///
-    /// A version that is too old is judged only as of the end of the log, because a checkpoint of an upgraded cluster can be
-    /// older than the upgrade. `unapplied` yields the changes after the applied ones, with `None` for a gap. It is `None`
-    /// itself if the log has lost entries.
+    /// Whether the version is too old is decided as of the end of the log, because an upgraded
+    /// cluster can have a checkpoint from before the upgrade. `unapplied` yields the changes that
+    /// have not been applied yet, with `None` for a gap. The argument itself is `None` if the log
+    /// has lost entries.
     pub fn check_version(
         &self,
         own: &LocalNode,
@@ -58,8 +67,9 @@ impl Metadata {
             return own.supported.check(version);
         }
         let Some(unapplied) = unapplied else { return Ok(()) };
-        // A new node replays versions that the cluster has long left. Only the entry that registers its disk shows that it
-        // has caught up, and only if no entry before that is missing.
+        // A new node replays versions that the cluster left long ago. It is only known to have
+        // caught up once it sees the entry that registers its own disk, with no gaps before that
+        // entry.
         let mut registered = self.members.incarnation(own.me);
         let mut has_gap = false;
         for change in unapplied {
@@ -83,7 +93,8 @@ impl Metadata {
         }
     }
 
-    /// Records what a member supports. A new cluster gets the newest version of the first member that reports.
+    /// Records the versions that a member supports. A new cluster starts at the newest version
+    /// supported by the first member that reports.
     pub(in crate::state) fn on_supported(&mut self, node: NodeId, supported: Supported) {
         self.versions.supported.insert(node, supported);
         if self.versions.cluster.is_none() {
@@ -93,7 +104,8 @@ impl Metadata {
         }
     }
 
-    /// Does nothing if the cluster has this version already, or a higher one.
+    /// Raises the cluster version. Does nothing if the cluster is already at this version or a
+    /// higher one.
     pub(in crate::state) fn raise_version(&mut self, version: Version) -> Result<(), MemberError> {
         if version > self.version() {
             if self.count_unsupporting(version) > 0 {
@@ -105,7 +117,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// Raises version 1 in a recovered cluster, which could not start otherwise. Its only member supports version 2.
+    /// Upgrades a recovered cluster from version 1 to version 2, because it could not start
+    /// otherwise. Its only member supports version 2.
     pub(in crate::state) fn leave_version_1(&mut self) {
         if self.versions.cluster == Some(Version::V1) {
             self.access.inherits_protection = self.is_protected_by_data();
@@ -113,7 +126,7 @@ impl Metadata {
         }
     }
 
-    /// The nodes that get entries, now or when they return.
+    /// Returns the nodes that receive log entries, including those that are currently down.
     fn readers(&self) -> impl Iterator<Item = NodeId> {
         let leaving = self.members.all_gone().filter(|node| self.keyspaces.has_holder(*node));
         self.members.all().map(|it| it.id).chain(leaving)

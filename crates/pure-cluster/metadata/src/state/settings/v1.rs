@@ -1,41 +1,46 @@
-//! Carries the protection of cluster version 1, which ACLs in the data switch on, over into a recorded level.
+//! Converts the implicit protection of cluster version 1 into a recorded protection level.
 //!
-//! Version 1 records no level, so raising the version would otherwise open such a cluster. The old rule stays in force
-//! until one entry has recorded what a node found in the data.
+//! At version 1, a cluster is closed if its data contains ACLs, and no level is recorded. Raising
+//! the version would therefore open such a cluster. To prevent that, the old rule remains in effect
+//! until a node has inspected the data and an entry has recorded the result.
 
 use crate::state::Metadata;
 use crate::version::Version;
 use base::Index;
 
 impl Metadata {
-    /// Whether the level depends on ACLs in data from version 1, and no applied entry has recorded it yet.
+    /// Returns true if the protection level still depends on ACLs in data from version 1, because
+    /// no applied entry has recorded it yet.
     pub fn inherits_protection(&self) -> bool {
         self.versions.cluster == Some(Version::V1)
             || self.access.inherits_protection
             || self.is_restored_by_v1()
     }
 
-    /// Whether release 0.1 has restored data that may have ACLs, and no member has started on it. Later releases set a version.
+    /// Returns true if release 0.1 restored data that may contain ACLs, and no member has started
+    /// on it yet. Later releases set a cluster version when they restore.
     fn is_restored_by_v1(&self) -> bool {
         let with_acls = self.keyspaces.all().filter(|it| it.service.has_acls());
-        // Only a restore makes shards at the index of the bootstrap record.
+        // Only a restore creates shards at the same index as the bootstrap record.
         self.versions.cluster.is_none()
             && !self.members.is_empty()
             && with_acls.flat_map(|it| &it.shards).any(|it| it.made == Index(1))
     }
 
-    /// Whether ACLs in the data close the cluster, and some keyspace may have ACLs.
+    /// Returns true if the version 1 rule is in effect and some keyspace may contain ACLs.
     pub(super) fn is_protected_by_data(&self) -> bool {
         self.inherits_protection() && self.keyspaces.all().any(|it| it.service.has_acls())
     }
 
-    /// Gives a restored cluster the protection of the one that was backed up.
+    /// Copies the protection settings of a backed-up cluster to the cluster that is restored from
+    /// it.
     pub(in crate::state) fn keep_protection_of(&mut self, old: &Self) {
         self.access.users.protection = old.users().protection;
         self.access.inherits_protection = old.is_protected_by_data();
         self.access.acls = old.access.inherited_acls(&old.keyspaces);
         if old.keyspaces.all().any(|it| it.service.has_acls()) || self.access.is_restricted() {
-            // The format of version 1 cannot hold a level or ACLs, and ACLs in its data would close the cluster.
+            // Use at least version 2. The version 1 format cannot store a protection level or the
+            // ACL state, and any ACLs in the data would close the cluster.
             self.versions.cluster = Some(old.version().max(Version::V2));
         }
     }
@@ -50,9 +55,10 @@ mod tests {
     use crate::version::Supported;
     use base::KeyspaceId;
 
-    /// The first start gave such a directory version 2, and so opened it.
+    /// Regression test: the first start upgraded such a directory to version 2, which opened the
+    /// cluster.
     #[test]
-    fn acls_count_in_a_directory_that_only_version_1_has_written() {
+    fn acls_still_protect_a_directory_written_only_by_version_1() {
         let spec = MemberSpec { name: "a".into(), peer_urls: ["http://a:1".into()].into() };
         let bootstrap = Bootstrap::new("t", Default::default(), &[spec]).unwrap();
         let node = bootstrap.members[0].id;

@@ -8,12 +8,13 @@ use alloc::vec::Vec;
 use base::codec::{Codec, Format, Read, Reader};
 use base::{NodeId, invariant};
 
-/// The cluster version and the reports from which it follows.
+/// The cluster version, and the members' reports that it is based on.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Versions {
-    /// The cluster version, from the first report of a member on. It never falls (I237).
+    /// The cluster version, or `None` until the first member has reported. It never decreases
+    /// (I237).
     pub(super) cluster: Option<Version>,
-    /// The versions that each member has reported last. It names only members (I210).
+    /// The versions that each member last reported. Only current members have an entry (I210).
     pub(super) supported: BTreeMap<NodeId, Supported>,
 }
 
@@ -43,7 +44,7 @@ impl Versions {
         self.supported.remove(&node);
     }
 
-    /// Stops the process on a violation.
+    /// Checks the invariants, and panics if one is violated.
     pub(crate) fn validate(&self, members: &Membership) {
         invariant!(I210, self.supported.keys().all(|node| members.has(*node)));
         invariant!(I237, self.cluster.is_some() || self.supported.is_empty());

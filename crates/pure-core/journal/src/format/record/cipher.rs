@@ -1,10 +1,11 @@
-//! Encrypts the bodies of a segment's records, and authenticates their headers.
+//! Encrypts record bodies and authenticates record headers.
 //!
 //! ```text
 //! body on disk:  ciphertext | tag 16 | nonce 12 | zeros 4
 //! ```
 //!
-//! The body's checksum covers all of that, so torn writes and damage are found without a key.
+//! The body checksum covers all of these bytes, so torn writes and damage can be detected without
+//! the key.
 
 use super::layout::{ALIGN, HEADER_BYTES, complete_header, fields_of, put_fields};
 use super::types::{Record, RecordLink, Seal};
@@ -13,10 +14,11 @@ use alloc::vec::Vec;
 use base::cipher::{Aead, Key, NONCE_BYTES, TAG_BYTES};
 use bytes::Bytes;
 
-/// What encryption adds to a body. It is a multiple of the alignment, so every record grows by exactly this much.
+/// The number of bytes that encryption adds to a body. It is a multiple of the alignment, so every
+/// record grows by exactly this amount.
 pub(crate) const TRAILER_BYTES: usize = (TAG_BYTES + NONCE_BYTES).next_multiple_of(ALIGN);
 
-/// The key of one segment.
+/// The cipher for the records of one segment.
 pub(crate) struct RecordCipher {
     key: Key,
     aead: Box<dyn Aead>,
@@ -34,8 +36,10 @@ impl RecordCipher {
         Self { key: key.clone(), aead: key.aead("segment", &context) }
     }
 
-    /// The nonce of the first record of a write; the others count up from it. It is random, because after a torn write or in
-    /// a copy of the directory the same position gets another record.
+    /// Returns the nonce for the first record of a write. Later records in the write increment it.
+    ///
+    /// The nonce is random rather than derived from the LSN, because an LSN can be reused for a
+    /// different record after a torn write, or in a copy of the directory.
     pub(crate) fn first_nonce(&self, link: &RecordLink) -> u128 {
         base::mutant!(NonceFromPosition, u128::from_le_bytes(self.key.random()), link.lsn.0.into())
     }
@@ -62,7 +66,8 @@ impl RecordCipher {
         complete_header(header, body, seal)
     }
 
-    /// The plaintext of the `body` of the record at the start of `stored`. `None` if it is not authentic.
+    /// Decrypts `body`, which belongs to the record at the start of `stored`. Returns `None` if
+    /// authentication fails.
     pub(crate) fn decrypt(&self, stored: &[u8], body: &[u8]) -> Option<Bytes> {
         let header = fields_of(*stored.first_chunk()?);
         let (text, trailer) = body.split_last_chunk::<TRAILER_BYTES>()?;
@@ -72,7 +77,7 @@ impl RecordCipher {
     }
 }
 
-/// The header that begins at `start`, and what follows it.
+/// Returns the header at offset `start` and the bytes after it.
 fn split(out: &mut [u8], start: usize) -> (&mut [u8], &mut [u8]) {
     out.get_mut(start..).and_then(|it| it.split_at_mut_checked(HEADER_BYTES)).unwrap_or_default()
 }

@@ -1,4 +1,5 @@
-//! The record format: a fixed-size header, then the body, each with a checksum. See docs/internals/formats.md.
+//! The byte layout of a record: a fixed-size header followed by the body, each with its own
+//! checksum. See docs/internals/formats.md.
 
 use super::types::{Record, RecordKind, RecordLink, Seal};
 use alloc::vec::Vec;
@@ -7,21 +8,21 @@ use base::codec::{CodecError, Reader, Writer};
 use base::{Ballot, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
-/// The record format that this build writes, and the only one it reads.
+/// The version of the record format. This release reads and writes only this version.
 pub const FORMAT: u8 = 1;
 
-/// Bytes of a header.
+/// The size of a record header in bytes.
 pub const HEADER_BYTES: usize = 112;
 
-/// The size of the prefix of an inherited entry's body: round and node of the ballot under which it was first
-/// proposed (see [`crate::format::slot`]).
+/// The size of the original ballot (round and node) that is prepended to the body of an inherited
+/// entry. See [`crate::slot`].
 pub const ORIGIN_BYTES: usize = 16;
 
-/// Records begin at multiples of this many bytes.
+/// The alignment of records within a segment, in bytes.
 pub const ALIGN: usize = 8;
 
 const HEADER_WORDS: u8 = (HEADER_BYTES / ALIGN) as u8;
-/// Where a header has the length and the checksum of its body.
+/// The byte range in the header that holds the body's length and checksum.
 const BODY_FIELDS: core::ops::Range<usize> = 96..104;
 const FLAG_CUT: u16 = 1;
 const FLAG_KEEP: u16 = 2;
@@ -34,54 +35,56 @@ const KIND_CUT: u8 = 6;
 const KIND_SLOT: u8 = 5;
 const KIND_AGAIN: u8 = 7;
 
-const _: () = assert!(HEADER_BYTES.is_multiple_of(ALIGN), "a body begins aligned");
-const _: () =
-    assert!(base::limits::ENTRY_BYTES_MAX <= u32::MAX as usize, "a length fits its field");
+const _: () = assert!(HEADER_BYTES.is_multiple_of(ALIGN), "the body must be aligned");
+const _: () = assert!(
+    base::limits::ENTRY_BYTES_MAX <= u32::MAX as usize,
+    "the body length must fit in a u32"
+);
 
 impl Record {
-    /// How many bytes the record takes in a segment.
+    /// Returns the number of bytes that the record occupies in a segment.
     #[must_use]
     pub const fn stored_bytes(&self) -> usize {
         stored_bytes(self.body.len())
     }
 }
 
-/// How many bytes a record with a body of so many takes in a segment.
+/// Returns the number of bytes that a record occupies in a segment, given the size of its body.
 #[must_use]
 pub const fn stored_bytes(body: usize) -> usize {
     HEADER_BYTES + body.next_multiple_of(ALIGN)
 }
 
-/// The result of decoding at an offset where a record may begin.
+/// The result of trying to decode a record at some offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DecodedRecord {
-    /// Zeros: nothing was written here.
+    /// The bytes are all zero, so nothing has been written here.
     Nothing,
-    /// Not a valid header of this segment.
+    /// The bytes are not a valid record header for this segment.
     BadHeader,
-    /// A valid header with a corrupt body.
+    /// The header is valid, but the body is incomplete or fails its checksum.
     BadBody {
-        /// Its position in the log.
+        /// The record's position in the log.
         link: RecordLink,
-        /// The bytes it takes, or would take.
+        /// The number of bytes that the record would occupy if it were complete.
         stored: usize,
     },
-    /// A good header of a kind that this build does not know.
+    /// The header is valid, but uses a format that this release does not support.
     Unknown {
         /// The name of the unsupported field.
         what: &'static str,
-        /// Its value.
+        /// The value of that field.
         got: u64,
     },
-    /// A record.
+    /// An intact record.
     Good {
-        /// Its position in the log.
+        /// The record's position in the log.
         link: RecordLink,
-        /// The record. Its body is a slice of the bytes given to [`decode`].
+        /// The decoded record. Its body is a slice of the input to [`decode`].
         record: Record,
-        /// The hash that the next record carries as `prev_hash`.
+        /// The hash of the header, which the next record stores as its `prev_hash`.
         hash: u64,
-        /// The bytes it takes.
+        /// The number of bytes that the record occupies.
         stored: usize,
     },
 }
@@ -93,7 +96,8 @@ pub fn encode_header(record: &Record, link: &RecordLink, seal: &Seal, out: &mut 
     complete_header(out.get_mut(start..).unwrap_or_default(), &record.body, seal)
 }
 
-/// Adds the length and the checksums to the result of [`put_fields`], and returns the header's hash.
+/// Fills in the body length and both checksums of a header written by [`put_fields`], and returns
+/// the header's hash.
 pub(super) fn complete_header(header: &mut [u8], body: &[u8], seal: &Seal) -> u64 {
     if let Some(place) = header.get_mut(BODY_FIELDS) {
         let fields = u64::from(crc32c(body)) << 32 | body.len() as u64;
@@ -105,7 +109,7 @@ pub(super) fn complete_header(header: &mut [u8], body: &[u8], seal: &Seal) -> u6
     hash64(header)
 }
 
-/// A complete header as [`put_fields`] has written it.
+/// Reverses [`complete_header`] by zeroing the body length and the checksums.
 pub(super) fn fields_of(mut header: [u8; HEADER_BYTES]) -> [u8; HEADER_BYTES] {
     for filled_later in [0..4, BODY_FIELDS] {
         header.get_mut(filled_later).unwrap_or_default().fill(0);
@@ -113,7 +117,7 @@ pub(super) fn fields_of(mut header: [u8; HEADER_BYTES]) -> [u8; HEADER_BYTES] {
     header
 }
 
-/// Writes a header with zeros in place of the body's length and of the checksums.
+/// Writes a header in which the body length and the checksums are still zero.
 pub(super) fn put_fields(record: &Record, link: &RecordLink, seal: &Seal, out: &mut Vec<u8>) {
     base::invariant!(I31, link.durable < link.lsn);
     let mut distance = 0;
@@ -134,7 +138,7 @@ pub(super) fn put_fields(record: &Record, link: &RecordLink, seal: &Seal, out: &
             let flags = if inherited { FLAG_INHERITED } else { 0 };
             (KIND_SLOT, entry_kind, index, accepted, log_time, flags)
         }
-        // The first index is stored in the clock field.
+        // The first index is stored in the `log_time` field.
         RecordKind::Again { first, last, accepted, distance: below } => {
             distance = below;
             (KIND_AGAIN, 0, last, accepted, first.0, 0)
@@ -163,7 +167,8 @@ pub(super) fn put_fields(record: &Record, link: &RecordLink, seal: &Seal, out: &
     out.put_u32(distance);
 }
 
-/// Decodes the record at the start of `bytes`, which extend to the end of the segment. Never panics.
+/// Decodes the record at the start of `bytes`, which should extend to the end of the segment. Never
+/// panics.
 #[must_use]
 pub fn decode(bytes: &Bytes, seal: &Seal) -> DecodedRecord {
     let Some(header) = header_of(bytes, seal) else {
@@ -177,17 +182,19 @@ pub fn decode(bytes: &Bytes, seal: &Seal) -> DecodedRecord {
     }
 }
 
-/// Whether `bytes` may start with a header. Must be cheap: recovery calls it at every eighth byte of a segment.
+/// Returns true if `bytes` could start with a record header. This must be fast, because recovery
+/// calls it at every aligned offset of a segment.
 pub(crate) fn may_begin(bytes: &[u8], seal: &Seal) -> bool {
     bytes.get(8..16).is_some_and(|generation| generation == seal.generation.to_le_bytes())
 }
 
-/// Whether `bytes` start with a possibly incomplete header of this generation, judging by the first sixteen bytes.
+/// Returns true if the first 16 bytes look like a header of this generation. The rest of the header
+/// may be incomplete.
 pub(crate) fn looks_begun(bytes: &[u8], seal: &Seal) -> bool {
     may_begin(bytes, seal) && bytes.get(4..6) == Some(&[FORMAT, HEADER_WORDS])
 }
 
-/// The header at the front of `bytes`, if its checksum fits this segment.
+/// Returns the header at the start of `bytes` if its checksum is valid for this segment.
 fn header_of<'a>(bytes: &'a [u8], seal: &Seal) -> Option<&'a [u8]> {
     let words = *bytes.get(5)?;
     if !may_begin(bytes, seal) || words < HEADER_WORDS {
@@ -198,7 +205,7 @@ fn header_of<'a>(bytes: &'a [u8], seal: &Seal) -> Option<&'a [u8]> {
     (u32::from_le_bytes(*crc) == crc32c_append(seal.seed, fields)).then_some(header)
 }
 
-/// The fields of a header, all but the body.
+/// The decoded fields of a record header.
 struct HeaderFields {
     link: RecordLink,
     group: GroupId,
@@ -283,8 +290,8 @@ fn with_body(bytes: &Bytes, header: &[u8], fields: HeaderFields) -> DecodedRecor
     }
 }
 
-/// Whether all bytes are zero. In blocks without a branch inside, because a
-/// segment that is nearly empty is 64 MiB of them.
+/// Returns true if all bytes are zero. A nearly empty segment has 64 MiB of zeros, so this checks
+/// whole blocks without branching.
 pub(crate) fn is_zero(bytes: &[u8]) -> bool {
     bytes.chunks(512).all(|block| block.iter().fold(0, |any, byte| any | byte) == 0)
 }
@@ -314,7 +321,7 @@ mod tests {
         bytes
     }
 
-    /// Checks `bytes` as a header of so many words, with the checksum made good.
+    /// Sets the header length to `words`, recomputes the checksum and decodes the record.
     fn with_good_crc(mut bytes: Vec<u8>, words: u8) -> DecodedRecord {
         bytes[5] = words;
         let crc = crc32c_append(seal().seed, &bytes[4..usize::from(words) * ALIGN]);
@@ -373,7 +380,7 @@ mod tests {
     }
 
     proptest! {
-        /// A valid checksum lets arbitrary input reach the parser.
+        /// Recomputes the checksum, so that arbitrary input reaches the parser.
         #[test]
         fn arbitrary_header_with_a_valid_checksum_is_parsed_without_panic(
             mut bytes in proptest::collection::vec(any::<u8>(), 256..400),

@@ -1,7 +1,9 @@
 //! Log records and their encoding.
 //!
-//! Every record carries its position (generation, LSN, hash of the previous record) and its owner (group, replica,
-//! era), so a misdirected write or a leftover from an earlier incarnation is never accepted.
+//! A valid checksum is not enough to trust a record, because the disk may have written it to the
+//! wrong place, or it may be left over from an earlier use of the file. Every record therefore
+//! states its position (generation, LSN and the hash of the previous record) and its owner (group,
+//! incarnation and era), and recovery accepts it only at that position.
 
 mod cipher;
 mod layout;

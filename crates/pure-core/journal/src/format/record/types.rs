@@ -6,103 +6,107 @@ use base::codec::{Codec, Fixed, Writer};
 use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, Lsn, NodeId};
 use bytes::Bytes;
 
-/// The kind of a record.
+/// The type of a record, along with the header fields that are specific to that type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RecordKind {
-    /// One entry of a group's log.
+    /// An entry in a log that is written in order (Raft and Zab).
     Entry {
-        /// Its position in the group's log.
+        /// The entry's index in the group's log.
         index: Index,
-        /// The ballot under which it was proposed.
+        /// The ballot under which the entry was proposed.
         ballot: Ballot,
         /// The entry kind, as numbered by the protocol.
         entry_kind: u8,
-        /// The leader's clock when it was proposed.
+        /// The leader's clock when the entry was proposed.
         log_time: u64,
         /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
         distance: u32,
-        /// Entries of this group with an older LSN, at this index or above, are invalid.
+        /// If true, the group's previously written entries at this index and above are truncated.
         cut: bool,
     },
     /// A replica's vote or promise. It supersedes earlier ones.
     Vote {
-        /// The ballot that the promise is about.
+        /// The ballot that the replica voted for or promised.
         ballot: Ballot,
     },
-    /// A watermark record: it carries only the `durable` of its header. Written by the log itself.
+    /// A record without a payload, which only serves to put the current durable LSN on disk. The
+    /// log writes one automatically when it becomes idle.
     Watermark,
-    /// A watermark record that also carries a group's commit index. Written by the log itself if no entry carries
-    /// that index in time.
+    /// A watermark record that also stores a group's commit index. The log writes one automatically
+    /// if the group does not append an entry soon after its commit index advances.
     Committed {
         /// The last index that is known to be committed.
         index: Index,
     },
-    /// The group's log begins after this position, and a checkpoint covers the rest. Invalidates the group's earlier
-    /// entries up to this index, or all of them unless `keep` is set.
+    /// Records that the group's log now starts after `index`, because a checkpoint covers
+    /// everything up to there. It invalidates all of the group's previously written entries or, if
+    /// `keep` is set, only those up to `index`.
     Restore {
-        /// The last index that the checkpoint holds.
+        /// The last index that the checkpoint covers.
         index: Index,
-        /// The ballot of the entry there.
+        /// The ballot of the entry at `index`.
         ballot: Ballot,
-        /// Whether earlier entries above this index stay valid.
+        /// If true, previously written entries above `index` remain valid.
         keep: bool,
     },
-    /// Truncation: invalidates the group's earlier entries at this index and above, without replacing them.
+    /// Truncates the group's log without appending a new entry.
     Cut {
-        /// The first index that is invalid.
+        /// The first index to remove.
         index: Index,
     },
-    /// One entry of a log that is filled in any order. It replaces only the earlier entry at this index.
+    /// An entry in a log that can be written in any order (Multi-Paxos). It replaces the previous
+    /// entry at the same index, and leaves higher indexes alone.
     Slot {
-        /// Its position in the group's log.
+        /// The entry's index in the group's log.
         index: Index,
-        /// The ballot under which it was accepted.
+        /// The ballot under which this replica accepted the value.
         accepted: Ballot,
         /// The entry kind, as numbered by the protocol.
         entry_kind: u8,
-        /// The leader's clock when it was first proposed.
+        /// The leader's clock when the value was first proposed.
         log_time: u64,
         /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
         distance: u32,
-        /// It was first proposed under another ballot: the body begins with that
-        /// (see [`crate::format::slot`]).
+        /// True if the value was first proposed under a different ballot. The body then starts with
+        /// that ballot; see [`crate::slot`].
         inherited: bool,
     },
-    /// Accepts a range of earlier [`RecordKind::Slot`] entries again under a new ballot.
+    /// Accepts a range of existing [`RecordKind::Slot`] entries again under a new ballot.
     Again {
-        /// The first index.
+        /// The first index of the range.
         first: Index,
-        /// The last index.
+        /// The last index of the range, inclusive.
         last: Index,
-        /// The ballot under which they are accepted now.
+        /// The new ballot under which the entries are accepted.
         accepted: Ballot,
         /// Entries are known to be committed up to `last - distance`; 0 means unknown.
         distance: u32,
     },
 }
 
-/// One log record of a group.
+/// A record in the write-ahead log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// The group.
+    /// The group that the record belongs to.
     pub group: GroupId,
-    /// The incarnation of the replica that writes.
+    /// The incarnation of the replica that wrote the record.
     pub incarnation: Incarnation,
-    /// The era that is in force.
+    /// The group's era at the time the record was written.
     pub era: Era,
-    /// The kind, with its header fields.
+    /// The type of the record and its type-specific fields.
     pub kind: RecordKind,
     /// The payload, opaque to the log.
     pub body: Bytes,
 }
 
 impl RecordKind {
-    /// Whether this is a watermark record. No group requested it, so losing it loses no data.
+    /// Returns true for watermark records. The log writes these on its own, so losing one does not
+    /// lose any group's data.
     pub(crate) const fn is_watermark(self) -> bool {
         matches!(self, Self::Watermark | Self::Committed { .. })
     }
 
-    /// The commit index that the record carries, or zero.
+    /// Returns the commit index stored in the record, or zero if there is none.
     pub(crate) fn committed(self) -> Index {
         let below = |index: Index, distance: u32| match distance {
             0 => Index::ZERO,
@@ -135,18 +139,19 @@ impl Record {
 /// A record's position in the hash chain of the lane's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordLink {
-    /// One more than the LSN of the previous record.
+    /// The record's LSN, which is one higher than that of the previous record.
     pub lsn: Lsn,
-    /// Everything up to here was known durable when this was written.
+    /// The highest LSN that was known to be durable when this record was written. Recovery uses it
+    /// to distinguish damage from a torn write.
     ///
-    /// I31: `durable < lsn`.
+    /// Invariant I31: `durable < lsn`.
     pub durable: Lsn,
-    /// [`hash64`] of the header of the record before, which holds the checksum
-    /// of its body: the chain covers every byte. 0 before the first record.
+    /// The [`hash64`] of the previous record's header, or 0 for the first record. A header includes
+    /// the checksum of its body, so the chain covers every byte of the log.
     pub prev_hash: u64,
 }
 
-/// The owner of a log, recorded in every segment head.
+/// The owner of a data directory. It is recorded in every segment header and manifest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Owner {
@@ -159,7 +164,8 @@ pub struct Owner {
 base::record!(Owner { cluster: Fixed, node: Fixed, incarnation: Fixed });
 
 impl Owner {
-    /// The first field in which `other` differs: its name, this value, and the other value.
+    /// Compares two owners and returns the first field that differs, as
+    /// `(name, own value, other value)`.
     pub(crate) fn differs(&self, other: &Self) -> Option<(&'static str, u64, u64)> {
         let fields = [
             ("cluster id", self.cluster.0, other.cluster.0),
@@ -170,9 +176,11 @@ impl Owner {
     }
 }
 
-/// The seed of a segment's header checksums. It makes a header valid only in its own segment, lane, node and
-/// incarnation. The incarnation is random and never revealed to clients, so they cannot store a value that looks like
-/// a record of the segment that contains it.
+/// The seed for the header checksums in a segment. It makes a record valid only for one segment,
+/// lane, node and incarnation.
+///
+/// The incarnation is random and is never revealed to clients. A client therefore cannot write a
+/// value that recovery would mistake for a record while scanning the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Seal {
     pub(super) generation: u64,
@@ -180,7 +188,7 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// The seal of generation `generation` of a lane.
+    /// Computes the seal for the segment with the given owner, lane and generation.
     #[must_use]
     pub fn new(owner: &Owner, lane: u16, generation: u64) -> Self {
         let mut bytes = Vec::with_capacity(34);
@@ -190,7 +198,7 @@ impl Seal {
         Self { generation, seed: hash64(&bytes) as u32 }
     }
 
-    /// The generation it stands for.
+    /// Returns the generation of the segment.
     #[must_use]
     pub const fn generation(&self) -> u64 {
         self.generation

@@ -1,6 +1,6 @@
-//! What the tests of the log share: records, a world that drives the log, and
-//! the naive reading of what the records add up to.
-#![allow(dead_code, reason = "each test file uses a part of it")]
+//! Shared helpers for the log tests: record builders, a driver for the log, and a naive model of
+//! replay.
+#![allow(dead_code, reason = "each test file uses only some of the helpers")]
 
 use base::mutant::Mutant;
 use base::{Ballot, ClusterId, Era, GroupId, Incarnation, Index, Lsn, NodeId, Time};
@@ -13,7 +13,8 @@ use journal::slot::{self, SlotRecord};
 use journal::wal::{Options, Wal};
 use std::collections::BTreeMap;
 
-/// `TRIMARAN_MUTANT=Name` with the feature `mutants` of `base` shows whether a test sees that bug.
+/// Enables the deliberate bug named by `TRIMARAN_MUTANT`, to check that a test detects it. Requires
+/// the `mutants` feature of `base`.
 pub(crate) fn choose_mutant() {
     let name = std::env::var("TRIMARAN_MUTANT").unwrap_or_default();
     let wanted = Mutant::ALL.iter().find(|mutant| format!("{mutant:?}") == name);
@@ -40,7 +41,7 @@ pub(crate) fn entry(group: u64, index: u64, cut: bool, body: &[u8]) -> Record {
     }
 }
 
-/// An entry that stands for itself, proposed in round 4 and accepted in a later one.
+/// Builds a Multi-Paxos entry that was first proposed in round 4 and accepted in `round`.
 pub(crate) fn slot(group: u64, index: u64, round: u64, committed: u64, body: &[u8]) -> Record {
     let (kind, body) = SlotRecord {
         index: Index(index),
@@ -55,7 +56,7 @@ pub(crate) fn slot(group: u64, index: u64, round: u64, committed: u64, body: &[u
     Record { kind, body, ..entry(group, 0, false, b"") }
 }
 
-/// Slots from one index to another are accepted once more.
+/// Builds a record that accepts the slots `first..=last` again in `round`.
 pub(crate) fn again(group: u64, first: u64, last: u64, round: u64, committed: u64) -> Record {
     let accepted = Ballot::new(round, NodeId(3));
     let kind = slot::reaccept_record(Index(first), Index(last), accepted, Index(committed));
@@ -86,8 +87,7 @@ pub(crate) fn watermark() -> Record {
     }
 }
 
-/// Performs operations until the log is idle; those that it asks for itself are
-/// handed back.
+/// Performs disk operations until the log is idle, and returns the log's own operations.
 pub(crate) fn drain(wal: &mut Wal, disk: &mut dyn Disk, now: Time) -> Vec<DiskOp> {
     let mut ops = Vec::new();
     loop {
@@ -101,7 +101,7 @@ pub(crate) fn drain(wal: &mut Wal, disk: &mut dyn Disk, now: Time) -> Vec<DiskOp
     }
 }
 
-/// Performs the next job beside the log, if there is one.
+/// Performs the next maintenance task, if there is one.
 pub(crate) fn maintenance(wal: &mut Wal, disk: &mut dyn Disk) -> Vec<DiskOp> {
     let ops = wal.next_maintenance().unwrap_or_default();
     for op in &ops {
@@ -113,8 +113,8 @@ pub(crate) fn maintenance(wal: &mut Wal, disk: &mut dyn Disk) -> Vec<DiskOp> {
     ops
 }
 
-/// What the first records of a log add up to, read as naively as possible: for
-/// each group everything is looked up from the end.
+/// Computes the expected result of replaying `records`. The model is deliberately naive: for each
+/// group, it searches backwards from the end of the log.
 pub(crate) fn model(records: &[Record]) -> BTreeMap<GroupId, GroupRecovered> {
     let real = records.iter().filter(|record| record.kind != RecordKind::Watermark);
     let groups: std::collections::BTreeSet<GroupId> = real.map(|record| record.group).collect();
@@ -142,7 +142,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
     let mut bound = Index(u64::MAX);
     let mut log_start = None;
     let mut committed = 0;
-    // Newest first: what is said last of a place counts.
+    // Go from newest to oldest, because the last record for an index wins.
     let mut again = Vec::new();
     for (lsn, record) in mine.iter().rev() {
         if let RecordKind::Again { first, last, accepted, distance } = record.kind {
@@ -196,7 +196,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
     GroupRecovered { incarnation, era, vote, base, released, below: None, committed, entries }
 }
 
-/// The plain files of a checkpoint.
+/// Returns the files of an unencrypted checkpoint.
 pub(crate) fn slot_files(owner: &Owner, group: GroupId, slot: Slot) -> SlotFiles {
     SlotFiles { owner: *owner, group, slot, key: Default::default(), installed: None }
 }

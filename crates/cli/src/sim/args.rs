@@ -21,11 +21,11 @@ pub(crate) struct SimArgs {
 
 #[derive(Subcommand, Debug)]
 pub(super) enum SimCommand {
-    /// Run one seed or many, with random faults or a scenario
+    /// Run one or more seeds, with random faults or a scenario
     Run(RunArgs),
-    /// Print the events of one seed
+    /// Print the events of one seed in chronological order
     Replay(ReplayArgs),
-    /// List the scenarios
+    /// List the built-in scenarios
     List,
     /// Reduce a failing seed to the fewest steps that still fail
     Shrink(ShrinkArgs),
@@ -36,13 +36,14 @@ pub(super) enum SimCommand {
     Ring(RingArgs),
 }
 
-/// The simulation parameters that all subcommands share.
+/// The simulation parameters shared by all subcommands.
 #[derive(Args, Clone, Debug)]
 pub(super) struct WorldArgs {
     /// Kind of workload and faults [default: chosen by the seed]
     #[arg(long, value_parser = one_of(Theme::ALL, Theme::word, Theme::about))]
     pub(super) theme: Option<Theme>,
-    /// Consensus protocol: raft, paxos or zab; `sim run` with one seed compares several, such as raft,zab
+    /// Consensus protocol: raft, paxos or zab. To compare protocols, pass a list such as raft,zab
+    /// to `sim run` with one seed
     #[arg(long, default_value = "raft", value_parser = protocols)]
     pub(super) protocol: Protocols,
     /// Network model [default: chosen by the seed]
@@ -54,7 +55,7 @@ pub(super) struct WorldArgs {
     /// Simulated time during which faults are injected
     #[arg(long, value_name = "DURATION", value_parser = time)]
     pub(super) time: Option<Duration>,
-    /// Let disks acknowledge syncs too early, to test the checkers
+    /// Make disks acknowledge syncs before the data is durable, to test the checkers
     #[arg(long)]
     pub(super) lying_disk: bool,
 }
@@ -66,7 +67,7 @@ pub(super) struct RunArgs {
     /// Seed that determines the whole run [default with a scenario: 1]
     #[arg(long, value_parser = seed, required_unless_present_any = ["seeds", "scenario"])]
     pub(super) seed: Option<u64>,
-    /// Run the seeds from A up to but excluding B, or this many starting at --seed
+    /// Run the seeds from A up to but excluding B, or a number of seeds starting at --seed
     #[arg(long, value_name = "A..B")]
     pub(super) seeds: Option<String>,
     /// Number of seeds to run in parallel
@@ -74,10 +75,10 @@ pub(super) struct RunArgs {
     pub(super) jobs: u64,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// Print all parameters, counts and coverage marks of the seed, in place of the summary
+    /// Print all parameters, counters and coverage marks instead of the summary
     #[arg(long, conflicts_with_all = ["seeds", "json"])]
     pub(super) details: bool,
-    /// Print every step
+    /// Print a raw trace of every internal event, for debugging
     #[arg(long, conflicts_with = "seeds")]
     pub(super) story: bool,
     /// Output format
@@ -96,11 +97,12 @@ pub(super) struct RunArgs {
     /// Write a diagram of the first election, or of --window, as SVG
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) svg: Option<PathBuf>,
-    /// With --svg, draw how far behind the reads of one level were, in a run of the theme `consistency`
+    /// With --svg, chart the staleness of the reads at this consistency level (needs the
+    /// `consistency` theme)
     #[arg(long, value_name = "LEVEL", requires = "svg", conflicts_with = "window")]
     #[arg(value_parser = ["linearizable", "session", "bounded", "eventual", "adaptive"])]
     pub(super) reads: Option<String>,
-    /// Time span that the diagram shows, such as 1500ms..1600ms
+    /// Time range to show in the diagram, such as 1500ms..1600ms
     #[arg(long, value_name = "FROM..TO", value_parser = window, conflicts_with = "seeds")]
     pub(super) window: Option<Window>,
 }
@@ -114,19 +116,19 @@ pub(super) struct ReplayArgs {
     pub(super) scenario: Option<String>,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// Also print heartbeats, syncs and the metadata group
+    /// Also print heartbeats, disk syncs and the events of the metadata group
     #[arg(long)]
     pub(super) all: bool,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ShrinkArgs {
-    /// Seed that fails
+    /// Failing seed to reduce
     #[arg(value_parser = seed)]
     pub(super) seed: u64,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// Maximum number of runs
+    /// Maximum number of simulations to run
     #[arg(long, default_value_t = 2_000)]
     pub(super) runs: usize,
     /// Write an interactive diagram of the reduced run
@@ -134,40 +136,47 @@ pub(super) struct ShrinkArgs {
     pub(super) html: Option<PathBuf>,
 }
 
-/// Parses the name of one of `all`. The help lists each name with its description.
+/// Returns a parser that accepts the name of any item in `all`. The help lists each name with its
+/// description.
 fn one_of<T: Copy + Send + Sync>(
     all: &'static [T],
     name: fn(T) -> &'static str,
     about: fn(T) -> &'static str,
 ) -> impl TypedValueParser<Value = T> {
     let values = all.iter().map(|it| PossibleValue::new(name(*it)).help(about(*it)));
-    let named =
-        move |word: String| *all.iter().find(|it| name(**it) == word).expect("it is listed");
+    let named = move |word: String| {
+        *all.iter().find(|it| name(**it) == word).expect("clap accepts only listed names")
+    };
     PossibleValuesParser::new(values).map(named)
 }
 
 /// Parses `NUMBER` or `VERSION-NUMBER`.
 fn seed(text: &str) -> Result<u64, String> {
     let (version, number) = text.rsplit_once('-').unwrap_or((VERSION, text));
-    let number = number.parse().map_err(|_| format!("{text:?} is not NUMBER or VERSION-NUMBER"))?;
+    let number = number
+        .parse()
+        .map_err(|_| format!("invalid seed {text:?}; expected NUMBER or VERSION-NUMBER"))?;
     if version == VERSION {
         return Ok(number);
     }
     Err(format!(
-        "seed {text} is from trimaran {version}, but this is {VERSION}, where it gives a different run; use version \
-         {version}, or pass only {number}"
+        "seed {text} is from trimaran {version}, but this is {VERSION}, where it would produce \
+         a different run; use version {version}, or pass only {number}"
     ))
 }
 
-/// `A..B`, or a count from `first` on.
+/// Parses `A..B`, or a number of seeds starting at `first`.
 pub(super) fn seeds(text: &str, first: Option<u64>) -> Result<Range<u64>, String> {
     let range = match text.split_once("..") {
         Some((from, to)) if first.is_none() => seed(from)?..seed(to)?,
         Some(_) => return Err(format!("--seeds {text} cannot be combined with --seed")),
         None => {
             let count: u64 = text.parse().map_err(|_| format!("--seeds {text}: expected A..B"))?;
-            let from =
-                first.ok_or_else(|| format!("--seeds {text} needs --seed, or the form A..B"))?;
+            let from = first.ok_or_else(|| {
+                format!(
+                    "--seeds {text} requires --seed; alternatively, pass a range such as 1..100"
+                )
+            })?;
             let high = || format!("--seed {from} --seeds {count}: the last seed is too large");
             from..from.checked_add(count).ok_or_else(high)?
         }
@@ -180,12 +189,13 @@ pub(super) fn seeds(text: &str, first: Option<u64>) -> Result<Range<u64>, String
 pub(super) struct Protocols(pub(super) Vec<ProtocolKind>);
 
 impl Protocols {
-    /// The only one.
+    /// Returns the protocol, or an error if several were given.
     pub(super) fn one(&self) -> Result<ProtocolKind, String> {
         match self.0.as_slice() {
             [one] => Ok(*one),
             all => Err(format!(
-                "--protocol names {}, but only `sim run` of one seed, without --story or --details, takes several",
+                "--protocol lists {} protocols, but comparing protocols requires `sim run` with \
+                 a single seed, and without --story or --details",
                 all.len()
             )),
         }
@@ -211,7 +221,7 @@ fn protocol(name: &str) -> Result<ProtocolKind, String> {
     })
 }
 
-/// `FROM..TO`, both counted from the beginning of the run.
+/// Parses `FROM..TO`, where both are offsets from the start of the run.
 fn window(text: &str) -> Result<Window, String> {
     let (from, to) = text.split_once("..").ok_or("expected FROM..TO, such as 1500ms..1600ms")?;
     let from = duration::parse(from)?;
@@ -222,7 +232,7 @@ fn window(text: &str) -> Result<Window, String> {
 fn nodes(text: &str) -> Result<usize, String> {
     let sizes = sim::faults::scenario::SIZES;
     let number = text.parse().ok().filter(|number| sizes.contains(number));
-    number.ok_or_else(|| "a cluster has 1 to 7 nodes".into())
+    number.ok_or_else(|| "expected 1 to 7 nodes".into())
 }
 
 fn time(text: &str) -> Result<Duration, String> {
@@ -236,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_of_another_version_is_refused() {
+    fn a_seed_from_another_version_is_rejected() {
         assert_eq!(seed("7"), Ok(7));
         assert_eq!(seed(&format!("{VERSION}-7")), Ok(7));
         let why = seed("99.0.0-7").expect_err("another version");

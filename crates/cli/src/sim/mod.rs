@@ -25,7 +25,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::slice;
 
-const BROKEN: &str = "a guarantee was violated; see above";
+const BROKEN: &str = "the simulation failed; see the report above";
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     match help::parse::<SimArgs>(words)?.command {
@@ -63,7 +63,7 @@ fn options(
     })
 }
 
-/// A scenario by its name, or from a file.
+/// Loads a built-in scenario by name, or else a scenario file.
 fn read(name: &str) -> Result<Scenario, Failure> {
     let named = scenario::text(name).map(ToString::to_string);
     let text = match named {
@@ -110,10 +110,10 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
     if report.passed() { Ok(()) } else { Err(Failure::error(BROKEN)) }
 }
 
-/// One seed under several protocols.
+/// Runs one seed under several protocols, and prints the comparison.
 fn several(args: &RunArgs) -> Result<(), Failure> {
     if args.reads.is_some() {
-        return Err(Failure::arguments("--reads draws one protocol at a time"));
+        return Err(Failure::arguments("--reads supports only one protocol at a time"));
     }
     let protocols = &args.world.protocol.0;
     let world =
@@ -165,7 +165,7 @@ fn replay(args: &ReplayArgs) -> Result<(), Failure> {
 
 fn list() -> Result<(), Failure> {
     let lines: Vec<String> =
-        scenario::named().iter().map(|(name, about)| format!("{name:<16} {about}")).collect();
+        scenario::named().iter().map(|(name, about)| format!("{name:<18} {about}")).collect();
     print(&lines.join("\n"))
 }
 
@@ -182,10 +182,10 @@ fn shrink(args: &ShrinkArgs) -> Result<(), Failure> {
     print(&shrunk.to_string())
 }
 
-/// A file to draw into, and its name.
+/// The path and open handle of a diagram file.
 type Page = (PathBuf, File);
 
-/// Opens the output files before the run, to fail early.
+/// Opens the output files before the run, so that a bad path fails early.
 fn pages(args: &RunArgs) -> Result<[Option<Page>; 2], Failure> {
     let page = |path: &Option<PathBuf>| path.as_deref().map(open).transpose();
     Ok([page(&args.html)?, page(&args.svg)?])
@@ -208,10 +208,10 @@ fn print(text: &str) -> Result<(), Failure> {
     writeln!(std::io::stdout(), "{}", text.trim_end()).map_err(|error| Failure::output(&error))
 }
 
-/// The result at the end of a trace.
+/// Formats the verdict that ends a replay.
 fn passed(report: &Report) -> String {
     match report.violations.as_slice() {
-        [] => "passed: every promise was kept".into(),
+        [] => "passed: no violations found".into(),
         found => {
             let found: Vec<String> = found.iter().map(|it| format!("  {it}")).collect();
             format!("FAILED\n{}", found.join("\n"))

@@ -1,4 +1,5 @@
-//! Reports the progress and CPU cost of a simulation on stderr, so that stdout depends only on the seed.
+//! Reports the progress and CPU cost of a simulation on stderr, so that stdout depends only on the
+//! seed.
 
 use crate::output;
 use parking_lot::Mutex;
@@ -13,10 +14,10 @@ use std::time::{Duration, Instant};
 /// Measures the CPU time of this process.
 pub(super) struct CpuTimer(Duration);
 
-/// The work done and its CPU time.
+/// The work done by a simulation, and the CPU time that it took.
 pub(super) struct Spent {
     operations: u64,
-    /// Operations that succeeded or were correctly refused.
+    /// The number of operations that got a definite result from the state machine.
     ok: u64,
     steps: u64,
     faults: u64,
@@ -37,7 +38,7 @@ impl CpuTimer {
     }
 }
 
-/// The user and system time of all threads.
+/// Returns the user and system CPU time of all threads.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let s = u64::try_from(time.tv_sec);
@@ -50,7 +51,7 @@ impl Spent {
         count as f64 / self.cpu.as_secs_f64().max(1e-6)
     }
 
-    /// Adds it to a report.
+    /// Adds the CPU time and throughput to a JSON report.
     pub(super) fn add_to(&self, report: Value) -> Value {
         let rate = |count| self.rate(count).round() as u64;
         let spent = json!({

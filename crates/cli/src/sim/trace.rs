@@ -4,7 +4,8 @@ use sim::record::name;
 use sim::record::timeline::{EventKind, TimelineEvent, term_word};
 use sim::run::report::Report;
 
-/// One line per event. Without `all`, it omits the metadata group, heartbeats and syncs.
+/// Formats one line per event. Unless `all` is true, it omits the metadata group, heartbeats and
+/// syncs.
 pub(super) fn render(report: &Report, all: bool) -> String {
     let mut lines = vec![format!("seed {} of trimaran {}", report.seed, sim::run::report::VERSION)];
     lines.push(report.params.to_string());
@@ -27,10 +28,10 @@ fn line(event: &TimelineEvent, word: &str) -> String {
     let message = event.kind < EventKind::Lead;
     let term =
         if message && event.term > 0 { format!("{word} {}, ", event.term) } else { String::new() };
-    let lost = if message && event.lost { " (does not arrive)" } else { "" };
+    let lost = if message && event.lost { " (lost)" } else { "" };
     let until = match event.end {
         Some(end) if message => {
-            format!(" (arrives {}.{:03} ms)", end.0 / 1_000_000, end.0 / 1_000 % 1_000)
+            format!(" (arrives at {}.{:03} ms)", end.0 / 1_000_000, end.0 / 1_000 % 1_000)
         }
         _ => String::new(),
     };

@@ -26,7 +26,7 @@ fn the_summary_of_a_seed_fits_on_one_screen() {
 #[ignore = "long"]
 fn the_summary_of_the_theme_space_counts_requests() {
     let output = run(&["sim", "run", "--seed", "1", "--theme", "space"]);
-    assert!(output.out.contains("requests  answered"), "{output:?}");
+    assert!(output.out.contains("requests  completed"), "{output:?}");
 }
 
 #[test]
@@ -48,8 +48,8 @@ fn a_seed_of_another_version_is_refused() {
 fn run_with_a_theme_and_a_lying_disk_is_reproducible() {
     let words = ["sim", "run", "--seed", "3", "--theme", "elections", "--lying-disk", "--details"];
     let once = run(&words);
-    assert!(once.out.contains("  Elections: 3 nodes"), "{once:?}");
-    assert!(once.out.contains("  disk   lying"), "{once:?}");
+    assert!(once.out.contains("  theme     elections: 3 nodes"), "{once:?}");
+    assert!(once.out.contains("syncs are acknowledged too early"), "{once:?}");
     assert_eq!(once.out, run(&words).out);
     let output = run(&["sim", "run", "--seed", "3", "--theme", "weather"]);
     for theme in ["mixed", "elections", "checkpoints", "leases"] {
@@ -65,7 +65,7 @@ fn seed_range_summary_is_independent_of_the_job_count() {
         run(&words).ok()
     };
     let one = sum("1");
-    assert!(one.starts_with("6 seeds from 40 on") && one.contains("0 failed"), "{one}");
+    assert!(one.starts_with("6 seeds starting at 40") && one.contains("0 failed"), "{one}");
     assert_eq!(one, sum("3"));
     assert_eq!(run(&["sim", "run", "--seeds", "9..3"]).code, Some(128));
 }
@@ -85,12 +85,17 @@ fn sim_run_prints_its_result_as_json() {
 #[test]
 fn built_in_scenarios_are_listed_and_replayed() {
     let named = run(&["sim", "list"]).ok();
-    assert!(named.contains("minority-leader  The leader reaches nobody any more"), "{named}");
+    assert!(named.contains("minority-leader    The leader is isolated"), "{named}");
     let output = run(&["sim", "replay", "4", "minority-leader"]).ok();
-    for told in ["RequestVote", "leads term 1", "is cut off from all others", "leads term 2"] {
+    for told in [
+        "RequestVote",
+        "becomes leader in term 1",
+        "is isolated from all other nodes",
+        "becomes leader in term 2",
+    ] {
         assert!(output.contains(told), "{told} in {output}");
     }
-    assert!(output.trim_end().ends_with("every promise was kept"), "{output}");
+    assert!(output.trim_end().ends_with("no violations found"), "{output}");
     assert_eq!(output, run(&["sim", "replay", "4", "minority-leader"]).ok());
 }
 
@@ -103,7 +108,7 @@ fn scenario_syntax_error_names_the_line_and_word() {
     let output = run(&["sim", "run", text(&file)]);
     assert_eq!(output.code, Some(3));
     assert!(
-        output.err.contains("mine.txt, line 3, word 4: \"n9\" is none of n1 to n3"),
+        output.err.contains("mine.txt, line 3, word 4: unknown node \"n9\"; expected n1 to n3"),
         "{output:?}"
     );
     let output = run(&["sim", "run", "no-such"]);
@@ -153,12 +158,16 @@ fn three_protocols_are_compared_side_by_side() {
     {
         assert!(output.contains(told), "{told} in {output}");
     }
-    let trips = output.lines().find(|line| line.contains("round trips of a write")).expect("a row");
+    let trips = output.lines().find(|line| line.contains("round trips per write")).expect("a row");
     assert_eq!(trips.split_whitespace().rev().take(3).collect::<Vec<_>>(), ["1"; 3], "{output}");
 
     let drawn = fs::read_to_string(&page).expect("a page");
     let messages = ["RequestVote reply", "promise: ", "accepted: ", "NEWEPOCH", "ACKEPOCH: "];
-    for told in messages.iter().chain(&["leads term 1", "leads ballot ", "leads epoch 1"]) {
+    for told in messages.iter().chain(&[
+        "becomes leader in term 1",
+        "becomes leader in ballot ",
+        "becomes leader in epoch 1",
+    ]) {
         assert!(drawn.contains(told), "{told}");
     }
     let drawn = fs::read_to_string(&still).expect("a still");
@@ -189,8 +198,8 @@ fn invalid_protocol_list_or_option_is_rejected_before_the_run() {
             "unknown protocol \"pigeons\"; expected one of raft, paxos, zab",
         ),
         ("raft,zab,raft", &["--seed", "1"], "raft is listed twice"),
-        ("raft,zab", &["--seeds", "1..3"], "takes several"),
-        ("raft,zab", &["--seed", "1", "--story"], "takes several"),
+        ("raft,zab", &["--seeds", "1..3"], "comparing protocols requires"),
+        ("raft,zab", &["--seed", "1", "--story"], "comparing protocols requires"),
         ("raft,zab", &["--seed", "1", "--html", nowhere], "cannot write no/such/folder/three.html"),
         ("raft", &["--seed", "1", "--window", "2s..1s"], "FROM must be before TO"),
     ] {
@@ -210,7 +219,7 @@ fn sim_shrink_minimizes_a_failing_seed() {
     let seed = (0..36).find_map(|seed: u32| lying(&seed.to_string())).expect("some seed fails");
     let output = run(&["sim", "shrink", &seed, "--lying-disk", "--runs", "40"]).ok();
     assert!(
-        output.contains("left after") && output.contains("Then everything heals, and"),
+        output.contains(" steps to ") && output.contains("After the faults end, the checkers"),
         "{output}"
     );
     let output = run(&["sim", "shrink", &seed, "--time", "100ms"]);

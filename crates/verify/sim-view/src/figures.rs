@@ -1,4 +1,4 @@
-//! Computes cost and latency statistics from the recording of a run.
+//! Computes cost and latency statistics from the timeline of a run.
 
 use base::Time;
 use sim::record::timeline::{EventKind, Leadership, TimelineEvent, leaderships};
@@ -6,32 +6,32 @@ use sim::record::timeline::{EventKind, Leadership, TimelineEvent, leaderships};
 use core::time::Duration;
 use serde_json::{Value, json};
 
-/// The keyspace's figures up to a moment.
+/// Statistics for the default keyspace, up to a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Figures {
-    /// Writes that were acknowledged.
+    /// The number of acknowledged writes.
     pub writes: u64,
-    /// Messages about the keyspace between nodes.
+    /// The number of messages between nodes.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of those messages, in bytes.
     pub bytes: u64,
-    /// Writes of all nodes' logs to their disks, each with its sync.
+    /// The number of synced log writes on all nodes.
     pub syncs: u64,
-    /// The median time of a write.
+    /// The median write latency.
     pub write: Option<Duration>,
-    /// Round trips between nodes that a write at its leader waits for.
+    /// The median number of round trips between nodes for a write that is sent to the leader.
     pub trips: Option<u64>,
-    /// When there was a leader for the first time.
+    /// The time until the first leader was elected.
     pub first: Option<Duration>,
-    /// The total time without a leader after that.
+    /// The total time without a leader after the first election.
     pub leaderless: Duration,
-    /// The longest time from a crash, a pause or a cut to the first answer to a write
-    /// that was asked for after it.
+    /// The longest time from a crash, pause or partition until a write that was sent after it was
+    /// acknowledged.
     pub silent: Option<Duration>,
 }
 
 impl Figures {
-    /// The figures of a recording up to `until`.
+    /// Computes the statistics for the events before `until`.
     #[must_use]
     pub fn of(timeline: &[TimelineEvent], until: Time) -> Self {
         let seen = timeline.get(..timeline.partition_point(|it| it.at < until)).unwrap_or_default();
@@ -43,7 +43,7 @@ impl Figures {
         };
         let sent = seen.iter().filter(|it| messages(it));
         let leads = leaderships(timeline);
-        // Reads make no entries, so they are in no write's way.
+        // Reads create no log entries, so they do not interfere with writes.
         let is_read = |it: &TimelineEvent| !it.wrote && !it.lost;
         let calls = seen.iter().filter(|it| it.kind == EventKind::Call && !is_read(it));
         let calls: Vec<&TimelineEvent> = calls.collect();
@@ -63,24 +63,24 @@ impl Figures {
         }
     }
 
-    /// Each figure with its name, for people.
+    /// Returns the label and formatted value of each statistic.
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, String)> {
         let maybe = |time: Option<Duration>| time.map_or_else(|| "-".into(), ms);
         vec![
             ("writes acknowledged", self.writes.to_string()),
             ("messages between nodes", self.messages.to_string()),
-            ("their bytes", self.bytes.to_string()),
+            ("bytes between nodes", self.bytes.to_string()),
             ("disk syncs", self.syncs.to_string()),
-            ("a write takes (median)", maybe(self.write)),
-            ("round trips of a write", self.trips.map_or_else(|| "-".into(), |it| it.to_string())),
-            ("first leader after", maybe(self.first)),
-            ("later without a leader", ms(self.leaderless)),
-            ("without writes after a fault", maybe(self.silent)),
+            ("median write latency", maybe(self.write)),
+            ("round trips per write", self.trips.map_or_else(|| "-".into(), |it| it.to_string())),
+            ("time to first leader", maybe(self.first)),
+            ("later time without a leader", ms(self.leaderless)),
+            ("longest write outage", maybe(self.silent)),
         ]
     }
 
-    /// For other programs; times are microseconds.
+    /// Returns the statistics as JSON, with times in microseconds.
     #[must_use]
     pub fn json(&self) -> Value {
         let us = |time: Duration| time.as_micros() as u64;
@@ -107,7 +107,7 @@ fn median<T: Ord + Copy>(mut all: Vec<T>) -> Option<T> {
     all.get(all.len() / 2).copied()
 }
 
-/// Whether nothing else was to be written meanwhile.
+/// Returns true if no other write overlaps with this one.
 fn is_alone(call: &TimelineEvent, calls: &[&TimelineEvent]) -> bool {
     let end = |it: &TimelineEvent| it.end.unwrap_or(Time(u64::MAX));
     calls.iter().filter(|it| it.at <= end(call) && end(it) >= call.at).count() == 1
@@ -119,8 +119,8 @@ fn leads_at(leads: &[Leadership], call: &TimelineEvent) -> bool {
     here.any(|it| it.from <= call.at && it.to.is_none_or(|to| to >= end))
 }
 
-/// Counts round trips by walking back from the response, from each message to the last one that its sender had
-/// received.
+/// Counts the round trips of a write. It walks backward from the response, following each message
+/// to the last one that its sender had received.
 fn trips(call: &TimelineEvent, timeline: &[TimelineEvent]) -> u64 {
     let begin = timeline.partition_point(|it| it.at < call.at);
     let later = timeline.get(begin..).unwrap_or_default();
@@ -141,7 +141,7 @@ fn trips(call: &TimelineEvent, timeline: &[TimelineEvent]) -> u64 {
     messages.div_ceil(2)
 }
 
-/// The time without a leader between the first election and `until`.
+/// Returns the time without a leader between the first election and `until`.
 fn leaderless(leads: &[Leadership], until: Time) -> Duration {
     let mut led = leads.first().map_or(until, |it| it.from);
     let mut total = Duration::ZERO;
@@ -152,7 +152,7 @@ fn leaderless(leads: &[Leadership], until: Time) -> Duration {
     total + until.since(led.min(until))
 }
 
-/// How long it takes from a fault to the first answer to a write that was asked for later.
+/// Returns the time from a fault until the first acknowledgement of a write that was sent after it.
 fn silence(fault: &TimelineEvent, timeline: &[TimelineEvent]) -> Option<Duration> {
     let is_fault = matches!(
         fault.kind,
@@ -186,7 +186,7 @@ mod tests {
     fn round_trips_per_write_count_only_the_fastest_majority() {
         let timeline = [
             event(EventKind::Lead, 1, 0),
-            message(5, 12, 0, 1), // was under way before
+            message(5, 12, 0, 1), // already in flight before the write
             write(10, 30, 0),
             message(11, 20, 0, 1),
             message(11, 40, 0, 2),
@@ -204,7 +204,7 @@ mod tests {
         let timeline = [
             event(EventKind::Lead, 10, 0),
             event(EventKind::Crash, 20, 0),
-            write(15, 24, 1), // asked for before: the answer was under way
+            write(15, 24, 1), // sent before the crash, with its response already in flight
             write(25, 60, 1),
             event(EventKind::Lead, 50, 1),
         ];

@@ -7,7 +7,7 @@ use sim::record::counts::Counts;
 use sim::run::report::{Marks, Report, VERSION};
 use sim::swarm::SwarmReport;
 
-/// The report of one seed.
+/// Formats the report of one seed.
 #[must_use]
 pub fn report(report: &Report) -> Value {
     let rest = json!({
@@ -19,7 +19,7 @@ pub fn report(report: &Report) -> Value {
     object(rest, &report.counts, &report.marks)
 }
 
-/// The reports of one seed under several protocols.
+/// Formats the reports of one seed under several protocols.
 #[must_use]
 pub fn side_by_side(side_by_side: &SideBySide) -> Value {
     let sides = side_by_side.reports.iter().zip(side_by_side.figures()).map(|(side, figures)| {
@@ -34,7 +34,7 @@ pub fn side_by_side(side_by_side: &SideBySide) -> Value {
     })
 }
 
-/// The report of a swarm.
+/// Formats the report of a swarm.
 #[must_use]
 pub fn swarm(report: &SwarmReport) -> Value {
     let failed = report.failed.iter();
@@ -51,7 +51,7 @@ pub fn swarm(report: &SwarmReport) -> Value {
     object(rest, &report.counts, &report.marks)
 }
 
-/// A report with more fields.
+/// Adds the fields of `more` to a report.
 #[must_use]
 pub fn with(report: Value, more: Value) -> Value {
     match (report, more) {
@@ -86,7 +86,7 @@ fn violations(violations: &[Violation]) -> Vec<String> {
     violations.iter().map(ToString::to_string).collect()
 }
 
-/// Quotes a JSON string so that it is safe to embed in HTML.
+/// Encodes a JSON string that is safe to embed in HTML.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     Value::from(text).to_string().replace('<', "\\u003c")

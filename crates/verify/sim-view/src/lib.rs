@@ -1,4 +1,5 @@
-//! Presents the simulator's results: diagrams, protocol comparisons and JSON. Nothing here affects a run.
+//! Presents simulation results as diagrams, protocol comparisons and JSON. Nothing in this crate
+//! affects a run.
 
 pub mod figures;
 pub mod json;

@@ -1,7 +1,7 @@
 //! Runs one seed under several protocols, to compare them.
 //!
-//! The initial parameters are the same for all: sizes, latencies, fault rates and clients. Random choices during a
-//! run depend on its events, and so differ.
+//! All runs start with the same parameters: sizes, latencies, fault rates and clients. Random
+//! choices made during a run depend on its events, so the runs diverge over time.
 
 use crate::figures::Figures;
 use crate::words;
@@ -13,16 +13,16 @@ use sim::record::counts::Counts;
 use sim::run::report::{Report, VERSION, write_result};
 use sim::run::{Options, run};
 
-/// The runs, side by side.
+/// The runs of one seed under several protocols.
 #[derive(Clone, Debug)]
 pub struct SideBySide {
     /// The reports, in the order of the requested protocols.
     pub reports: Vec<Report>,
-    /// The period that the statistics cover: the shortest fault phase of any run.
+    /// The period that the statistics cover, which is the shortest fault phase of any run.
     pub until: Duration,
 }
 
-/// Runs the seed under each of the protocols, one after the other.
+/// Runs the seed under each protocol in turn.
 #[must_use]
 pub fn side_by_side(options: &Options, protocols: &[ProtocolKind]) -> SideBySide {
     let one = |protocol: &ProtocolKind| {
@@ -36,13 +36,13 @@ pub fn side_by_side(options: &Options, protocols: &[ProtocolKind]) -> SideBySide
 }
 
 impl SideBySide {
-    /// Whether nothing was wrong under any of them.
+    /// Returns true if the runs passed under all protocols.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.reports.iter().all(Report::passed)
     }
 
-    /// Everything that happened, together.
+    /// Returns the event counters, summed over all runs.
     #[must_use]
     pub fn counts(&self) -> Counts {
         let mut sum = Counts::default();
@@ -50,21 +50,21 @@ impl SideBySide {
         sum
     }
 
-    /// What was drawn for all of them.
+    /// Formats the parameters that all runs share.
     #[must_use]
     pub fn params(&self) -> String {
         let Some(params) = self.reports.first().map(|it| &it.params) else { return String::new() };
-        params.to_string().replace(&format!(" that speak {}", params.protocol.name()), "")
+        params.to_string().replace(&format!(" running {}", params.protocol.name()), "")
     }
 
-    /// The figures of each run.
+    /// Returns the statistics of each run.
     #[must_use]
     pub fn figures(&self) -> Vec<Figures> {
         let until = Time::ZERO + self.until;
         self.reports.iter().map(|it| Figures::of(&it.timeline, until)).collect()
     }
 
-    /// A row for each figure: its name, and what it was in each run.
+    /// Returns one row per statistic, with its label and its value in each run.
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
         let sides: Vec<_> = self.figures().iter().map(Figures::rows).collect();

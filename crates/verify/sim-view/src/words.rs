@@ -1,10 +1,10 @@
-//! Maps concepts to each protocol's terminology, for a diagram's legends, tables and glossary. docs/reference/glossary.md has
-//! the terms that are not messages.
+//! Maps concepts to each protocol's terminology, for use in diagram legends, tables and the
+//! glossary. Terms other than message names are in docs/reference/glossary.md.
 
 use consensus::kind::ProtocolKind;
 use sim::record::timeline::EventKind;
 
-/// Its name in titles.
+/// Returns the protocol's display name.
 #[must_use]
 pub const fn title(protocol: ProtocolKind) -> &'static str {
     match protocol {
@@ -14,29 +14,34 @@ pub const fn title(protocol: ProtocolKind) -> &'static str {
     }
 }
 
-/// A note on which terms come from the protocol's paper and which are ours.
+/// Returns a note that explains which terms come from the protocol's paper and which are specific
+/// to Trimaran.
 #[must_use]
 pub const fn paper(protocol: ProtocolKind) -> &'static str {
     match protocol {
         ProtocolKind::Raft => {
-            "The words of the paper (Ongaro and Ousterhout, “In Search of an Understandable Consensus Algorithm”) \
-             are used where it has one. PreVote asks whether an election would be won, and changes nothing; \
-             ReadIndex makes a read safe without writing to the log (both are in Ongaro's dissertation, 9.6 and 6.4)."
+            "Raft messages use the names from the paper (Ongaro and Ousterhout, “In Search of \
+             an Understandable Consensus Algorithm”) where possible. PreVote checks whether a \
+             node could win an election, without changing any state. ReadIndex makes a read \
+             linearizable without writing to the log. Both are described in Ongaro's \
+             dissertation, sections 9.6 and 6.4."
         }
         ProtocolKind::Paxos => {
-            "Multi-Paxos has the words of Lamport's “Paxos Made Simple”: prepare and promise, accept and \
-             accepted. A canvass asks whether a prepare would be promised, and changes nothing; it is ours. \
-             Learn says what is chosen, and that the proposer is there."
+            "Multi-Paxos messages use the names from Lamport's “Paxos Made Simple”: prepare, \
+             promise, accept and accepted. Trimaran adds canvass, which checks whether a \
+             prepare would succeed, without changing any state. The learn message announces \
+             which entries are chosen, and also serves as the leader's heartbeat."
         }
         ProtocolKind::Zab => {
-            "Zab has the words of its paper (Junqueira, Reed and Serafini, “Zab: High-performance broadcast for \
-             primary-backup systems”). Claim asks who would follow, and changes nothing; with Pull a new leader \
-             fetches the best history; both are ours."
+            "Zab messages use the names from the paper (Junqueira, Reed and Serafini, “Zab: \
+             High-performance broadcast for primary-backup systems”). Trimaran adds Claim, \
+             which checks whether a node could win an election without changing any state, and \
+             Pull, with which a new leader fetches the most recent history."
         }
     }
 }
 
-/// The protocol's name for an event kind, or a neutral name if `protocol` is `None`.
+/// Returns the protocol's name for an event kind, or a neutral name if `protocol` is `None`.
 #[must_use]
 pub const fn kind(kind: EventKind, protocol: Option<ProtocolKind>) -> &'static str {
     match (kind, protocol) {
@@ -48,20 +53,20 @@ pub const fn kind(kind: EventKind, protocol: Option<ProtocolKind>) -> &'static s
         (EventKind::Heartbeat, Some(ProtocolKind::Zab)) => "PING",
         (EventKind::Vote, Some(ProtocolKind::Paxos)) => "prepare",
         (EventKind::Vote, Some(ProtocolKind::Zab)) => "NEWEPOCH",
-        (EventKind::Vote, None) => "claims",
-        (EventKind::Transfer, _) => "checkpoints sent",
+        (EventKind::Vote, None) => "elections",
+        (EventKind::Transfer, _) => "checkpoint transfers",
         _ => kind.word(),
     }
 }
 
-/// One concept and its name in each protocol.
+/// A glossary row, which gives the name of one concept in each protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// What it is.
+    /// The concept.
     pub what: &'static str,
-    /// How its messages begin, for each of [`ProtocolKind::ALL`].
+    /// The names of the corresponding messages, for each protocol in [`ProtocolKind::ALL`].
     pub messages: [&'static [&'static str]; 3],
-    /// A remark in place of, or in addition to, the message names.
+    /// A remark for each protocol, shown instead of or next to the message names.
     pub beside: [&'static str; 3],
 }
 
@@ -74,7 +79,7 @@ impl Row {
         Self { what, messages, beside }
     }
 
-    /// What a protocol says for it.
+    /// Returns the message names and the remark for a protocol.
     #[must_use]
     pub fn of(&self, protocol: ProtocolKind) -> (&'static [&'static str], &'static str) {
         let at = ProtocolKind::ALL.iter().position(|kind| *kind == protocol).unwrap_or(0);
@@ -83,57 +88,66 @@ impl Row {
     }
 }
 
-/// The same thing in three papers, from the first suspicion to the commit.
+/// The corresponding terms of the three protocols, in order from the start of an election to the
+/// commit.
 pub const GLOSSARY: &[Row] = &[
-    Row::new("number of a leadership", [&[], &[], &[]], ["term", "ballot", "epoch"]),
-    Row::new("who decides the order", [&[], &[], &[]], ["leader", "proposer", "leader, primary"]),
+    Row::new("leadership number", [&[], &[], &[]], ["term", "ballot", "epoch"]),
+    Row::new("node that orders writes", [&[], &[], &[]], ["leader", "proposer", "leader, primary"]),
     Row::new(
-        "would I win? changes nothing",
+        "pre-election check",
         [&["PreVote"], &["canvass"], &["Claim"]],
-        ["", "(ours)", "(ours)"],
+        ["", "(extension)", "(extension)"],
     ),
     Row::new(
-        "its answer",
+        "pre-election response",
         [&["PreVote reply"], &["canvass reply"], &["CEPOCH"]],
-        ["", "(ours)", ""],
+        ["", "(extension)", ""],
     ),
-    Row::new("claim", [&["RequestVote"], &["prepare"], &["NEWEPOCH"]], ["", "", ""]),
+    Row::new("election request", [&["RequestVote"], &["prepare"], &["NEWEPOCH"]], ["", "", ""]),
     Row::new(
-        "promise: nothing lower from now on",
+        "promise to reject older leaders",
         [&["RequestVote reply"], &["promise"], &["ACKEPOCH"]],
-        ["the vote", "with what was accepted", "with where the log ends"],
+        ["the vote", "includes the accepted entries", "includes the last log position"],
     ),
     Row::new(
-        "the new leader learns what it lacks",
+        "new leader fetches missing entries",
         [&["Pull", "Pull reply"], &[], &["Pull", "Pull reply"]],
-        ["(ours)", "in the promises", "(ours)"],
+        ["(extension)", "included in the promises", "(extension)"],
     ),
     Row::new(
-        "the others' logs are made like the leader's",
+        "followers' logs are synchronized",
         [&[], &[], &["DIFF", "NEWLEADER", "ACK of NEWLEADER"]],
-        ["by AppendEntries", "by accept, under the new ballot", ""],
+        ["via AppendEntries", "via accept, under the new ballot", ""],
     ),
     Row::new(
-        "take this entry",
+        "replicate an entry",
         [&["AppendEntries"], &["accept"], &["PROPOSAL", "INFORM"]],
         ["", "", ""],
     ),
-    Row::new("it is on my disk", [&["AppendEntries reply"], &["accepted"], &["ACK"]], ["", "", ""]),
     Row::new(
-        "it is chosen",
+        "acknowledge an entry",
+        [&["AppendEntries reply"], &["accepted"], &["ACK"]],
+        ["", "", ""],
+    ),
+    Row::new(
+        "announce a commit",
         [&[], &[], &["COMMIT"]],
         ["in the next AppendEntries", "in the next accept or learn", ""],
     ),
-    Row::new("I still lead", [&["heartbeat"], &["learn"], &["PING", "UPTODATE"]], ["", "", ""]),
+    Row::new("leader heartbeat", [&["heartbeat"], &["learn"], &["PING", "UPTODATE"]], ["", "", ""]),
     Row::new(
-        "I still follow",
+        "heartbeat response",
         [&["heartbeat reply"], &["learn reply"], &["PING reply"]],
         ["", "", ""],
     ),
-    Row::new("your time is over", [&["TermOver"], &["nack"], &["EpochOver"]], ["", "", "(ours)"]),
+    Row::new(
+        "reject an outdated leader",
+        [&["TermOver"], &["nack"], &["EpochOver"]],
+        ["", "", "(extension)"],
+    ),
 ];
 
-/// The word that a message's text begins with.
+/// Returns the message name at the start of an event's description.
 #[must_use]
 pub fn first(content: &str) -> &str {
     content.split([':', '(']).next().unwrap_or_default().trim_end()

@@ -1,4 +1,4 @@
-//! Implements `cargo xtask swarm`: runs many simulations, for a duration or a range of seeds.
+//! Implements `cargo xtask swarm`, which runs simulations for a given duration or range of seeds.
 
 use sim::Options;
 use sim::params::{Network, ProtocolKind, Theme};
@@ -12,12 +12,13 @@ use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The program's own allocator, under which worlds run a little faster than under the system's.
+/// The allocator that the `trimaran` binary uses. Simulations run slightly faster with it than with
+/// the system allocator.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Far from the seeds that the tests run.
+/// The default first seed, chosen so that it does not overlap with the seeds that the tests use.
 const FROM: u64 = 1_000_000;
 
 /// The interval between progress reports.
@@ -40,12 +41,17 @@ fn main() -> ExitCode {
     if let [flag, nodes, shards] = words.as_slice()
         && flag == "--scale"
     {
-        let sizes =
-            nodes.parse().ok().zip(shards.parse().ok()).ok_or("--scale NODES SHARDS".to_owned());
+        let sizes = nodes
+            .parse()
+            .ok()
+            .zip(shards.parse().ok())
+            .ok_or("usage: --scale NODES SHARDS".to_owned());
         return match sizes.and_then(|(nodes, shards)| sim::run::scale::idle_costs(nodes, shards)) {
             Ok(IdleCosts { neighbours, neighbours_max, frames }) => {
                 print_line(&format!(
-                    "{nodes} nodes, {shards} shards, idle: a node has {neighbours} neighbours (the leader {neighbours_max}) and sends {frames} frames a second"
+                    "idle cluster with {nodes} nodes and {shards} shards: a typical node has \
+                     {neighbours} heartbeat peers (the leader has {neighbours_max}) and sends \
+                     {frames} frames per second"
                 ));
                 ExitCode::SUCCESS
             }
@@ -56,13 +62,13 @@ fn main() -> ExitCode {
         Ok(args) => args,
         Err(why) => return fail(&why),
     };
-    // Open the results file first, so that an error shows before the long run.
+    // Open the results file first, so that a bad path is reported before the long run starts.
     let results_file = args.results_file.as_ref().map(|file| {
         OpenOptions::new()
             .create(true)
             .append(true)
             .open(file)
-            .map_err(|why| format!("{file}: {why}"))
+            .map_err(|why| format!("cannot open {file}: {why}"))
     });
     let results_file = match results_file.transpose() {
         Ok(results_file) => results_file,
@@ -73,7 +79,7 @@ fn main() -> ExitCode {
     if let Some(mut file) = results_file
         && let Err(why) = writeln!(file, "{}", soak.line(&args.commit))
     {
-        return fail(&format!("the results file: {why}"));
+        return fail(&format!("cannot write the results file: {why}"));
     }
     if soak.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -93,34 +99,40 @@ fn parse_args(words: &[String]) -> Result<SoakArgs, String> {
     let mut range = None;
     let mut words = words.iter();
     while let Some(flag) = words.next() {
-        let value = words.next().ok_or_else(|| format!("{flag} needs a value"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{flag} {value}: no number"));
+        let value = words.next().ok_or_else(|| format!("{flag} requires a value"))?;
+        let number =
+            || value.parse::<u64>().map_err(|_| format!("{flag} {value}: expected a number"));
         match flag.as_str() {
             "--minutes" => args.time_limit = Some(Duration::from_secs(60 * number()?)),
             "--from" => from = Some(number()?),
-            "--seeds" => range = Some(seeds(value).ok_or(format!("--seeds {value}: write A..B"))?),
+            "--seeds" => {
+                range = Some(seeds(value).ok_or(format!("--seeds {value}: expected A..B"))?)
+            }
             "--jobs" => args.jobs = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
             "--results" => args.results_file = Some(value.clone()),
             "--protocol" => {
                 let kind = ProtocolKind::named(value);
-                args.protocol = kind.ok_or_else(|| format!("{flag} {value}: no protocol"))?;
+                args.protocol = kind.ok_or_else(|| format!("{flag} {value}: unknown protocol"))?;
             }
             "--theme" => {
                 let theme = Theme::ALL.iter().find(|theme| theme.word() == value).copied();
-                args.theme = Some(theme.ok_or_else(|| format!("{flag} {value}: no theme"))?);
+                args.theme = Some(theme.ok_or_else(|| format!("{flag} {value}: unknown theme"))?);
             }
             "--network" => {
                 let network = Network::named(value);
-                args.network = Some(network.ok_or_else(|| format!("{flag} {value}: no network"))?);
+                args.network =
+                    Some(network.ok_or_else(|| format!("{flag} {value}: unknown network model"))?);
             }
             "--commit" => args.commit.clone_from(value),
-            _ => return Err(format!("{flag} is not known")),
+            _ => return Err(format!("unknown flag {flag}")),
         }
     }
     args.seeds = match (range, from) {
         (Some(_), Some(_)) => return Err("--seeds cannot be combined with --from".into()),
         (Some(range), None) => range,
-        (None, _) if args.time_limit.is_none() => return Err("--minutes M or --seeds A..B".into()),
+        (None, _) if args.time_limit.is_none() => {
+            return Err("either --minutes M or --seeds A..B is required".into());
+        }
         (None, from) => from.unwrap_or(FROM)..u64::MAX,
     };
     Ok(args)
@@ -141,10 +153,11 @@ fn soak(args: &SoakArgs) -> Soak {
     let options = Options { protocol, theme, network, ..Options::default() };
     let swarm = swarm_while(args.seeds.clone(), &options, args.jobs, &|now| {
         let passed = begun.elapsed();
-        // Report the seed now, so that it can be investigated while the run continues.
+        // Report the seed immediately, so that it can be investigated while the swarm continues.
         if now.ending != SeedOutcome::Passed {
             let again = options.again(now.seed);
-            let _ = writeln!(io::stderr(), "{:?}: trimaran sim run {again}", now.ending);
+            let ending = if now.ending == SeedOutcome::Failed { "FAILED" } else { "too short" };
+            let _ = writeln!(io::stderr(), "{ending}: trimaran sim run {again}");
         }
         let mut last_report = last_report.lock().unwrap_or_else(PoisonError::into_inner);
         if last_report.elapsed() >= TICK {
@@ -157,8 +170,9 @@ fn soak(args: &SoakArgs) -> Soak {
     Soak { swarm, cpu: cpu(), wall: begun.elapsed(), jobs: args.jobs }
 }
 
-/// User and system CPU time of all threads: fields 14 and 15 of `/proc/self/stat`, in hundredths of a second. Field 2
-/// is the program name in parentheses, and may contain spaces.
+/// Returns the user and system CPU time of all threads, from fields 14 and 15 of `/proc/self/stat`
+/// (in hundredths of a second). Field 2 is the process name in parentheses, which may contain
+/// spaces.
 fn cpu() -> Duration {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let words = text.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();

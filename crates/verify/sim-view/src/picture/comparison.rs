@@ -6,17 +6,17 @@ use crate::words::{GLOSSARY, Row, title};
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
 
-/// Both tables.
+/// Renders the statistics table and the glossary table.
 pub(super) fn tables(side_by_side: &SideBySide) -> String {
     let protocols: Vec<ProtocolKind> =
         side_by_side.reports.iter().map(|it| it.params.protocol).collect();
     let titles: String = protocols.iter().map(|it| format!("<th>{}</th>", title(*it))).collect();
     format!(
-        "<div class=\"beside\">\n<section><h2>What it cost</h2>\n\
-         <p class=\"note\">In the first {:.1} s of each run, for the keyspace.</p>\n\
+        "<div class=\"beside\">\n<section><h2>Performance</h2>\n\
+         <p class=\"note\">Measured on the default keyspace during the first {:.1} s of each run.</p>\n\
          <table class=\"figures\"><thead><tr><th></th>{titles}</tr></thead><tbody>\n{}</tbody></table></section>\n\
-         <section><h2>The same thing in other words</h2>\n\
-         <p class=\"note\">Point at a line, or choose it, to see its messages alone.</p>\n\
+         <section><h2>Terminology</h2>\n\
+         <p class=\"note\">Hover over or select a row to highlight its messages.</p>\n\
          <table><thead><tr><th></th>{titles}</tr></thead><tbody>\n{}</tbody></table></section>\n</div>\n",
         side_by_side.until.as_secs_f64(),
         figures(side_by_side),
@@ -28,7 +28,7 @@ fn figures(side_by_side: &SideBySide) -> String {
     let mut out = String::new();
     for (name, sides) in side_by_side.rows() {
         let cells: String = sides.iter().map(|it| format!("<td>{it}</td>")).collect();
-        // Writing into a string cannot fail.
+        // Writing to a string cannot fail.
         let _ = writeln!(out, "<tr><th>{name}</th>{cells}</tr>");
     }
     out

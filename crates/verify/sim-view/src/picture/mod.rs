@@ -20,20 +20,21 @@ pub use svg::{svg, svg_header};
 pub use window::Window;
 use window::escaped;
 
-/// The most events on a page: more would make it slow to open.
+/// The maximum number of events on a page. More would make the page slow to open.
 const EVENTS_MAX: usize = 30_000;
 
-/// What is left out first if there are too many.
+/// The kinds of events to omit first if there are too many.
 const DISPENSABLE: &[EventKind] =
     &[EventKind::Heartbeat, EventKind::Sync, EventKind::Forward, EventKind::Read];
 
-/// The page of a run whose recording was kept. It loads nothing from anywhere.
+/// Renders a run as an HTML page that loads no external resources. The run's timeline must have
+/// been captured.
 #[must_use]
 pub fn html(report: &Report, window: Window) -> String {
     page(slice::from_ref(report), &report.params.to_string(), "", window)
 }
 
-/// One page for all: a band for each protocol, on one axis of time.
+/// Renders several runs on one HTML page, with one band per protocol on a shared time axis.
 #[must_use]
 pub fn html_side_by_side(side_by_side: &SideBySide, window: Window) -> String {
     page(&side_by_side.reports, &side_by_side.params(), &comparison::tables(side_by_side), window)
@@ -84,10 +85,10 @@ fn result(reports: &[Report]) -> String {
         };
         lines.extend(report.violations.iter().map(|it| format!("{whose}{it}")));
     }
-    if lines.is_empty() { "Every promise was kept.".into() } else { lines.join("\n") }
+    if lines.is_empty() { "All checks passed.".into() } else { lines.join("\n") }
 }
 
-/// The events that fit on a page, and a note about the omitted ones.
+/// Returns the events that fit on a page, and a note about any that were omitted.
 fn cut(timeline: &[TimelineEvent], most: usize) -> (Vec<&TimelineEvent>, Option<String>) {
     let mut events: Vec<&TimelineEvent> = timeline.iter().collect();
     let mut left = Vec::new();
@@ -104,7 +105,7 @@ fn cut(timeline: &[TimelineEvent], most: usize) -> (Vec<&TimelineEvent>, Option<
     let note = || {
         let all = timeline.len();
         let left = left.join(", ");
-        format!("This run has {all} events, too many for a page. Left out: {left}.")
+        format!("This run has {all} events, which is too many for one page. Omitted: {left}.")
     };
     let note = (!left.is_empty()).then(note);
     (events, note)
@@ -135,7 +136,7 @@ fn data(reports: &[Report], window: Window) -> String {
         let place = |node: Option<usize>| {
             node.map_or_else(|| "-1".into(), |it| (band * nodes + it).to_string())
         };
-        // Writing into a string cannot fail.
+        // Writing to a string cannot fail.
         let _ = write!(
             json,
             "{comma}[{},{},{},{},{},{},{},{},{},{band}]",
@@ -154,7 +155,8 @@ fn data(reports: &[Report], window: Window) -> String {
     json
 }
 
-/// What kinds, protocols and the messages that match each other are called.
+/// Returns the JSON fields with the names of event kinds and protocols, and the glossary of
+/// corresponding messages.
 fn names(reports: &[Report]) -> String {
     let list = |all: Vec<String>| format!("[{}]", all.join(","));
     let one = match reports {
@@ -206,12 +208,13 @@ mod tests {
     fn html_page_is_self_contained() {
         let report = report();
         let page = html(&report, Window::first_election(&report));
-        for wanted in ["seed 7 of version ", "RequestVote", "leads term", "\"nodes\":"] {
+        for wanted in ["seed 7 of version ", "RequestVote", "becomes leader in term", "\"nodes\":"]
+        {
             assert!(page.contains(wanted), "{wanted}");
         }
         for unwanted in ["http://", "https://", "src=", "@import", "{{", "url("] {
             let found = page.find(unwanted).and_then(|at| page.get(at..at + 60));
-            assert_eq!(found, None, "a page loads nothing");
+            assert_eq!(found, None, "the page must not load external resources");
         }
     }
 
@@ -222,14 +225,14 @@ mod tests {
             side_by_side(&Options { seed: 7, time, ..Options::default() }, ProtocolKind::ALL);
         let page = html_side_by_side(&side_by_side, Window::first_elections(&side_by_side.reports));
         for wanted in [
-            "named by its term, ballot or epoch",
+            "labelled with its term, ballot or epoch",
             "\"bands\":[{\"title\":\"Raft\",\"term\":\"term\"},{\"title\":\"Multi-Paxos\"",
             "[[\"RequestVote\"],[\"prepare\"],[\"NEWEPOCH\"]]",
             "<th>messages between nodes</th>",
         ] {
             assert!(page.contains(wanted), "{wanted}");
         }
-        // A word of the glossary that no message begins with would match nothing.
+        // Each glossary name must match the start of some message, or it would highlight nothing.
         for (report, words) in side_by_side.reports.iter().zip([
             ["PreVote reply", "RequestVote", "AppendEntries reply", "heartbeat"],
             ["canvass reply", "prepare", "accepted", "learn"],
@@ -255,12 +258,13 @@ mod tests {
         timeline.push(event(EventKind::Heartbeat, 0));
         let (events, left) = cut(&timeline, EVENTS_MAX);
         assert_eq!(events.len(), EVENTS_MAX);
-        assert!(left.expect("said").ends_with("Left out: all heartbeats."));
+        assert!(left.expect("events were omitted").ends_with("Omitted: all heartbeats."));
         timeline.extend([event(EventKind::Vote, 1 << 50), event(EventKind::Vote, 1 << 51)]);
         let (events, left) = cut(&timeline, EVENTS_MAX);
         assert_eq!(events.len(), EVENTS_MAX);
         assert!(
-            left.expect("said").contains("all disk syncs, all forwards, all reads, everything")
+            left.expect("events were omitted")
+                .contains("all disk syncs, all forwards, all reads, everything")
         );
     }
 

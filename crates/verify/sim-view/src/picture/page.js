@@ -1,7 +1,7 @@
 "use strict";
-// The diagram and its table. All that they show is in the element #data; times are microseconds.
+// Draws the diagram and the event table from the JSON in the #data element. Times are in microseconds.
 const data = JSON.parse(document.getElementById("data").textContent);
-// Each protocol has a band of as many lines as there are nodes; NODE and TO count lines.
+// Each protocol has a band with one line per node. NODE and TO are line numbers across all bands.
 const [KIND, AT, END, LOST, NODE, TO, GROUP, TERM, SAY, BAND] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9];
 const $ = (id) => document.getElementById(id);
 const kindOf = (word) => data.kinds.indexOf(word);
@@ -29,7 +29,7 @@ const shown = (it) => !state.off.has(it[KIND]) && (it[GROUP] < 0 || it[GROUP] ==
 const since = (at) => { let [low, high] = [0, shots.length];
   while (low < high) { const mid = (low + high) >> 1; shots[mid][AT] < at ? low = mid + 1 : high = mid; } return low; };
 
-// Calls that overlap at a node stand below each other.
+// Stack overlapping calls to the same node in separate rows.
 const level = new Map();
 { const ends = [];
   shots.forEach((it, at) => {
@@ -41,7 +41,7 @@ const level = new Map();
   }); }
 const under = (it) => 15 + 12 * level.get(it);
 
-// What lasts: leaderships, absences, cuts. Few, so they are gone through every time.
+// Leaderships, outages, pauses and partitions. There are few of them, so each redraw scans them all.
 let spans = [];
 function lasting() {
   spans = [];
@@ -93,14 +93,14 @@ function measure() {
   draw();
 }
 
-// What a letter is called in the other protocols: the rows of the glossary, each with a list of words for each band.
+// Maps each message name to its glossary row, which lists the equivalent names in the other protocols.
 const first = (say) => say.split(/[:(]/)[0].trimEnd();
 const meanings = data.bands.map((_, band) => new Map(data.glossary.flatMap((row, at) => row[band].map((word) => [word, at]))));
 const meaning = (it) => MESSAGES.has(it[KIND]) ? meanings[it[BAND]].get(first(it[SAY])) ?? -1 : -1;
 function elsewhere(it) {
   const row = data.glossary[meaning(it)] ?? [];
   const said = row.map((words, band) => band !== it[BAND] && words.length ? data.bands[band].title + ": " + words.join(", ") : "");
-  return said.some(Boolean) ? "\nthe same in " + said.filter(Boolean).join(" · ") : "";
+  return said.some(Boolean) ? "\nequivalent in " + said.filter(Boolean).join(" · ") : "";
 }
 function glossary() {
   let held = -1;
@@ -230,7 +230,7 @@ function trouble(it) {
     pen.beginPath(); pen.moveTo(a, middle); pen.lineTo(b, middle); pen.stroke();
     pen.setLineDash([]);
     pen.fillStyle = colour.hatch;
-    pen.fillText("nothing from " + name(it.node) + " to " + name(it.other), a + 4, middle - 3);
+    pen.fillText("link cut from " + name(it.node) + " to " + name(it.other), a + 4, middle - 3);
     return;
   }
   pen.save();
@@ -241,7 +241,7 @@ function trouble(it) {
   }
   pen.restore();
   pen.fillStyle = colour.hatch;
-  if (b - a > 44) pen.fillText("cut off", a + 4, y(it.node) + 32);
+  if (b - a > 44) pen.fillText("isolated", a + 4, y(it.node) + 32);
 }
 
 function ends(it) {
@@ -272,7 +272,7 @@ function arrow(it, strong, words) {
     pen.rotate(turn > Math.PI / 2 || turn < -Math.PI / 2 ? turn + Math.PI : turn);
     pen.font = "10.5px system-ui, sans-serif";
     pen.textAlign = "center";
-    // What is longer than its arrow would lie across its neighbours.
+    // Omit labels that are longer than their arrow, because they would overlap other arrows.
     const word = first(it[SAY]), room = Math.hypot(xb - xa, yb - ya) - 8;
     const all = [word + (it[TERM] ? " · " + termOf(it[BAND], it[TERM]) : ""), word];
     const text = strong ? all[0] : all.find((one) => pen.measureText(one).width < room) ?? "";
@@ -336,7 +336,7 @@ function choose() {
 function tell(it) {
   const way = it[TO] >= 0 ? who(it[NODE]) + " → " + name(it[TO]) : who(it[NODE]);
   const time = it[END] >= 0 ? ms(it[AT]) + " to " + ms(it[END]) + " ms" : ms(it[AT]) + " ms";
-  const lost = it[LOST] && MESSAGES.has(it[KIND]) ? ", does not arrive" : "";
+  const lost = it[LOST] && MESSAGES.has(it[KIND]) ? ", lost" : "";
   return [time, way, it[TERM] && it[KIND] !== K["partitions"] ? termOf(it[BAND], it[TERM]) : "", it[SAY] + lost].filter(Boolean).join(" · ");
 }
 
@@ -362,7 +362,7 @@ function near(px, py) {
 
 function pick(at, move) {
   state.chosen = at;
-  if (at < 0) { $("chosen").textContent = "Nothing is chosen."; return draw(); }
+  if (at < 0) { $("chosen").textContent = "No event selected."; return draw(); }
   const it = shots[at], span = state.to - state.from;
   if (move && (it[AT] < state.from + span * 0.05 || it[AT] > state.to - span * 0.05)) view(it[AT] - span / 2, it[AT] + span / 2);
   $("chosen").textContent = tell(it);
@@ -414,7 +414,7 @@ function table() {
   const rows = all.slice(state.page * PAGE, (state.page + 1) * PAGE).map((at) => {
     const it = shots[at], row = document.createElement("tr");
     [ms(it[AT]), who(it[NODE]), name(it[TO]), null, it[TERM] && it[KIND] !== K["partitions"] ? it[TERM] : "",
-      it[SAY] + (it[LOST] && MESSAGES.has(it[KIND]) ? " (does not arrive)" : "")].forEach((text) => {
+      it[SAY] + (it[LOST] && MESSAGES.has(it[KIND]) ? " (lost)" : "")].forEach((text) => {
       const cell = row.insertCell();
       if (text !== null) { cell.textContent = text; return; }
       const button = cell.appendChild(document.createElement("button"));

@@ -1,4 +1,4 @@
-//! Draws the reads of one consistency level: a row for each node, and for each read how far behind it was.
+//! Charts the staleness of the reads at one consistency level, with one row per node.
 
 use super::svg::{STYLE, put, svg_header};
 use super::window::escaped;
@@ -14,10 +14,11 @@ const WIDTH: f64 = 900.0;
 const LEFT: f64 = 100.0;
 const TOP: f64 = 64.0;
 const ROW: f64 = 96.0;
-/// The part of a row that shows staleness. Errors are drawn above it.
+/// The height of the part of a row that shows staleness. Errors are drawn above it.
 const PLOT: f64 = 62.0;
 
-/// The shape and colour (Okabe and Ito's) of a read that was served at a level, or not at all.
+/// Returns the marker shape and colour (from the Okabe-Ito palette) for a read served at `level`.
+/// `None` is a failed read.
 const fn symbol(level: Option<Level>) -> (&'static str, &'static str) {
     match level {
         Some(Level::Linearizable) => ("m-2.5 0a2.5 2.5 0 0 0 5 0a2.5 2.5 0 0 0-5 0", "#0072b2"),
@@ -28,7 +29,8 @@ const fn symbol(level: Option<Level>) -> (&'static str, &'static str) {
     }
 }
 
-/// The chart of the reads that asked for one level, or for a list if `kind` is `adaptive`.
+/// Renders a chart of the reads that requested the level `kind`, or a list of levels if `kind` is
+/// `adaptive`.
 #[must_use]
 pub fn reads(report: &Report, kind: &str) -> String {
     let end = Time::ZERO + report.params.fault_time;
@@ -46,7 +48,7 @@ pub fn reads(report: &Report, kind: &str) -> String {
         report.session_calls.iter().filter_map(|it| Some((it, select(it)?))).collect();
     let knowledge = Knowledge::of(&report.session_calls);
     let seconds = |call| knowledge.staleness(call).map_or(0.0, |it| it.as_secs_f64());
-    // All levels of a run have the same scale.
+    // Use the same scale for all levels of a run.
     let top = report.session_calls.iter().map(seconds).fold(1.0, f64::max).ceil();
     let x = |at: Time| LEFT + (WIDTH - LEFT - 20.0) * at.0.min(end.0) as f64 / end.0 as f64;
     let base = |node: usize| TOP + ROW * (node + 1) as f64 - 12.0;
@@ -54,11 +56,15 @@ pub fn reads(report: &Report, kind: &str) -> String {
     let mut lists: Vec<String> = drawn.iter().map(|(_, (asked, _))| asked.to_string()).collect();
     lists.dedup();
     let title = escaped(if let [only] = &lists[..] { only } else { kind });
-    let mut out =
-        svg_header(WIDTH, height, &format!("How far behind the reads at {title} were"), STYLE);
+    let mut out = svg_header(
+        WIDTH,
+        height,
+        &format!("Staleness of reads at consistency level {title}"),
+        STYLE,
+    );
     out += &format!(
         "<text class=\"b h\" x=\"12\" y=\"22\">{title}</text>\n\
-         <text class=\"s\" x=\"12\" y=\"42\">Each mark is a read. Its height shows how far behind its data was.</text>\n"
+         <text class=\"s\" x=\"12\" y=\"42\">Each mark is a read. Its height shows how stale the returned data was.</text>\n"
     );
     cuts(&mut out, report, x, base);
     for node in 0..report.params.nodes {
@@ -92,7 +98,7 @@ pub fn reads(report: &Report, kind: &str) -> String {
     out + "</svg>\n"
 }
 
-/// Shades the row of each node while it is cut off.
+/// Shades each node's row while the node is isolated.
 fn cuts(out: &mut String, report: &Report, x: impl Fn(Time) -> f64, base: impl Fn(usize) -> f64) {
     let all = || report.timeline.iter().filter(|it| it.kind == EventKind::Cut);
     for (cut, node) in all().filter_map(|it| Some((it, it.node?))) {
@@ -104,7 +110,7 @@ fn cuts(out: &mut String, report: &Report, x: impl Fn(Time) -> f64, base: impl F
         let area =
             format!("x=\"{left:.0}\" y=\"{top}\" width=\"{width:.0}\" height=\"{}\"", ROW - 4.0);
         put(out, format_args!("<rect {area} fill=\"#8a8a8a\" fill-opacity=\".18\"/>"));
-        text(out, "s", left + 6.0, top + 38.0, "cut off");
+        text(out, "s", left + 6.0, top + 38.0, "isolated");
     }
 }
 

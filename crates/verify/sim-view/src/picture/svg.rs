@@ -1,4 +1,4 @@
-//! Renders part of a run as a static SVG, for documents.
+//! Renders part of a run as a static SVG, for use in documentation.
 
 use super::window::{Window, escaped};
 use crate::words;
@@ -13,23 +13,25 @@ const WIDTH: f64 = 1100.0;
 const LEFT: f64 = 44.0;
 const TOP: f64 = 56.0;
 const ROW: f64 = 110.0;
-/// A single node sends no messages. Its row is higher, and shows this many writes in flight.
+/// The number of concurrent writes shown for a single-node cluster. Such a cluster sends no
+/// messages, so its row shows writes instead.
 const WRITES_MAX: usize = 7;
-/// The approximate width of one character of an arrow's label.
+/// The approximate width of one character in an arrow's label.
 const CHAR_WIDTH: f64 = 5.8;
-/// Above this many messages, only election messages are labelled.
+/// The number of messages above which only election messages are labelled.
 const WORDS_MAX: usize = 40;
-/// Where the name of a protocol stands, if there are several.
+/// The height reserved for the protocol name when several protocols are shown.
 const HEAD: f64 = 34.0;
 
-/// The colours of terms, one after the other: Okabe and Ito's.
+/// The colours for successive terms, from the Okabe-Ito palette.
 const TINTS: &[&str] = &["#56b4e9", "#e69f00", "#009e73", "#cc79a7", "#d5b000", "#d55e00"];
 
 pub(super) const STYLE: &str = "text{font:12px system-ui,sans-serif;fill:#1b1b1b}.s{fill:#595959}.b{font-weight:bold}\
 .w{font-size:10.5px}.h{font-size:15px}.t{paint-order:stroke;stroke:#fff;stroke-width:3px}path,line{fill:none;stroke-width:1.4}.paper{fill:#fff}\
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}.t{stroke:#16181b}}";
 
-/// The start of an SVG file, up to its background. `title` is escaped already, and `style` has the class `paper`.
+/// Returns the start of an SVG file, up to and including its background. `title` must already be
+/// escaped, and `style` must define the class `paper`.
 #[must_use]
 pub fn svg_header(width: f64, height: f64, title: &str, style: &str) -> String {
     format!(
@@ -39,11 +41,11 @@ pub fn svg_header(width: f64, height: f64, title: &str, style: &str) -> String {
     )
 }
 
-/// Where things are.
+/// Maps times and nodes to coordinates.
 struct Scale {
     window: Window,
     nodes: usize,
-    /// Which protocol, and how many there are.
+    /// The index of the protocol being drawn, out of `bands` protocols.
     band: usize,
     bands: usize,
 }
@@ -59,12 +61,12 @@ impl Scale {
         if self.bands > 1 { HEAD } else { 0.0 }
     }
 
-    /// The height of one protocol's band.
+    /// Returns the height of one protocol's band.
     fn band_height(&self) -> f64 {
         ROW * self.nodes.max(2) as f64 + self.head()
     }
 
-    /// Where the band begins.
+    /// Returns the top coordinate of the current band.
     fn top(&self) -> f64 {
         TOP + self.band_height() * self.band as f64
     }
@@ -78,8 +80,8 @@ impl Scale {
     }
 }
 
-/// The drawing of what happened to the keyspace in this window: of one run, or of the
-/// same under several protocols, one below the other.
+/// Renders the default keyspace's events within `window`. If there are several reports, one per
+/// protocol, they are stacked vertically.
 #[must_use]
 pub fn svg(reports: &[Report], window: Window) -> String {
     let Some(first) = reports.first() else { return String::new() };
@@ -101,8 +103,7 @@ pub fn svg(reports: &[Report], window: Window) -> String {
         event.kind == EventKind::Transfer && (window.from..=window.to).contains(&event.at)
     });
     if scale.nodes == 1 {
-        let words =
-            "▾ committed. A blue bar is a client's write, from its request to its response.";
+        let words = "▾ committed. Each blue bar is a client write, from request to response.";
         put(&mut out, format_args!("<text x=\"{LEFT}\" y=\"{}\">{words}</text>", height - 14.0));
     } else {
         legend(&mut out, height, one, transfers);
@@ -148,14 +149,14 @@ fn params(out: &mut String, scale: &Scale, report: &Report) {
     out.push_str("</g>\n");
 }
 
-/// Draws a single node's syncs, and below them its writes, each on the first line that is free.
+/// Draws a single node's syncs, and its writes below them. Each write uses the first free line.
 fn syncs_and_writes(out: &mut String, scale: &Scale, events: &[&TimelineEvent]) {
     let top = scale.y(0) + 48.0;
     let mut free_from = [Time::ZERO; WRITES_MAX];
     for event in events {
         let Some(end) = event.end else { continue };
         let x = scale.x(event.at);
-        // The gap separates neighbours.
+        // Leave a gap between adjacent bars.
         let width = (scale.x(end) - x - 2.0).max(1.0);
         let (y, height, fill) = if event.kind == EventKind::Sync {
             if width > 30.0 {
@@ -178,7 +179,7 @@ fn syncs_and_writes(out: &mut String, scale: &Scale, events: &[&TimelineEvent]) 
     }
 }
 
-/// Names a fault, a start or a checkpoint, below its sign.
+/// Draws a caption below the symbol for a fault, a start or a checkpoint.
 fn caption(out: &mut String, scale: &Scale, event: &TimelineEvent) {
     let word = match event.kind {
         EventKind::Crash => "killed",
@@ -196,7 +197,7 @@ fn caption(out: &mut String, scale: &Scale, event: &TimelineEvent) {
 }
 
 pub(super) fn put(out: &mut String, text: core::fmt::Arguments<'_>) {
-    // Writing into a string cannot fail.
+    // Writing to a string cannot fail.
     let _ = out.write_fmt(text);
     out.push('\n');
 }
@@ -244,7 +245,7 @@ fn lanes(out: &mut String, scale: &Scale) {
     }
 }
 
-/// A band for as long as a node leads.
+/// Draws a coloured band for each leadership.
 fn leads(out: &mut String, scale: &Scale, timeline: &[TimelineEvent], word: &str) {
     for lead in leaderships(timeline) {
         let end = lead.to.unwrap_or(scale.window.to).min(scale.window.to);
@@ -274,7 +275,7 @@ fn leads(out: &mut String, scale: &Scale, timeline: &[TimelineEvent], word: &str
     }
 }
 
-/// The colour of a kind of message.
+/// Returns the colour for a kind of message.
 const fn ink(kind: EventKind) -> &'static str {
     match kind {
         EventKind::Append => "#2a83b5",
@@ -331,7 +332,7 @@ fn arrow(
             ),
         );
     }
-    // What is longer than its arrow would lie across its neighbours.
+    // Omit labels that are longer than their arrow, because they would overlap other arrows.
     let word = words::first(&event.content);
     if named && CHAR_WIDTH * word.len() as f64 <= (end_x - x).hypot(end_y - y) {
         let at_x = x.midpoint(end_x);

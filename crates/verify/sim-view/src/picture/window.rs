@@ -5,7 +5,7 @@ use core::time::Duration;
 use sim::record::timeline::{EventKind, TimelineEvent};
 use sim::run::report::Report;
 
-/// A part of a run.
+/// A time range within a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Window {
@@ -14,13 +14,13 @@ pub struct Window {
 }
 
 impl Window {
-    /// From one moment of a run to another.
+    /// Creates a window from two offsets since the start of the run.
     #[must_use]
     pub fn between(from: Duration, to: Duration) -> Self {
         Self { from: Time::ZERO + from, to: Time::ZERO + to }
     }
 
-    /// The first election of the keyspace, and a little of what comes after it.
+    /// Returns a window around the default keyspace's first election.
     #[must_use]
     pub fn first_election(report: &Report) -> Self {
         let ours =
@@ -30,7 +30,7 @@ impl Window {
         Self { from: lead, to: lead + election / 3 }.earlier(election / 5)
     }
 
-    /// The first elections of several runs.
+    /// Returns a window that covers the first elections of several runs.
     #[must_use]
     pub fn first_elections(reports: &[Report]) -> Self {
         let all = || reports.iter().map(Self::first_election);
@@ -44,7 +44,7 @@ impl Window {
     }
 }
 
-/// As text of HTML or SVG.
+/// Escapes text for HTML or SVG.
 pub(super) fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

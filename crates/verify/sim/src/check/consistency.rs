@@ -1,62 +1,65 @@
-//! Judges each read by the definition of the level that it was told it got (docs/reference/consistency.md).
+//! Checks each read against the definition of the consistency level that its response reported
+//! (docs/reference/consistency.md).
 //!
-//! It uses only what clients saw: the version of each key, which rises with every write. Log indexes and tokens are
-//! what is being tested, so they play no part. Times are the world's, whatever the nodes' clocks show.
+//! The checker uses only what clients observed, namely the version of each key, which increases
+//! with every write. It ignores log indexes and session tokens, because they are the mechanism
+//! under test. All times are simulated time, not the time on a node's clock.
 
+use crate::record::describe;
 use crate::record::history::Timestamp;
 use crate::record::{Violation, name};
 use base::consistency::{Consistency, Level};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// One call of a session. A session makes one call at a time.
+/// One call made by a session. A session has at most one call in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SessionCall {
-    /// Its session.
+    /// The session that made the call.
     pub session: usize,
-    /// The node that was called.
+    /// The node that received the call.
     pub node: usize,
-    /// When it was sent.
+    /// The time when the call was sent.
     pub began: Timestamp,
-    /// When its response arrived, if one did.
+    /// The time when the response arrived, or `None` if it never did.
     pub ended: Option<Timestamp>,
-    /// What it did.
+    /// The kind of call.
     pub access: Access,
-    /// The keys that it wrote or read; none unless it succeeded.
+    /// The keys that the call wrote or read. Empty unless the call succeeded.
     pub seen: Vec<KeyState>,
 }
 
 /// A write or a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// A write of this key. Its value is the call's place in the history.
+    /// A write to this key. The value written is the call's index in the history.
     Write(u64),
     /// A read.
     Read {
-        /// The levels that it accepts.
+        /// The consistency levels that the client accepts.
         asked: Consistency,
-        /// The level and the age in milliseconds that the response named.
+        /// The level reported in the response, and the reported age of the data in milliseconds.
         served: Option<(Level, Option<u32>)>,
     },
 }
 
-/// A key as a call saw it.
+/// The state of a key, as observed by a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KeyState {
-    /// The key.
+    /// The number that identifies the key.
     pub key: u64,
-    /// How often it had been written; 0 if it did not exist.
+    /// The number of writes to the key so far, or 0 if the key did not exist.
     pub version: u64,
-    /// The place in the history of the write whose value it had.
+    /// The history index of the write that produced the observed value.
     pub writer: Option<usize>,
 }
 
-/// For each key, the moments at which any client first learned of a newer version.
+/// For each key, the times at which any client first observed each newer version.
 #[derive(Debug)]
 pub struct Knowledge(BTreeMap<u64, Vec<(u64, Timestamp)>>);
 
 impl Knowledge {
-    /// What the clients of this history knew.
+    /// Collects the versions that clients observed in `history`.
     #[must_use]
     pub fn of(history: &[SessionCall]) -> Self {
         let mut seen: Vec<_> =
@@ -74,7 +77,8 @@ impl Knowledge {
         Self(known)
     }
 
-    /// For how long before it began a client had known of a write that this read lacks; `None` if it lacks none.
+    /// Returns the staleness of a read: how long before the read started some client had observed a
+    /// write that the read missed. Returns `None` if the read missed no such write.
     #[must_use]
     pub fn staleness(&self, read: &SessionCall) -> Option<Duration> {
         let missed = |state: &KeyState| {
@@ -86,7 +90,8 @@ impl Knowledge {
     }
 }
 
-/// The first read that breaks its promise. `history` is in the order in which the calls began.
+/// Returns a violation for the first read that does not satisfy its consistency level. `history`
+/// must be ordered by start time.
 #[must_use]
 pub fn check(history: &[SessionCall]) -> Option<Violation> {
     let knowledge = Knowledge::of(history);
@@ -98,29 +103,45 @@ pub fn check(history: &[SessionCall]) -> Option<Violation> {
             went_back |= state.version < *newest;
             *newest = state.version.max(*newest);
         }
-        let Access::Read { asked, served: Some((level, age_ms)) } = call.access else { return None };
+        let Access::Read { asked, served: Some((level, age_ms)) } = call.access else {
+            return None;
+        };
         let staleness = knowledge.staleness(call);
         let is_older = |ms: u32| staleness > Some(Duration::from_millis(ms.into()));
         let what = match level {
-            _ if asked.choices().iter().all(|it| it.level != level) => "a level that it did not accept",
-            _ if !call.seen.iter().all(|it| was_written(history, call, it)) => "a state that never was",
-            Level::Linearizable if staleness.is_some() => "less than was known when it began",
-            Level::Linearizable | Level::Session if went_back => "less than its session had seen",
-            Level::Bounded { ms } if is_older(ms) => "data older than its bound",
-            _ if age_ms.is_some_and(is_older) => "data older than the age that it was told",
+            _ if asked.choices().iter().all(|it| it.level != level) => {
+                "a consistency level that the client did not request"
+            }
+            _ if !call.seen.iter().all(|it| was_written(history, call, it)) => {
+                "a value that was never written"
+            }
+            Level::Linearizable if staleness.is_some() => {
+                "older data than another call had already observed"
+            }
+            Level::Linearizable | Level::Session if went_back => {
+                "older data than its session had already observed"
+            }
+            Level::Bounded { ms } if is_older(ms) => "data older than its staleness bound",
+            _ if age_ms.is_some_and(is_older) => "data older than the reported age",
             _ => return None,
         };
         let node = name(call.node);
         let at = call.began.time;
-        let seen = &call.seen;
+        let seen = describe::list(
+            call.seen.iter().map(|it| format!("{} at version {}", it.key, it.version)),
+        );
+        let age = describe::optional(age_ms.map(|ms| format!("{ms}ms")));
+        let staleness = describe::optional(staleness.map(|it| format!("{it:.1?}")));
         let what = format!(
-            "a read ({asked}) at {node} at {at} got {what}: {level}, age {age_ms:?} ms, {staleness:?} behind, {seen:?}"
+            "a read at {node} at {at} (requested {asked}, served {level}) returned {what}; \
+             reported age: {age}, actual staleness: {staleness}, keys: {seen}"
         );
         Some(Violation::new("consistency", what))
     })
 }
 
-/// Whether a write that began before the read ended can have left the key in this state.
+/// Returns true if this key state could have been produced by a write that started before the read
+/// ended.
 fn was_written(history: &[SessionCall], read: &SessionCall, state: &KeyState) -> bool {
     let Some(writer) = state.writer else { return state.version == 0 };
     history.get(writer).is_some_and(|write| {
@@ -141,7 +162,8 @@ mod tests {
         SessionCall { session, node: 0, began: at(ms), ended: Some(at(ms + 1)), access, seen }
     }
 
-    /// Session 0 has versions 1 and 2 acknowledged at 1 ms and 101 ms.
+    /// Checks `reads` after session 0 has written versions 1 and 2, acknowledged at 1 ms and 101
+    /// ms.
     fn judge(reads: &[SessionCall]) -> Option<String> {
         let write = |ms, state| call(0, ms, Access::Write(7), state);
         let history = [&[write(0, OLD), write(100, NEW)], reads].concat();
@@ -190,16 +212,19 @@ mod tests {
         let after_new =
             |access| vec![call(1, 200, only("eventual"), NEW), call(1, 300, access, OLD)];
         for (reads, complaint) in [
-            (vec![call(1, 102, only("linearizable"), OLD)], "less than was known"),
-            (vec![call(0, 200, only("session"), OLD)], "less than its session had seen"),
-            (after_new(only("session")), "less than its session had seen"),
-            (vec![call(1, 152, only("bounded=50ms"), OLD)], "older than its bound"),
-            (vec![call(1, 60, only("bounded=50ms"), key_at(0, None))], "older than its bound"),
-            (vec![call(1, 200, read("eventual", "eventual", Some(98)), OLD)], "the age that"),
-            (vec![call(1, 200, read("session", "eventual", None), NEW)], "did not accept"),
-            (vec![call(1, 200, only("eventual"), key_at(2, Some(0)))], "never was"),
-            (vec![call(1, 200, only("eventual"), key_at(3, None))], "never was"),
-            (vec![call(1, 50, only("eventual"), NEW)], "never was"),
+            (vec![call(1, 102, only("linearizable"), OLD)], "another call had already observed"),
+            (vec![call(0, 200, only("session"), OLD)], "its session had already observed"),
+            (after_new(only("session")), "its session had already observed"),
+            (vec![call(1, 152, only("bounded=50ms"), OLD)], "older than its staleness bound"),
+            (
+                vec![call(1, 60, only("bounded=50ms"), key_at(0, None))],
+                "older than its staleness bound",
+            ),
+            (vec![call(1, 200, read("eventual", "eventual", Some(98)), OLD)], "the reported age"),
+            (vec![call(1, 200, read("session", "eventual", None), NEW)], "did not request"),
+            (vec![call(1, 200, only("eventual"), key_at(2, Some(0)))], "never written"),
+            (vec![call(1, 200, only("eventual"), key_at(3, None))], "never written"),
+            (vec![call(1, 50, only("eventual"), NEW)], "never written"),
         ] {
             let found = judge(&reads);
             assert!(

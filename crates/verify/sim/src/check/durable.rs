@@ -1,4 +1,4 @@
-//! Checks that every node ends up with every entry that any node applied.
+//! Checks that every node eventually applies every entry that any node has applied.
 
 use crate::record::{Violation, name};
 use base::Index;
@@ -7,7 +7,9 @@ use base::Index;
 #[must_use]
 pub fn check(last: Index, nodes: &[Index]) -> Vec<Violation> {
     let short = nodes.iter().enumerate().filter(|(_, applied)| **applied != last);
-    let what = |(node, applied)| format!("{} holds {applied} of {last}", name(node));
+    let what = |(node, applied)| {
+        format!("{} applied entries up to {applied}, but the log ends at {last}", name(node))
+    };
     short.map(|it| Violation::new("durable", what(it))).collect()
 }
 
@@ -18,6 +20,6 @@ mod tests {
     #[test]
     fn lost_entry_is_detected() {
         assert_eq!(check(Index(3), &[Index(3), Index(3)]), []);
-        assert!(check(Index(3), &[Index(3), Index(2)])[0].what.contains("n2 holds"));
+        assert!(check(Index(3), &[Index(3), Index(2)])[0].what.contains("n2 applied"));
     }
 }

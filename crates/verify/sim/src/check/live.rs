@@ -1,30 +1,32 @@
-//! Checks liveness: the cluster must recover in bounded time after all faults are healed.
+//! Checks liveness: the cluster must recover within a bounded time after all faults have ended.
 
+use crate::record::describe;
 use crate::record::{Violation, name};
 use base::{GroupId, Index};
 use core::fmt;
 use core::time::Duration;
 
-/// How many election timeouts the healed cluster may take until it commits
-/// the first write, wherever that is asked for.
+/// The number of election timeouts within which the cluster must commit its first write after the
+/// faults end. The write may be sent to any node.
 pub const COMMIT_ELECTIONS_MAX: u32 = 10;
 
-/// How many election timeouts the healed nodes may take to converge without new requests.
+/// The number of election timeouts within which the nodes must converge after the faults end,
+/// without new requests.
 pub const CONVERGENCE_ELECTIONS_MAX: u32 = 20;
 
-/// How many election timeouts it may take for all of it: a write
-/// acknowledged at every node, and all states the same.
+/// The number of election timeouts within which the cluster must fully recover: every node has
+/// acknowledged a write, and all nodes have the same state.
 pub const ELECTIONS_MAX: u32 = 20;
 
-/// How soon a healed cluster worked again, in thousandths of its election timeout.
+/// The recovery times after the faults ended, in thousandths of an election timeout. `None` means
+/// that the step never happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RecoveryTimes {
-    /// Until all nodes converged, without new requests.
+    /// The time until all nodes converged, without new requests.
     pub level: Option<u64>,
-    /// From then on until the first write was acknowledged anywhere; none was,
-    /// if this is `None`.
+    /// The time from convergence until any node acknowledged a write.
     pub commit: Option<u64>,
-    /// Until every node had acknowledged one and all held the same.
+    /// The time until every node had acknowledged a write and all nodes had the same state.
     pub all: Option<u64>,
 }
 
@@ -35,7 +37,7 @@ impl RecoveryTimes {
         u64::try_from(after.as_nanos() * 1_000 / election.as_nanos().max(1)).unwrap_or(u64::MAX)
     }
 
-    /// The later of both.
+    /// Returns the maximum of each field.
     #[must_use]
     pub fn max(self, other: Self) -> Self {
         Self {
@@ -45,15 +47,18 @@ impl RecoveryTimes {
         }
     }
 
-    /// A first commit that came too late is a violation. What followers lack needs `transfer` before
-    /// it, in thousandths of an election timeout.
+    /// Returns a violation if the first commit came too late. `transfer` is the extra time that
+    /// followers need to catch up, in thousandths of an election timeout.
     #[must_use]
     pub fn late(&self, transfer: u64) -> Option<Violation> {
         let max = u64::from(COMMIT_ELECTIONS_MAX) * 1_000 + transfer;
         let what = || {
             let whole = max / 1_000;
             let part = max % 1_000;
-            format!("the first commit took more than {whole}.{part:03} election timeouts")
+            format!(
+                "no write was committed within {whole}.{part:03} election timeouts after the \
+                 faults ended"
+            )
         };
         let late = self.commit.is_none_or(|commit| commit > max);
         late.then(|| Violation::new("live", what()))
@@ -68,7 +73,9 @@ impl fmt::Display for RecoveryTimes {
         };
         write!(
             f,
-            "  after the faults ended, in election timeouts: replicas converged {} (at most {CONVERGENCE_ELECTIONS_MAX}); then first commit {} (at most {COMMIT_ELECTIONS_MAX}) · all nodes {} (at most {ELECTIONS_MAX})",
+            "  recovery time in election timeouts: replicas converged {} (limit \
+             {CONVERGENCE_ELECTIONS_MAX}), first commit {} (limit {COMMIT_ELECTIONS_MAX}), all \
+             nodes serving {} (limit {ELECTIONS_MAX})",
             describe(self.level),
             describe(self.commit),
             describe(self.all)
@@ -76,27 +83,27 @@ impl fmt::Display for RecoveryTimes {
     }
 }
 
-/// How far a node applied each group, and the hash of what it holds.
+/// A node's applied index and state hash for each group.
 pub type States = Vec<(GroupId, Option<(Index, u64)>)>;
 
-/// What one node showed after the healing.
+/// The recovery status of one node after the faults have ended.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeRecovery {
-    /// Whether it acknowledged a write.
+    /// Whether the node has acknowledged a write.
     pub wrote: bool,
-    /// Whether it has repaired any data loss.
+    /// Whether the node has repaired all data loss.
     pub whole: bool,
-    /// How far it applied each group, and the hash of what it holds.
+    /// The node's applied index and state hash for each group.
     pub states: States,
 }
 
-/// Whether the cluster has fully recovered.
+/// Returns true if the cluster has fully recovered.
 #[must_use]
 pub fn done(nodes: &[NodeRecovery]) -> bool {
     check(nodes, Duration::ZERO).is_empty()
 }
 
-/// Reports the recovery conditions that are unmet after `waited`.
+/// Returns a violation for each recovery condition that is still unmet after `waited`.
 #[must_use]
 pub fn check(nodes: &[NodeRecovery], waited: Duration) -> Vec<Violation> {
     let mut found = Vec::new();
@@ -104,10 +111,10 @@ pub fn check(nodes: &[NodeRecovery], waited: Duration) -> Vec<Violation> {
         |what: String| found.push(Violation::new("live", format!("{what} within {waited:.1?}")));
     for (node, healed) in nodes.iter().enumerate() {
         if !healed.wrote {
-            late(format!("{} acknowledged no write", name(node)));
+            late(format!("{} did not acknowledge a write", name(node)));
         }
         if !healed.whole {
-            late(format!("{} has not repaired its log", name(node)));
+            late(format!("{} did not repair its log", name(node)));
         }
     }
     let states: Vec<States> = nodes.iter().map(|it| it.states.clone()).collect();
@@ -115,16 +122,28 @@ pub fn check(nodes: &[NodeRecovery], waited: Duration) -> Vec<Violation> {
     found
 }
 
-/// Reports the nodes whose state differs from the first node's after `waited`.
+/// Returns a violation for each node whose state still differs from the first node's after
+/// `waited`.
 #[must_use]
 pub fn uneven(states: &[States], waited: Duration) -> Vec<Violation> {
     let Some(first) = states.first() else { return Vec::new() };
     let others = states.iter().enumerate().skip(1).filter(|(_, held)| *held != first);
     let what = |(node, held): (usize, &States)| {
         let node = name(node);
-        format!("{node} is at {held:?}, n1 at {first:?}: not the same within {waited:.1?}")
+        format!(
+            "{node} and n1 did not converge within {waited:.1?}: {node} has {}; n1 has {}",
+            describe_states(held),
+            describe_states(first)
+        )
     };
     others.map(|it| Violation::new("live", what(it))).collect()
+}
+
+fn describe_states(states: &States) -> String {
+    describe::list(states.iter().map(|(group, state)| match state {
+        Some((index, hash)) => format!("{group} at index {} with hash {hash:x}", index.0),
+        None => format!("no state for {group}"),
+    }))
 }
 
 #[cfg(test)]
@@ -147,7 +166,7 @@ mod tests {
     #[test]
     fn node_that_acknowledges_no_write_is_detected() {
         let found = check(&[healed(true, 5), healed(false, 5)], Duration::from_secs(1));
-        assert!(found[0].what.contains("n2 acknowledged no write"));
+        assert!(found[0].what.contains("n2 did not acknowledge a write"));
     }
 
     #[test]
@@ -162,10 +181,10 @@ mod tests {
         };
         assert_eq!(after(1_000).late(0), None);
         assert!(after(1_001).late(0).is_some());
-        assert_eq!(after(1_500).late(5_000), None, "their links were busy for so long");
-        assert!(RecoveryTimes::default().late(0).is_some(), "none at all");
+        assert_eq!(after(1_500).late(5_000), None, "the transfer time extends the deadline");
+        assert!(RecoveryTimes::default().late(0).is_some(), "no write was committed");
         assert_eq!(after(250).max(after(170)).commit, Some(2_500));
-        assert!(after(1_234).to_string().contains("first commit 12.340 (at most 10)"));
+        assert!(after(1_234).to_string().contains("first commit 12.340 (limit 10)"));
     }
 
     #[test]
@@ -174,7 +193,7 @@ mod tests {
             &[healed(true, 5), NodeRecovery { whole: false, ..healed(true, 5) }],
             Duration::ZERO,
         );
-        assert!(found[0].what.contains("n2 has not repaired its log"));
+        assert!(found[0].what.contains("n2 did not repair its log"));
     }
 
     #[test]

@@ -1,5 +1,8 @@
-//! The checkers, one module per property. Each is first tested against bad histories. They read what `record`,
-//! `params` and `hardware` hold, compare it with `reference`, and never act on a world.
+//! The checkers, with one module per property. Each checker is itself tested against known-bad
+//! histories.
+//!
+//! Checkers never affect a run. They only read the data in `record`, `params` and `hardware`, and
+//! compare it with the models in `reference`.
 
 pub mod consistency;
 pub mod consul;

@@ -1,23 +1,25 @@
-//! Checks that a permission has no effect once its revocation is acknowledged, and that a caller without a user
-//! gets nothing once authentication is enabled.
+//! Checks that a permission has no effect once its revocation is acknowledged, and that anonymous
+//! requests are rejected once authentication is enabled.
 //!
-//! Both responses and contents are checked: while the permission is revoked, the keys must not change, however long a
-//! write was in flight.
+//! The checker looks at both responses and stored data. While the permission is revoked, the keys
+//! must not change, no matter how long a write has been in flight.
 
+use crate::record::describe;
 use crate::record::{Violation, name};
 use base::Time;
 use core::time::Duration;
 use node::event::{MemberError, Response};
 
-/// How long a revoked permission may still allow serializable reads.
+/// How long serializable reads may still succeed after a permission is revoked.
 const WEAK: Duration = Duration::from_secs(5);
 
-/// Tracks the only write permission of a keyspace.
+/// Tracks the only permission that allows writes to a keyspace.
 #[derive(Clone, Debug, Default)]
 pub struct ExpectedPermission {
-    /// When its revocation was acknowledged; `None` while it may be granted.
+    /// The time when the revocation was acknowledged, or `None` while the permission may be
+    /// granted.
     lost: Option<Time>,
-    /// What the keyspace held after that.
+    /// The keys that were first read after the revocation.
     held: Option<Vec<u64>>,
 }
 
@@ -32,37 +34,51 @@ impl ExpectedPermission {
         *self = Self::default();
     }
 
-    /// Checks a served request that needs the permission. `weak` marks a serializable read.
+    /// Checks a successful request that needs the permission and was sent at `asked`. `weak` is
+    /// true for a serializable read.
     #[must_use]
     pub fn on_served(&self, asked: Time, weak: bool) -> Option<Violation> {
         let lost = self.lost? + if weak { WEAK } else { Duration::ZERO };
-        let what =
-            || format!("served, though the right to it was lost {:.1?} before", asked - lost);
+        let what = || {
+            format!(
+                "the request succeeded, although the permission had been revoked {:.1?} earlier",
+                asked - lost
+            )
+        };
         (asked > lost).then(|| Violation::new("permissions", what()))
     }
 
-    /// All keys of the keyspace were read.
+    /// Checks a read of all keys, which must not change while the permission is revoked.
     pub fn on_read(&mut self, asked: Time, found: &[u64]) -> Option<Violation> {
         self.lost.filter(|lost| asked > *lost)?;
-        let held = self.held.get_or_insert_with(|| found.to_vec());
-        let what =
-            || format!("it holds {found:?}, and held {held:?} when nobody could write any more");
+        let held: &[u64] = self.held.get_or_insert_with(|| found.to_vec());
+        let what = || {
+            format!(
+                "the keys changed while no user could write them: from [{}] to [{}]",
+                describe::list(held),
+                describe::list(found)
+            )
+        };
         (held != found).then(|| Violation::new("permissions", what()))
     }
 }
 
-/// Checks the response to a request without a user that was sent after authentication was enabled.
+/// Checks the response to an anonymous request that was sent after authentication was enabled.
 #[must_use]
 pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
     match response {
-        // A node that is behind may refuse a removal for what it knows of the shards.
+        // A lagging node may reject a member removal based on its outdated view of the shards.
         Response::Error(_)
         | Response::Blocked(_)
         | Response::Unchanged(
             MemberError::NoMajority | MemberError::HoldsShards | MemberError::TooFewHolders,
         ) => None,
         served => {
-            let what = format!("{} served a caller without a user: {served:?}", name(node));
+            let what = format!(
+                "{} served an anonymous request while authentication was enabled: {}",
+                name(node),
+                describe::response(served)
+            );
             Some(Violation::new("permissions", what))
         }
     }
@@ -89,9 +105,9 @@ mod tests {
     #[test]
     fn request_served_after_permission_revocation_is_detected() {
         let mut permission = ExpectedPermission::default();
-        assert!(permission.on_served(at(9), false).is_none(), "it was never lost");
+        assert!(permission.on_served(at(9), false).is_none(), "the permission was never revoked");
         permission.on_lost(at(10));
-        assert!(permission.on_served(at(9), false).is_none(), "it was asked for before");
+        assert!(permission.on_served(at(9), false).is_none(), "sent before the revocation");
         assert!(permission.on_served(at(11), false).is_some());
         assert!(
             permission.on_served(at(14), true).is_none()
@@ -109,7 +125,7 @@ mod tests {
                 && permission.on_read(at(2), &[1, 2]).is_none()
         );
         permission.on_lost(at(10));
-        assert!(permission.on_read(at(9), &[1]).is_none(), "it was read before");
+        assert!(permission.on_read(at(9), &[1]).is_none(), "read before the revocation");
         assert!(permission.on_read(at(11), &[1, 2]).is_none());
         assert!(permission.on_read(at(12), &[1, 2, 3]).is_some());
         permission.on_given();

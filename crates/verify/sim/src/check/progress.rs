@@ -1,5 +1,6 @@
-//! Checks progress during faults. While a quorum is healthy and fully connected, it must elect a leader and commit
-//! writes within a bound derived from disk and network latency.
+//! Checks that the cluster makes progress during faults. While a quorum is healthy and fully
+//! connected, it must elect a leader and commit writes within a deadline that is derived from the
+//! disk and network latency.
 
 use crate::hardware::net::Links;
 use crate::params::ProgressDeadlines;
@@ -13,18 +14,18 @@ use std::collections::BTreeMap;
 /// The observable state of a cluster at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterSample {
-    /// By node: it runs.
+    /// For each node, whether its process is running.
     pub runs: Vec<bool>,
-    /// By node: it runs, may vote, and its disk works.
+    /// For each node, whether it is running, is allowed to vote, and has a working disk.
     pub healthy: Vec<bool>,
-    /// Which nodes reach each other, in both directions.
+    /// The pairs of nodes that can reach each other in both directions.
     pub joined: Links,
-    /// The nodes that consider themselves leader of the keyspace.
+    /// The nodes that consider themselves the leader of the default keyspace.
     pub leads: Vec<usize>,
-    /// The last entry of the keyspace that any node has applied.
+    /// The highest index that any node has applied in the default keyspace.
     pub committed: Index,
-    /// Extra time allowed for an election: for nodes to catch up, for slowed round trips, and for the kernel to time
-    /// out a bulk connection that a firewall has dropped.
+    /// Extra time allowed for an election. It covers lagging nodes that must catch up, slow links,
+    /// and the kernel timeout of a bulk connection that a firewall has dropped.
     pub transfer: Duration,
 }
 
@@ -35,20 +36,20 @@ pub struct ProgressChecker {
     voters: Voters,
     healthy: Vec<Option<Time>>,
     joined: BTreeMap<(usize, usize), Time>,
-    /// When any node or link last failed or came back.
+    /// The last time that any node or link failed or recovered.
     changed: Time,
-    /// When a leader was last seen that reached enough others to commit.
+    /// The last time that a leader could reach enough nodes to commit.
     led: Time,
-    /// When something was last committed.
+    /// The last time that an entry was committed.
     wrote: Time,
     committed: Index,
-    /// The longest transfer that was needed since something was last committed: a survivor may have to get a
-    /// whole checkpoint before it can take part.
+    /// The longest transfer time since the last commit. A surviving node may need a whole
+    /// checkpoint before it can participate.
     transfer: Duration,
 }
 
 impl ProgressChecker {
-    /// Nothing was seen yet.
+    /// Creates a checker with no samples.
     #[must_use]
     pub fn new(limits: ProgressDeadlines, voters: Voters) -> Self {
         let healthy = Vec::new();
@@ -70,7 +71,7 @@ impl ProgressChecker {
         }
     }
 
-    /// Records a sample, and reports an overdue election or commit.
+    /// Records a sample. Returns a violation if an election or a commit is overdue.
     pub fn on_sample(&mut self, now: Time, sample: &ClusterSample) -> Option<Violation> {
         self.note(now, sample);
         if now.since(self.led) <= self.limits.lead && now.since(self.wrote) <= self.limits.commit {
@@ -79,8 +80,8 @@ impl ProgressChecker {
         let (since, quorum) = self.quorum()?;
         let who: Vec<String> = quorum.iter().map(|node| name(*node)).collect();
         let late = |last: Time, most: Duration, what: &str| {
-            // A candidate outside the quorum may fail just before it wins, or come back with a higher ballot. That
-            // excuses one election, however often it happens.
+            // A candidate outside the quorum may fail just before it wins, or return with a higher
+            // ballot. Allow one extra election for that, no matter how often it happens.
             let most =
                 most + self.transfer + self.changed.since(last.max(since)).min(self.limits.lead);
             let took = now.since(last.max(since));
@@ -88,12 +89,13 @@ impl ProgressChecker {
             let who = who.join(", ");
             let describe = || {
                 format!(
-                    "{what} for {took:.1?}, more than {most:.1?}, though {who} were well and reached each other for {healthy:.1?}"
+                    "{what} for {took:.1?} (limit {most:.1?}), although {who} were healthy and \
+                     connected for {healthy:.1?}"
                 )
             };
             (took > most).then(|| Violation::new("progress", describe()))
         };
-        let no_leader = late(self.led, self.limits.lead, "nobody led");
+        let no_leader = late(self.led, self.limits.lead, "there was no leader");
         no_leader.or_else(|| late(self.wrote, self.limits.commit, "nothing was committed"))
     }
 
@@ -120,7 +122,7 @@ impl ProgressChecker {
         }
         let reaches = |leader: usize| {
             let all = 0..sample.healthy.len();
-            // A leader whose disk hangs can go on with the disks of the others.
+            // A leader with a hung disk can still commit, using its followers' disks.
             let there = |node: &usize| sample.runs.get(*node) == Some(&true);
             let near = all.filter(there).filter(|it| *it == leader || joined(leader, *it));
             there(&leader) && are_enough(&self.voters, &near.collect::<Vec<_>>())
@@ -136,7 +138,7 @@ impl ProgressChecker {
         }
     }
 
-    /// The quorum that has been healthy the longest, and since when.
+    /// Returns the quorum that has been healthy the longest, and the time when it became healthy.
     fn quorum(&self) -> Option<(Time, Vec<usize>)> {
         let nodes = self.healthy.len();
         let sets = (0_u32..1 << nodes)
@@ -167,8 +169,8 @@ mod tests {
 
     const ALL: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
 
-    /// Three nodes for so many seconds, of which one leads and something is committed as long as said; the first
-    /// one is cut off, or its disk hangs, from the third second on.
+    /// Samples three nodes for `seconds`. There is a leader until second `led`, and commits until
+    /// second `wrote`. From second 3 onward, the first node is isolated and `healthy` applies.
     fn watch(seconds: u64, led: u64, wrote: u64, healthy: [bool; 3]) -> Option<Violation> {
         let voters = Voters::majority((0..3).map(voter));
         watch_voters(voters, seconds, led, wrote, healthy, Duration::ZERO)
@@ -209,10 +211,10 @@ mod tests {
             assert!(found.is_some_and(|it| it.what.contains(what)), "{what}");
         };
         assert_eq!(watch(60, 60, 60, [true; 3]), None);
-        says(watch(60, 10, 60, [true; 3]), "nobody led for 6.0s");
+        says(watch(60, 10, 60, [true; 3]), "no leader for 6.0s");
         says(watch(60, 60, 20, [true; 3]), "nothing was committed for 11.0s");
-        says(watch(60, 2, 60, [false, true, true]), "n2, n3 were well");
-        assert_eq!(watch(60, 2, 2, [true, false, true]), None, "no majority is well");
+        says(watch(60, 2, 60, [false, true, true]), "n2, n3 were healthy");
+        assert_eq!(watch(60, 2, 2, [true, false, true]), None, "no majority is healthy");
     }
 
     #[test]
@@ -243,7 +245,7 @@ mod tests {
             watch_voters(voters(), seconds, 10, 10, [true; 3], transfer)
         };
         assert_eq!(watch(27), None);
-        assert!(watch(60).is_some_and(|it| it.what.contains("nobody led for 18.0s")));
+        assert!(watch(60).is_some_and(|it| it.what.contains("no leader for 18.0s")));
     }
 
     #[test]

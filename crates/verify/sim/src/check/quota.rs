@@ -1,4 +1,4 @@
-//! Checks that a shard stops growing at its quota, whatever its data model.
+//! Checks that a shard stops growing when it reaches its quota, for any data model.
 
 use crate::record::applied_log::AppliedEntry;
 use consensus::entry::EntryKind;
@@ -6,8 +6,11 @@ use model::contract::DataModel;
 use model::machine::Machine;
 use model::machine::entry::{Payload, decode};
 
-/// Replays the log of a shard, and returns how many refusals it has. Each of the `nodes` decides by its own state, which
-/// may be stale, so each may have admitted up to a quota of writes that take effect when the shard is full already.
+/// Replays a shard's log, and returns the number of writes that were rejected for lack of space.
+///
+/// Each of the `nodes` admits writes based on its own state, which may be stale. Each node may
+/// therefore have admitted up to one quota's worth of writes that are applied after the shard is
+/// already full.
 pub fn check<M: DataModel>(
     entries: &[AppliedEntry],
     quota: u64,
@@ -19,7 +22,7 @@ pub fn check<M: DataModel>(
     for AppliedEntry { entry, .. } in
         entries.iter().filter(|it| it.entry.kind == EntryKind::Command)
     {
-        let unreadable = |why| format!("{} is no command: {why}", entry.index);
+        let unreadable = |why| format!("cannot decode the command in entry {}: {why}", entry.index);
         let (envelope, payload) = decode::<M>(entry.body.clone()).map_err(unreadable)?;
         let machine = machine.get_or_insert_with(|| Machine::<M>::new(envelope.keyspace));
         let before = machine.stored_bytes();
@@ -35,7 +38,8 @@ pub fn check<M: DataModel>(
         }
         if added_while_full > nodes * quota {
             return Err(format!(
-                "up to {}, writes added {added_while_full} bytes beyond the quota of {quota}",
+                "by entry {}, writes had exceeded the quota of {quota} bytes by \
+                 {added_while_full} bytes",
                 entry.index
             ));
         }

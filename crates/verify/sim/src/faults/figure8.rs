@@ -1,15 +1,15 @@
-//! Injects the leader failures of figure 8 in the Raft paper: a leader replicates an entry of an old term, and fails
-//! before it replicates one of its own.
+//! Injects the leader failures from figure 8 of the Raft paper, in which a leader replicates an
+//! entry from an old term and then fails before replicating an entry from its own term.
 
 use crate::hardware::net::Cut;
 use crate::world::World;
 
-/// Where the plan stands.
+/// The current phase of the sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Figure8Phase {
-    /// The first leader writes alone.
+    /// The first leader is isolated, and appends entries that it cannot replicate.
     Alone,
-    /// The second one was cut off as well; the first is back.
+    /// The second leader is isolated, and the first is reconnected.
     Back(usize),
 }
 
@@ -22,12 +22,12 @@ pub(crate) struct Figure8 {
 }
 
 impl Figure8 {
-    /// A new leader is cut off, with everything that is written at it.
+    /// Starts the sequence by isolating a newly elected leader.
     pub(crate) fn begin(first: usize, world: &mut World) -> Self {
         Self { first, cut: world.faults().cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
     }
 
-    /// Handles a new leader and returns whether the last step is due.
+    /// Handles the election of a new leader. Returns true if it is time to call [`Self::turn`].
     pub(crate) fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
         match self.phase {
             Figure8Phase::Alone if node != self.first => {
@@ -41,7 +41,7 @@ impl Figure8 {
         }
     }
 
-    /// The first leader falls again, the second one comes back.
+    /// Isolates the first leader again, and reconnects the second.
     pub(crate) fn turn(&mut self, world: &mut World) {
         world.faults().mend(self.cut);
         self.cut = world.faults().cut(Cut::Isolate(self.first));

@@ -1,5 +1,6 @@
-//! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. The
-//! scripts `clients`, `impatient`, `recovery`, `space` and `startup` cause their own. Uses `workload` and the folders below it.
+//! Decides which faults happen and when: at random, from a scenario, or from a recorded script. The
+//! `clients`, `impatient`, `recovery`, `space` and `startup` scripts inject their own faults. Uses
+//! `workload` and the folders below it.
 
 pub(crate) mod clients;
 mod figure8;

@@ -1,14 +1,14 @@
-//! Plays a recorded script in place of random faults and requests.
+//! Replays a recorded script instead of generating random faults and requests.
 
 use crate::workload::{Driver, Signal, Workload};
 use crate::world::script::{ScriptAction, Step};
 use crate::world::{Message, World};
 use base::Time;
 
-/// The timer of a step.
+/// The timer for a script step.
 struct StepDue(ScriptAction);
 
-/// Performs the faults of a script, and signals its other steps.
+/// Injects the faults in a script, and forwards its other steps to the workloads as signals.
 pub(crate) struct Playback {
     /// The time of the last step.
     end: Time,
@@ -39,7 +39,8 @@ impl Workload for Playback {
         }
     }
 
-    /// Plays the retries that clients sent after the healing, and lets them complete.
+    /// Replays the retries that clients sent after the faults ended, and waits for them to
+    /// complete.
     fn recover(&mut self, driver: &mut Driver) {
         if self.end > driver.world.now() {
             let end = self.end + driver.world.params.load.timeout;

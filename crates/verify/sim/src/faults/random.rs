@@ -1,4 +1,4 @@
-//! Injects random faults and schedules their end.
+//! Injects random faults, and schedules the end of each.
 
 use crate::faults::figure8::Figure8;
 use crate::hardware::corruption::Corruption;
@@ -18,19 +18,19 @@ enum FaultTimer {
     /// The next fault is due.
     Fault,
     Restart(usize),
-    /// The cut with this id ends.
+    /// Ends the network fault with this ID.
     Mend(u64),
-    /// A full disk has free space again.
+    /// Frees space on a full disk.
     Free(usize),
-    /// A node is to crash in the middle of its next disk operation.
+    /// Crashes a node during its next disk operation.
     CrashInSync(usize),
     Isolate(usize),
-    /// The first leader of figure 8 fails for the second time.
+    /// Isolates the first leader of the figure 8 sequence for the second time.
     Figure8Turn,
     Figure8End,
-    /// A node is to lose its disk.
+    /// Destroys a node's disk.
     Loss(usize),
-    /// A disk goes back to an older copy.
+    /// Rolls a disk back to its snapshot.
     RollBack,
 }
 
@@ -39,15 +39,16 @@ enum FaultTimer {
 pub(crate) struct RandomFaults {
     params: FaultParams,
     prng: Prng,
-    /// Decides which logs are corrupted. It is a separate stream, so that runs without log corruption are unaffected.
+    /// The generator that decides which logs are corrupted. It is a separate stream, so that runs
+    /// without log corruption are not affected.
     log_corruption: Prng,
     stopped: bool,
     figure8: Option<Figure8>,
-    /// The node that most recently reported itself leader.
+    /// The node that most recently reported that it is the leader.
     leader: Option<usize>,
-    /// A fault is due, and waits until more than so many entries are applied.
+    /// If set, the next fault is postponed until more than this many entries have been applied.
     waits: Option<usize>,
-    /// The node whose disk was copied and is to go back.
+    /// The node whose disk has a snapshot that it will be rolled back to.
     copied: Option<usize>,
 }
 
@@ -83,7 +84,7 @@ impl Workload for RandomFaults {
         }
     }
 
-    /// Also abandons a figure 8 sequence in progress.
+    /// Stops injecting faults, and abandons any figure 8 sequence in progress.
     fn stop(&mut self, _world: &mut World) {
         self.stopped = true;
         self.figure8 = None;
@@ -91,7 +92,8 @@ impl Workload for RandomFaults {
 }
 
 impl RandomFaults {
-    /// Creates the injector and schedules the first fault. It does nothing if the faults are `scripted`.
+    /// Creates the injector and schedules the first fault. The injector does nothing if the faults
+    /// are `scripted`.
     pub(crate) fn new(prng: Prng, scripted: bool, world: &mut World) -> Self {
         let params = if scripted { FaultParams::none() } else { world.params.faults.clone() };
         let log_corruption = prng.clone().fork();
@@ -109,7 +111,7 @@ impl RandomFaults {
         faults
     }
 
-    /// The next fault is due.
+    /// Injects the next fault, or postpones it until the next commit.
     fn on_fault(&mut self, world: &mut World) {
         if self.happens(self.params.after_commit) {
             self.waits = Some(world.applied());
@@ -119,8 +121,9 @@ impl RandomFaults {
         }
     }
 
-    /// Injects the fault that has waited for a commit, if there was one. A cluster that is stuck gets no further
-    /// fault, which would excuse it before the progress checker or free it.
+    /// Injects the postponed fault once an entry has been committed. A stuck cluster gets no
+    /// further faults, because a new fault could unstick it or extend the progress checker's
+    /// deadline.
     fn maybe_inject_fault(&mut self, world: &mut World) {
         if self.waits.take_if(|applied| world.applied() > *applied).is_some() {
             self.inject_fault(world);
@@ -175,7 +178,7 @@ impl RandomFaults {
         }
     }
 
-    /// Puts the copied disk back if that is safe now, or else tries again soon.
+    /// Rolls the disk back to its snapshot if that is safe now. Otherwise retries shortly.
     fn on_roll_back(&mut self, world: &mut World) {
         self.copied.take_if(|node| self.stopped || world.faults().roll_back(*node));
         if self.copied.is_some() {
@@ -183,7 +186,7 @@ impl RandomFaults {
         }
     }
 
-    /// A node comes back; sometimes it crashes while it reads its log.
+    /// Restarts a node. Sometimes the node crashes again while reading its log.
     fn on_restart(&mut self, node: usize, world: &mut World) {
         if self.stopped || world.up().contains(&node) {
             return;
@@ -201,14 +204,15 @@ impl RandomFaults {
         }
     }
 
-    /// Whether a fault with this rate happens. A rate of zero draws nothing, so that other themes keep their runs.
+    /// Decides whether a fault with the given rate happens. A rate of zero consumes no random
+    /// number, so that themes without this fault are not affected.
     fn happens(&mut self, rate: u64) -> bool {
         rate > 0 && self.prng.chance(rate, 10_000)
     }
 
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
     fn on_node_down(&mut self, node: usize, world: &mut World) {
-        // This can coincide with any of the faults below.
+        // Shard corruption can be combined with any of the faults below.
         if self.happens(self.params.shard_corruption) {
             let is_missing = self.prng.chance(1, 2);
             let corruption =
@@ -257,7 +261,7 @@ impl RandomFaults {
         }
     }
 
-    /// A node is cut off for a while.
+    /// Isolates a node for a random duration.
     fn isolate(&mut self, node: usize, world: &mut World) {
         if !self.stopped {
             world.counts.isolations += 1;
@@ -270,22 +274,23 @@ impl RandomFaults {
         }
     }
 
-    /// May schedule a crash for the moment when `node` has installed a checkpoint.
+    /// Sometimes schedules a crash for the moment when `node` finishes installing a checkpoint.
     fn on_behind(&mut self, node: usize, world: &mut World) {
         if !self.stopped && self.prng.chance(self.params.switch_crashes, 10_000) {
             world.faults().crash(node, self.power_or_kill(), Moment::InCheckpointSwitch);
         }
     }
 
-    /// Destroys the disk of a node that followed while another was isolated, then isolates the leader. The next
-    /// election must not lose the entries that the disk held.
+    /// Destroys the disk of a follower that accepted entries while another follower was isolated,
+    /// and then isolates the leader. The next election must not lose the entries that were on that
+    /// disk.
     fn on_loss(&mut self, node: usize, world: &mut World) {
         if !self.stopped && world.faults().lose(node) {
             self.leader.into_iter().for_each(|leader| self.isolate(leader, world));
         }
     }
 
-    /// Some disk is lost, at once or after another follower was away for a while.
+    /// Destroys a random disk, either immediately or after isolating another follower for a while.
     fn lose_one(&mut self, world: &mut World) {
         let up = world.up();
         let Some(node) = self.prng.pick(&up).copied() else { return };
@@ -302,7 +307,7 @@ impl RandomFaults {
         world.set_timer(self.params.election * 9 / 10, FaultTimer::Loss(node));
     }
 
-    /// A node crashes when it next writes, if enough others are up.
+    /// Crashes a node during its next disk operation, provided that a majority remains up.
     fn crash_in_sync(&mut self, node: usize, world: &mut World) {
         if !self.stopped && world.up().len() * 2 > world.size() + 1 {
             world.faults().crash(node, self.power_or_kill(), Moment::InSync);
@@ -326,7 +331,7 @@ impl RandomFaults {
         }
     }
 
-    /// A majority crashes, one node right after the other.
+    /// Crashes a majority of the nodes in quick succession.
     fn crash_majority(&mut self, world: &mut World) {
         let up = world.up();
         for node in up.iter().take(world.size() / 2 + 1) {
@@ -334,7 +339,7 @@ impl RandomFaults {
         }
     }
 
-    /// Cuts the power of all nodes.
+    /// Cuts power to all nodes.
     fn crash_all(&self, world: &mut World) {
         world.counts.blackouts += 1;
         for node in world.up() {
@@ -353,7 +358,8 @@ impl RandomFaults {
         if power { Crash::Power } else { Crash::Kill }
     }
 
-    /// Isolates all nodes until they lose their leader, then crashes some while they persist their votes.
+    /// Isolates every node until the cluster has lost its leader, and then crashes some nodes while
+    /// they persist their votes.
     fn isolate_all(&mut self, world: &mut World) {
         world.counts.total_partitions += 1;
         let calm = self.prng.span(self.params.election, self.params.election * 3);
@@ -374,7 +380,7 @@ impl RandomFaults {
         }
     }
 
-    /// One disk is full for a while, or all are.
+    /// Temporarily fills one disk, or all disks.
     fn fill(&mut self, world: &mut World) {
         let all = self.prng.chance(1, 4);
         let one = self.prng.pick(&world.up()).copied();
@@ -386,7 +392,7 @@ impl RandomFaults {
         }
     }
 
-    /// Two random nodes, distinct unless there is only one.
+    /// Returns two random nodes, which are distinct unless the cluster has only one node.
     fn pair(&mut self, world: &World) -> (usize, usize) {
         let nodes = world.size() as u64;
         let one = self.prng.below(nodes);
@@ -400,7 +406,7 @@ impl RandomFaults {
         }
     }
 
-    /// A disk is slow, or does not answer at all: the leader's, more often than not.
+    /// Makes a disk slow or unresponsive. The leader's disk is chosen more than half of the time.
     fn degrade_disk(&mut self, world: &mut World) {
         let any = self.prng.pick(&world.up()).copied();
         let leader = self.leader.filter(|_| self.prng.chance(1, 2));
@@ -423,7 +429,7 @@ impl RandomFaults {
         world.faults().hang_up(one, other, class, notified);
     }
 
-    /// A clock jumps, by a little or by an hour.
+    /// Moves a node's clock forward, by up to a few election timeouts or up to an hour.
     fn jump(&mut self, world: &mut World) {
         if let Some(node) = self.prng.pick(&world.up()).copied() {
             let far = self.prng.chance(1, 4);
@@ -466,7 +472,7 @@ impl RandomFaults {
         world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::Mend(name));
     }
 
-    /// A random subset of the links, usually symmetric.
+    /// Returns a random subset of the links, which is usually symmetric.
     fn links(&mut self, world: &World) -> Links {
         let mut links = Links::default();
         let one_way = self.prng.chance(1, 3);

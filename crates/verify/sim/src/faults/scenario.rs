@@ -1,10 +1,10 @@
-//! Parses scenarios: hand-written fault schedules.
+//! Parses scenarios, which are hand-written fault schedules.
 //!
-//! The format is line-based. Leading lines that begin with `#` describe the scenario. Settings and commands follow,
-//! one per line.
+//! The format is line-based. The leading `#` comment lines describe the scenario. They are followed
+//! by settings and commands, one per line:
 //!
 //! ```text
-//! # A leader that reaches nobody must not go on.
+//! # An isolated leader must not acknowledge writes.
 //! nodes 3
 //! theme mixed
 //! time 4s
@@ -14,23 +14,37 @@
 //! at 2s mend
 //! ```
 //!
-//! `at TIME` is followed by one of `kill`, `power`, `start`, `cut`, `fill`,
-//! `free`, `lose` or `leave` with a node, `pause NODE TIME`, `slow NODE TIME` or
-//! `hang NODE TIME` (its disk), `jump NODE TIME` (its clock), `cut NODE NODE`
-//! (both ways), `cut NODE to NODE` (one way), `move NODE` (leadership goes
-//! there) or `mend [NODE]`. A node is `n1`, `n2` …, `leader`, `follower`,
-//! `follower2` … or `all`; `others` are the followers but the first.
+//! `at TIME` is followed by one of these commands:
 //!
-//! `settle 4 elections` requires a stable leader and an acknowledged write within that many election timeouts of the
-//! last cut, pause or hung disk. `churn 100 shards` continually creates and deletes keyspaces of up to that many
-//! shards. `leases 2 elections` requires an unrenewed lease to expire despite leader changes: at most one TTL late,
-//! plus that many election timeouts per new leader.
+//! | Command | Effect |
+//! |---|---|
+//! | `kill NODE`, `power NODE` | Kills the process, or cuts the machine's power. |
+//! | `start NODE`, `leave NODE` | Starts the node, or shuts it down gracefully. |
+//! | `pause NODE TIME` | Pauses the process. |
+//! | `slow NODE TIME`, `hang NODE TIME` | Makes the disk slow or unresponsive. |
+//! | `fill NODE`, `free NODE`, `lose NODE` | Fills the disk, frees space on it, or destroys it. |
+//! | `jump NODE TIME` | Moves the clock forward. |
+//! | `cut NODE` | Isolates the node. |
+//! | `cut NODE NODE`, `cut NODE to NODE` | Cuts a link in both directions, or in one. |
+//! | `mend`, `mend NODE` | Heals all partitions, or those of one node. |
+//! | `move NODE` | Transfers leadership to the node. |
+//!
+//! `NODE` is `n1`, `n2`, …, `leader`, `follower`, `follower2`, …, `others` (all followers except
+//! the first) or `all`.
+//!
+//! Three more settings add requirements or load:
+//!
+//! - `settle 4 elections` requires a stable leader and an acknowledged write within that many
+//!   election timeouts after the last cut, pause or hung disk.
+//! - `churn 100 shards` continually creates and deletes keyspaces with up to that many shards.
+//! - `leases 2 elections` requires an unrenewed lease to expire despite leader changes. It may be
+//!   late by one TTL, plus that many election timeouts per new leader.
 
 use crate::params::{Params, Theme};
 use core::fmt;
 use core::time::Duration;
 
-/// The scenarios that are part of the program.
+/// The built-in scenarios.
 const NAMED: &[(&str, &str)] = &[
     ("chained", include_str!("../../scenarios/chained.txt")),
     ("constrained", include_str!("../../scenarios/constrained.txt")),
@@ -58,20 +72,20 @@ const NAMED: &[(&str, &str)] = &[
     ("weak-reads", include_str!("../../scenarios/weak-reads.txt")),
 ];
 
-/// The numbers of nodes that a cluster may have.
+/// The supported cluster sizes.
 pub const SIZES: &[usize] = &[1, 2, 3, 4, 5, 6, 7];
 
-/// The longest scenario.
+/// The maximum duration of a scenario.
 const TIME_MAX: Duration = Duration::from_secs(600);
 
 /// A fault schedule with its settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Scenario {
-    /// Under which name it was asked for.
+    /// The name or file path by which the scenario was selected.
     pub name: String,
-    /// What it is about, in a sentence.
+    /// The description from the leading comment lines.
     pub about: String,
-    /// What the rest of the world is like.
+    /// The theme that provides all parameters that the scenario does not set.
     pub theme: Option<Theme>,
     nodes: Option<usize>,
     time: Option<Duration>,
@@ -80,36 +94,37 @@ pub struct Scenario {
     holders: Option<usize>,
     keys: Option<u64>,
     think_time: Option<Duration>,
-    /// The most shards of keyspaces that are made and deleted all the time.
+    /// The maximum shard count of keyspaces that are continually created and deleted.
     churn: Option<u64>,
-    /// Within how many election timeouts of the last cut there must be a leader
-    /// who stays, and a write.
+    /// The number of election timeouts after the last cut within which the cluster must have a
+    /// stable leader and acknowledge a write.
     pub settle: Option<u32>,
-    /// How many election timeouts a new leader may cost a lease that nobody renews.
+    /// The number of election timeouts by which each new leader may delay the expiry of an
+    /// unrenewed lease.
     pub leases: Option<u32>,
     /// The steps, in order.
     pub steps: Vec<ScenarioStep>,
 }
 
-/// A command and its time.
+/// A command and the time at which it is executed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScenarioStep {
-    /// How long after the beginning.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// What is to be done.
+    /// The command to execute.
     pub order: ScenarioCommand,
 }
 
 /// Selects the nodes that a command applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NodeSelector {
-    /// This one.
+    /// The node with this index.
     Node(usize),
     /// The current leader.
     Leader,
-    /// The current follower with this index, from 0.
+    /// The current follower with this zero-based index.
     Follower(usize),
-    /// All current followers but the first.
+    /// All current followers except the first.
     Others,
     /// Every node.
     All,
@@ -117,7 +132,7 @@ pub enum NodeSelector {
 
 /// A scenario command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the words of the format say it")]
+#[expect(missing_docs, reason = "the module documentation describes each command")]
 pub enum ScenarioCommand {
     Kill(NodeSelector),
     Power(NodeSelector),
@@ -140,11 +155,11 @@ pub enum ScenarioCommand {
 /// A syntax error and its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScenarioError {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The word in it, from 1.
+    /// The position of the word within the line, starting at 1.
     pub word: usize,
-    /// What is wrong.
+    /// A description of the error.
     pub what: String,
 }
 
@@ -154,13 +169,13 @@ impl fmt::Display for ScenarioError {
     }
 }
 
-/// The names of the scenarios that are part of the program, each with its sentence.
+/// Returns the name and description of each built-in scenario.
 #[must_use]
 pub fn named() -> Vec<(&'static str, String)> {
     NAMED.iter().map(|(name, text)| (*name, about(text))).collect()
 }
 
-/// The text of the scenario of this name.
+/// Returns the source text of a built-in scenario.
 #[must_use]
 pub fn text(name: &str) -> Option<&'static str> {
     NAMED.iter().find(|(known, _)| *known == name).map(|(_, text)| *text)
@@ -173,7 +188,7 @@ fn about(text: &str) -> String {
 }
 
 impl Scenario {
-    /// Reads a scenario.
+    /// Parses a scenario.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
         let mut scenario = Self { about: about(text), ..Self::default() };
         for (number, line) in text.lines().enumerate() {
@@ -193,15 +208,16 @@ impl Scenario {
     fn read(&mut self, words: &mut LineTokens<'_>) -> Result<(), ScenarioError> {
         match words.next("a setting or `at`")? {
             "nodes" => {
-                let nodes = words.number("1 to 7")?;
+                let nodes = words.number("the number of nodes")?;
                 let known = SIZES.iter().copied().find(|it| *it as u64 == nodes);
-                self.nodes = Some(known.ok_or_else(|| words.bad("a cluster has 1 to 7 nodes"))?);
+                self.nodes = Some(known.ok_or_else(|| words.bad("expected 1 to 7 nodes"))?);
             }
             "theme" => {
                 let word = words.next("a theme")?;
                 let theme = Theme::ALL.iter().find(|theme| theme.word() == word).copied();
                 let all: Vec<&str> = Theme::ALL.iter().map(|theme| theme.word()).collect();
-                let why = || words.bad(&format!("a theme is one of {}", all.join(", ")));
+                let why =
+                    || words.bad(&format!("unknown theme; expected one of {}", all.join(", ")));
                 self.theme = Some(theme.ok_or_else(why)?);
             }
             "time" => self.time = Some(words.time()?),
@@ -221,27 +237,31 @@ impl Scenario {
             }
             _ => {
                 let known = "nodes, theme, time, calls, pause, churn, settle, leases or at";
-                return Err(words.bad(&format!("a line begins with {known}")));
+                return Err(words.bad(&format!("unknown setting; expected {known}")));
             }
         }
         Ok(())
     }
 
     fn read_calls(&mut self, words: &mut LineTokens<'_>) -> Result<(), ScenarioError> {
-        let count = words.number("how many")?;
+        let count = words.number("a count")?;
         let few = usize::try_from(count).ok().filter(|count| *count <= 64);
-        let few = few.ok_or_else(|| words.bad("64 is the most"))?;
+        let few = few.ok_or_else(|| words.bad("the maximum is 64"))?;
         match words.next("callers, watchers, holders or keys")? {
             "callers" => self.clients = Some(few),
             "watchers" => self.watchers = Some(few),
             "holders" => self.holders = Some(few),
             "keys" if few > 0 => self.keys = Some(count),
-            _ => return Err(words.bad("there are callers, watchers, holders and keys")),
+            _ => {
+                return Err(
+                    words.bad("expected callers, watchers, holders or keys (at least 1 key)")
+                );
+            }
         }
         Ok(())
     }
 
-    /// The time of the last cut, pause or hung disk.
+    /// Returns the time of the last cut, pause or hung disk.
     #[must_use]
     pub fn last_cut(&self) -> Option<Duration> {
         let cuts = self.steps.iter().filter(|step| {
@@ -257,7 +277,7 @@ impl Scenario {
         cuts.map(|step| step.at).max()
     }
 
-    /// Disables the drawn faults and applies the scenario's settings.
+    /// Disables random faults, and applies the scenario's settings.
     pub(crate) fn set(&self, params: &mut Params) {
         params.quiet();
         params.nodes = self.nodes.unwrap_or(params.nodes);
@@ -281,9 +301,9 @@ const VERBS: &[&str] = &[
 ];
 
 fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, ScenarioError> {
-    let verb = words.next("what is to be done")?;
+    let verb = words.next("a command")?;
     if !VERBS.contains(&verb) {
-        return Err(words.bad(&format!("known are {}", VERBS.join(", "))));
+        return Err(words.bad(&format!("unknown command; expected one of {}", VERBS.join(", "))));
     }
     if verb == "mend" && !words.left() {
         return Ok(ScenarioCommand::Mend(None));
@@ -312,7 +332,7 @@ fn order(words: &mut LineTokens<'_>, size: usize) -> Result<ScenarioCommand, Sce
     })
 }
 
-/// The words of a line, with the place of the one that was read last.
+/// The words of one line, and the position of the parser.
 struct LineTokens<'a> {
     line: usize,
     read: usize,
@@ -335,7 +355,7 @@ impl<'a> LineTokens<'a> {
     fn next(&mut self, wanted: &str) -> Result<&'a str, ScenarioError> {
         let word = self.peek();
         self.read += 1;
-        word.ok_or_else(|| self.fault(format!("{wanted} is missing")))
+        word.ok_or_else(|| self.fault(format!("expected {wanted}")))
     }
 
     fn end(&mut self) -> Result<(), ScenarioError> {
@@ -343,18 +363,18 @@ impl<'a> LineTokens<'a> {
             None => Ok(()),
             Some(word) => {
                 self.read += 1;
-                Err(self.fault(format!("{word:?} is one word too many")))
+                Err(self.fault(format!("unexpected extra word {word:?}")))
             }
         }
     }
 
     fn number(&mut self, wanted: &str) -> Result<u64, ScenarioError> {
         let word = self.next(wanted)?;
-        word.parse().map_err(|_| self.fault(format!("{word:?} is no number")))
+        word.parse().map_err(|_| self.fault(format!("{word:?} is not a number")))
     }
 
     fn time(&mut self) -> Result<Duration, ScenarioError> {
-        let word = self.next("a time such as 500ms or 2s")?;
+        let word = self.next("a duration such as 500ms or 2s")?;
         let split = word.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(word.len());
         let (number, unit) = word.split_at(split);
         let time = match (number.parse::<u32>(), unit) {
@@ -362,7 +382,11 @@ impl<'a> LineTokens<'a> {
             (Ok(number), "s") => Some(Duration::from_secs(number.into())),
             _ => None,
         };
-        let why = || self.fault(format!("{word:?} is no time such as 500ms or 2s, at most 600s"));
+        let why = || {
+            self.fault(format!(
+                "invalid duration {word:?}; expected a value such as 500ms or 2s, up to 600s"
+            ))
+        };
         time.filter(|time| *time <= TIME_MAX).ok_or_else(why)
     }
 
@@ -382,34 +406,34 @@ impl<'a> LineTokens<'a> {
         let follower = number("follower").map(NodeSelector::Follower);
         let why = || {
             self.fault(format!(
-                "{word:?} is none of n1 to n{size}, leader, follower, others and all"
+                "unknown node {word:?}; expected n1 to n{size}, leader, follower, others or all"
             ))
         };
         number("n").map(NodeSelector::Node).or(follower).ok_or_else(why)
     }
 
     fn elections(&mut self) -> Result<u32, ScenarioError> {
-        let count = self.number("how many election timeouts")?;
+        let count = self.number("a number of election timeouts")?;
         let few = u32::try_from(count).ok().filter(|count| (1..=100).contains(count));
-        let few = few.ok_or_else(|| self.bad("1 to 100 elections"))?;
-        match self.next("elections")? {
+        let few = few.ok_or_else(|| self.bad("expected 1 to 100 election timeouts"))?;
+        match self.next("the word `elections`")? {
             "elections" => Ok(few),
-            _ => Err(self.bad("it is counted in elections")),
+            _ => Err(self.bad("expected the word `elections`")),
         }
     }
 
     fn shards(&mut self) -> Result<u64, ScenarioError> {
-        let count = self.number("how many shards")?;
+        let count = self.number("a number of shards")?;
         if !(1..=1_000).contains(&count) {
-            return Err(self.bad("1 to 1000 shards"));
+            return Err(self.bad("expected 1 to 1000 shards"));
         }
-        match self.next("shards")? {
+        match self.next("the word `shards`")? {
             "shards" => Ok(count),
-            _ => Err(self.bad("these are shards")),
+            _ => Err(self.bad("expected the word `shards`")),
         }
     }
 
-    /// An error about the last token read.
+    /// Returns an error about the last word that was read.
     fn bad(&self, what: &str) -> ScenarioError {
         let word = self.read.checked_sub(1).and_then(|at| self.words.get(at)).copied();
         self.fault(format!("{:?}: {what}", word.unwrap_or_default()))
@@ -453,18 +477,18 @@ mod tests {
     fn an_error_names_its_line_and_word() {
         let says = |text: &str| Scenario::parse(text).expect_err(text).to_string();
         for (text, wanted) in [
-            ("nodes 8", "line 1, word 2: \"8\": a cluster has 1 to 7 nodes"),
-            ("nodes 3\n\nat 1s cut n4", "line 3, word 4: \"n4\" is none of n1 to n3"),
-            ("at soon kill n1", "line 1, word 2: \"soon\" is no time"),
-            ("at 1s explode", "line 1, word 3: \"explode\": known are kill"),
-            ("at 1s hang n1 soon", "line 1, word 5: \"soon\" is no time"),
-            ("at 1s kill", "line 1, word 4: a node is missing"),
-            ("at 1s kill n1 n2", "line 1, word 5: \"n2\" is one word too many"),
-            ("settle 4 hours", "line 1, word 3: \"hours\": it is counted in elections"),
-            ("theme weather", "line 1, word 2: \"weather\": a theme is one of mixed"),
-            ("calls 3 cats", "line 1, word 3: \"cats\": there are callers"),
+            ("nodes 8", "line 1, word 2: \"8\": expected 1 to 7 nodes"),
+            ("nodes 3\n\nat 1s cut n4", "line 3, word 4: unknown node \"n4\"; expected n1 to n3"),
+            ("at soon kill n1", "line 1, word 2: invalid duration \"soon\""),
+            ("at 1s explode", "line 1, word 3: \"explode\": unknown command"),
+            ("at 1s hang n1 soon", "line 1, word 5: invalid duration \"soon\""),
+            ("at 1s kill", "line 1, word 4: expected a node"),
+            ("at 1s kill n1 n2", "line 1, word 5: unexpected extra word \"n2\""),
+            ("settle 4 hours", "line 1, word 3: \"hours\": expected the word `elections`"),
+            ("theme weather", "line 1, word 2: \"weather\": unknown theme"),
+            ("calls 3 cats", "line 1, word 3: \"cats\": expected callers"),
             ("calls 0 keys", "line 1, word 3"),
-            ("dance", "line 1, word 1: \"dance\": a line begins with"),
+            ("dance", "line 1, word 1: \"dance\": unknown setting"),
         ] {
             let text = says(text);
             assert!(text.starts_with(wanted), "{text}: {text}");

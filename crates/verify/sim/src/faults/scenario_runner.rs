@@ -11,7 +11,7 @@ use crate::world::{Message, Observed, World};
 #[derive(Debug)]
 pub(crate) struct ScenarioRunner {
     over: bool,
-    /// The node that most recently reported itself leader.
+    /// The node that most recently reported that it is the leader.
     leader: Option<usize>,
     /// The active partitions, each with the nodes that it targets.
     cuts: Vec<(u64, Vec<usize>)>,
@@ -94,7 +94,8 @@ impl ScenarioRunner {
         }
     }
 
-    /// Resolves a selector. Until a leader is known, the first node counts as leader.
+    /// Returns the nodes that a selector matches. Until a leader is known, the first node counts as
+    /// the leader.
     fn nodes(&self, selector: &NodeSelector, world: &World) -> Vec<usize> {
         let leader = self.leader.unwrap_or(0);
         match selector {
@@ -134,7 +135,8 @@ impl ScenarioRunner {
         }
     }
 
-    /// Ends the cuts of some node, or all.
+    /// Heals the partitions that involve the selected nodes, or all partitions if there is no
+    /// selector.
     fn mend(&mut self, selector: Option<&NodeSelector>, world: &mut World) {
         let nodes = selector.map(|selector| self.nodes(selector, world));
         let ends = |cut: &[usize]| {

@@ -1,4 +1,5 @@
-//! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync acknowledgements.
+//! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync
+//! acknowledgements.
 
 use crate::params::DiskParams;
 use base::checksum::{content_id, hash64};
@@ -17,49 +18,51 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct StoredGroups {
     /// Groups with checkpoints.
     pub checkpoints: BTreeSet<GroupId>,
-    /// Groups named in the log start offset file.
+    /// Groups listed in the floor file, which records where the log starts.
     pub floor: BTreeSet<GroupId>,
 }
 
-/// How a node crashes.
+/// The kind of crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Crash {
-    /// `kill -9`: what was written is seen again, though it was not synced.
+    /// The process is killed, as by `kill -9`. Unsynced writes survive in the page cache.
     Kill,
-    /// The power goes: what was not synced is lost, kept or torn.
+    /// The machine loses power. Each unsynced write may be lost, preserved or torn.
     Power,
 }
 
-/// When a node crashes.
+/// The moment at which a node crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Moment {
-    /// At once.
+    /// Immediately.
     Now,
-    /// In its next turn, after only some of the turn's actions.
+    /// During its next turn, after only some of the turn's actions have been performed.
     InTurn,
-    /// While its next disk operation is under way.
+    /// During its next disk operation.
     InSync,
-    /// Right after its next manifest is durable, possibly before the lane learns of it.
+    /// Right after its next checkpoint manifest becomes durable, possibly before the lane is
+    /// notified.
     InCheckpointSwitch,
 }
 
 /// A temporary disk fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
-    /// Operations take many times as long.
+    /// Operations take many times longer than usual.
     Slow,
     /// Operations do not complete.
     Hung,
 }
 
-/// How much longer an operation of a slow disk takes, and by how much at the most.
+/// The factor by which a slow operation is delayed. `SLOW_MAX` limits the added delay.
 const SLOW: u32 = 20;
 const SLOW_MAX: Duration = Duration::from_secs(2);
 
-/// What is read takes no longer than this on a disk whose syncs are slow.
+/// The maximum normal latency of a read, even on a disk with slow syncs.
 const READ_MAX: Duration = Duration::from_millis(10);
 
-/// Parts of the long values of all runs, and of the metadata.
+/// Byte patterns that occur in long client values and in the metadata. They are used to detect
+/// plaintext on an encrypted disk.
 const MARKERS: [&[u8; MARKER_BYTES]; 2] = [b"........", b"http://n"];
 const MARKER_BYTES: usize = 8;
 
@@ -68,19 +71,20 @@ const MARKER_BYTES: usize = 8;
 pub struct SimDisk {
     memory: MemoryDisk,
     params: DiskParams,
-    /// The keys of its machine, with which the checkers read its files.
+    /// The machine's master keys, which the checkers need to read encrypted files.
     pub(super) master_keys: Option<MasterKeys>,
-    /// The files that a misdirected write has hit, with the hash of what it has put there.
+    /// The files hit by a misdirected write, with the hash of the misplaced data.
     misplaced: BTreeMap<String, u64>,
-    /// The manifest of each group that was written last.
+    /// The most recently written manifest of each group.
     switched: BTreeMap<String, CheckpointSwitch>,
-    /// Operations until the crash, while a node reads its log back.
+    /// The number of operations left before a crash during startup.
     left: Option<u64>,
-    /// The current fault and its end.
+    /// The current fault and the time when it ends.
     disk_fault: Option<(DiskFault, Time)>,
-    /// Reads until one fails, when a node reads its log back.
+    /// The number of reads left before one fails during startup.
     misread: Option<u64>,
-    /// The reads in flight that give a wrong bit, with a number that chooses it.
+    /// The pending reads that will return a flipped bit, each with a random number that selects the
+    /// bit.
     flipped: Vec<(OpId, u64)>,
     /// Writes lost or torn by power losses since the last start.
     pub(crate) crash_losses: CrashLosses,
@@ -89,29 +93,29 @@ pub struct SimDisk {
 /// Identifies a manifest write. The two slots alternate, so the file name alone is ambiguous.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CheckpointSwitch {
-    /// Its file.
+    /// The name of the manifest file.
     pub file: String,
-    /// How many of its group were written on this disk, with this one.
+    /// The number of manifests written for the group on this disk, including this one.
     pub number: u64,
 }
 
-/// An operation that was begun.
+/// A disk operation that has been started.
 #[derive(Clone, Copy, Debug)]
 pub struct PendingDiskOp {
-    /// Its name.
+    /// The ID of the operation.
     pub op_id: OpId,
     /// The delay until its completion is reported.
     pub answered: Duration,
-    /// The delay until it really completes, if that is later.
+    /// On a lying disk, the delay until the operation really completes.
     pub lie: Option<Duration>,
-    /// It fails.
+    /// Whether the operation will fail.
     pub fails: bool,
-    /// It makes a checkpoint current.
+    /// Whether the operation makes a new checkpoint current.
     pub switches: bool,
 }
 
 impl SimDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new(params: DiskParams) -> Self {
         let memory = MemoryDisk::new();
@@ -136,14 +140,14 @@ impl SimDisk {
         self.disk_fault = Some((disk_fault, until));
     }
 
-    /// Whether nothing that was begun ends now.
+    /// Returns true if the disk is hung, so that no operation completes.
     #[must_use]
     pub fn hangs(&self, now: Time) -> bool {
         self.disk_fault
             .is_some_and(|(disk_fault, until)| disk_fault == DiskFault::Hung && now < until)
     }
 
-    /// Whether it is slow or hangs.
+    /// Returns true if the disk is slow or hung.
     #[must_use]
     pub fn is_degraded(&self, now: Time) -> bool {
         self.disk_fault.is_some_and(|(_, until)| now < until)
@@ -154,18 +158,18 @@ impl SimDisk {
         self.misread = Some(after);
     }
 
-    /// Whether a read is to fail.
+    /// Returns true if a read failure is scheduled.
     #[must_use]
     pub const fn reads_badly(&self) -> bool {
         self.misread.is_some()
     }
 
-    /// Cancels the scheduled read failure and returns whether there was one.
+    /// Cancels the scheduled read failure. Returns true if there was one.
     pub const fn read_well(&mut self) -> bool {
         self.misread.take().is_some()
     }
 
-    /// Begins an operation; says when it ends.
+    /// Starts an operation, and decides when and how it will complete.
     pub fn begin(&mut self, op: DiskOp, now: Time, prng: &mut Prng) -> PendingDiskOp {
         let is_slow = self.disk_fault.is_some_and(|(_, until)| now < until);
         let slow = if is_slow || prng.chance(self.params.slow, 10_000) { SLOW } else { 1 };
@@ -193,8 +197,9 @@ impl SimDisk {
         PendingDiskOp { op_id, answered, lie, fails, switches }
     }
 
-    /// Damages the first copy of a chunk of values for good, if the second is known to be whole. A single copy only has reads
-    /// that fail: other faults may take the disks or the votes of the peers that would have to repair it.
+    /// Permanently damages the first copy of a value chunk, provided that the second copy is
+    /// intact. A single remaining copy is never damaged, because other faults may take out the
+    /// peers that would be needed to repair it.
     fn rot_one_copy(&mut self, file: &str, at: u64) {
         let other = file.replace("-values-a-", "-values-b-");
         if other != file
@@ -223,14 +228,15 @@ impl SimDisk {
         name.is_some()
     }
 
-    /// The manifest of this group that was written last, whether or not it is synced.
+    /// Returns the group's most recently written manifest, whether or not it is synced.
     #[must_use]
     pub fn switched(&self, group: GroupId) -> Option<&CheckpointSwitch> {
         self.switched.get(&format!("state-{}", group.0))
     }
 
-    /// The hash of the stored checkpoint whose contents have the hash `whole`, without its large values and their places. Those
-    /// differ between replicas, and the chunks of keys have the checksum of each value.
+    /// Returns a hash that can be compared between replicas, for the stored checkpoint whose full
+    /// hash is `whole`. It excludes large values and their locations, which differ between
+    /// replicas. The values are still covered, because the key chunks contain their checksums.
     #[must_use]
     pub fn canonical_hash(&self, group: GroupId, whole: u64) -> Option<u64> {
         Slot::ALL.into_iter().find_map(|slot| {
@@ -246,10 +252,11 @@ impl SimDisk {
         })
     }
 
-    /// Corrupts a file with the given name prefix, by a bit flip or a misdirected write. Returns which file.
+    /// Corrupts a file whose name starts with `begin`, using a bit flip or a misdirected write.
+    /// Returns a description of the affected file.
     pub fn corrupt(&mut self, begin: &str, prng: &mut Prng) -> Option<String> {
         let files: Vec<(String, u64)> = self.memory.list().ok()?;
-        // A chunk left by an attempt that ran out of space belongs to no checkpoint, and is never read.
+        // Skip chunks left over from a checkpoint that ran out of space. They are never read.
         let checkpoint = self.checkpoint_at(begin);
         let listed = |name: &str| {
             let (files, contents) = checkpoint.as_ref()?;
@@ -262,7 +269,8 @@ impl SimDisk {
         if prng.chance(1, 3) {
             let others = self.memory.list().ok()?;
             let (other, _) = prng.pick(&others)?;
-            // The same chunk of the other slot is as good, although its ciphertext differs.
+            // Overwriting a chunk with the same chunk from the other slot is harmless, even though
+            // the ciphertext differs.
             let content: bytes::Bytes =
                 self.memory.content(other).unwrap_or_default().to_vec().into();
             let is_as_good = listed(&file).is_some_and(|(files, it)| {
@@ -270,7 +278,7 @@ impl SimDisk {
             });
             if !is_as_good && self.memory.misplace(other, &file) {
                 self.misplaced.insert(file.clone(), hash64(&content));
-                return Some(format!("{file} (what belongs to {other})"));
+                return Some(format!("{file} (overwritten with {other})"));
             }
         }
         let at = prng.below(bytes.max(1));
@@ -278,13 +286,13 @@ impl SimDisk {
         self.memory.rot(&file, at, 1 << bit).then_some(file)
     }
 
-    /// Whether some checkpoint of the group has an intact manifest.
+    /// Returns true if some checkpoint of the group has an intact manifest.
     pub(crate) fn has_manifest(&self, group: GroupId) -> bool {
         let keys = self.master_keys.as_ref();
         Slot::ALL.into_iter().any(|slot| self.memory.checkpoint(keys, group, slot).is_some())
     }
 
-    /// The checkpoint whose files have this name prefix.
+    /// Returns the checkpoint whose file names start with `begin`.
     fn checkpoint_at(&self, begin: &str) -> Option<(SlotFiles, Contents)> {
         let places = self
             .memory
@@ -298,8 +306,9 @@ impl SimDisk {
         })
     }
 
-    /// A file that shows a value of a client or an address of a member, which only the identity files may. The node cannot
-    /// know what a misdirected write has copied.
+    /// Returns a file that contains a client value or a member address in plaintext, if there is
+    /// one. The identity files are exempt, and so are the targets of misdirected writes, which the
+    /// node cannot know about.
     #[must_use]
     pub fn file_with_plaintext(&self) -> Option<&str> {
         let has_marker = |content: &[u8]| {
@@ -313,14 +322,14 @@ impl SimDisk {
         files.find(|(_, content)| has_marker(content)).map(|(name, _)| name)
     }
 
-    /// Whether its node was ever a voter, and has not lost its disk since.
+    /// Returns true if the node has been a voter, and has not lost its disk since.
     #[must_use]
     pub fn votes(&self) -> bool {
         let is_there = |file| self.memory.content(file).is_some();
         is_there("node.id") && !is_there("node.mute")
     }
 
-    /// The groups of which it holds something.
+    /// Returns the groups that have data on this disk.
     #[must_use]
     pub fn held(&self) -> StoredGroups {
         let checkpoints = self.memory.groups_with_checkpoints();
@@ -328,12 +337,12 @@ impl SimDisk {
         StoredGroups { checkpoints, floor }
     }
 
-    /// The underlying files, for injecting corruption.
+    /// Returns the underlying files, for injecting corruption.
     pub(crate) const fn memory(&mut self) -> &mut MemoryDisk {
         &mut self.memory
     }
 
-    /// The disk is replaced by an empty one.
+    /// Replaces the disk with an empty one.
     pub fn lose(&mut self) {
         self.memory = MemoryDisk::new();
         self.switched.clear();
@@ -341,13 +350,13 @@ impl SimDisk {
         self.crash_losses = CrashLosses::default();
     }
 
-    /// The files go back to those of an earlier clone.
+    /// Rolls the files back to those of an earlier clone.
     pub fn restore(&mut self, copy: Self) {
         self.memory = copy.memory;
         self.switched = copy.switched;
     }
 
-    /// Ends an operation.
+    /// Completes an operation.
     pub fn finish(&mut self, op_id: OpId) -> DiskDone {
         let flipped = self.flipped.extract_if(.., |(it, _)| *it == op_id).next();
         match (self.memory.finish(op_id), flipped) {
@@ -361,12 +370,12 @@ impl SimDisk {
         }
     }
 
-    /// Ends an operation badly.
+    /// Completes an operation with an error.
     pub fn fail(&mut self, op_id: OpId) -> DiskDone {
         self.memory.fail(op_id, "broken")
     }
 
-    /// No operation that begins from now on fails.
+    /// Clears all faults, so that no new operation fails.
     pub const fn heal(&mut self) {
         self.params.fails = 0;
         self.params.bad_value_reads = 0;
@@ -380,20 +389,20 @@ impl SimDisk {
         self.memory.limit(Some(self.memory.used() + rest));
     }
 
-    /// How many files there are, and their bytes.
+    /// Returns the number of files and their total size in bytes.
     #[must_use]
     pub fn size(&self) -> (u32, u64) {
         let files = self.memory.files();
         (u32::try_from(files).unwrap_or(u32::MAX), self.memory.used())
     }
 
-    /// How long a sync takes that is not slow by chance.
+    /// Returns the maximum sync latency in the absence of faults.
     #[must_use]
     pub const fn sync(&self) -> Duration {
         self.params.max
     }
 
-    /// Whether its space is limited.
+    /// Returns true if the disk has a space limit.
     #[must_use]
     pub const fn is_limited(&self) -> bool {
         self.memory.is_limited()
@@ -404,7 +413,7 @@ impl SimDisk {
         self.memory.limit(None);
     }
 
-    /// The node crashes.
+    /// Applies a crash. A power loss may discard or tear unsynced writes.
     pub fn crash(&mut self, crash: Crash, prng: &mut Prng) {
         self.flipped.clear();
         if crash == Crash::Power {
@@ -416,17 +425,18 @@ impl SimDisk {
         }
     }
 
-    /// A process opens the directory.
+    /// Opens the data directory for a new process.
     pub fn reopen(&mut self) {
         self.memory.reopen();
     }
 
-    /// Limits the number of synchronous operations. The one that reaches the limit is interrupted by a crash.
+    /// Limits the number of synchronous operations. The one that reaches the limit is interrupted
+    /// by a crash.
     pub fn limit(&mut self, left: Option<u64>) {
         self.left = left;
     }
 
-    /// Whether the limit was reached.
+    /// Returns true if the operation limit was reached.
     #[must_use]
     pub fn ran_out(&self) -> bool {
         self.left == Some(0)

@@ -1,4 +1,4 @@
-//! Simulates one machine: a disk that outlives its processes, a clock and the running lane.
+//! Simulates one machine: its disk, which survives restarts, its clock, and the running node.
 
 use crate::hardware::corruption::Checkpoints;
 use crate::hardware::disk::{Crash, Moment, SimDisk};
@@ -20,91 +20,94 @@ use recovery::bump::RevisionBump;
 use recovery::import::{ImportError, ImportOptions, Importer};
 use std::collections::{BTreeMap, VecDeque};
 
-/// One machine.
+/// A simulated machine.
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) options: BootOptions,
     encryption: Encryption,
-    /// Its id; zero before its first start.
+    /// The node's ID, or zero before its first start.
     pub(crate) id: NodeId,
     pub(crate) disk: SimDisk,
-    /// What is known of the checkpoints on the disk.
+    /// The simulator's own record of the checkpoints on the disk.
     pub(crate) checkpoints: Checkpoints,
-    /// An older copy of both.
+    /// A snapshot of `disk` and `checkpoints`, for a later rollback.
     pub(crate) copy: Option<Box<(SimDisk, Checkpoints)>>,
     /// Incremented on every crash, so that events for an earlier process are ignored.
     pub(crate) process: u64,
-    /// The process, if it runs.
+    /// The running node, or `None` if the process is down.
     pub(crate) lane: Option<Lane>,
-    /// What happened to it since its last turn.
+    /// The events that have arrived since the node's last turn.
     pub(crate) inbox: Vec<Event>,
-    /// Background jobs, run round-robin. The first has a disk operation in flight.
+    /// Background jobs, run round-robin. The first job has a disk operation in flight.
     pub(crate) jobs: VecDeque<Job>,
-    /// Whether a turn is on its way.
+    /// Whether a turn is already scheduled.
     pub(crate) awake: bool,
-    /// Until when it does not run.
+    /// The time until which the process is paused.
     pub(crate) paused: Time,
-    /// The index of each group up to which the entries that this process applied were checked.
+    /// For each group, the index up to which the entries applied by this process have been checked.
     checked: BTreeMap<GroupId, Index>,
-    /// A crash that waits for its trigger.
+    /// A crash that will happen at the given moment.
     pub(crate) pending_crash: Option<(Crash, Moment)>,
-    /// The last reported state of each group in this process.
+    /// The last state hash that this process reported for each group, with its index.
     shown: BTreeMap<GroupId, (Index, u64)>,
-    /// For when a deadline is queued.
+    /// The time of the scheduled deadline event, if any.
     pub(crate) armed: Option<Time>,
-    /// How far its clock is ahead: clocks of two machines have nothing in common.
+    /// The offset of this machine's clock. The monotonic clocks of different machines are
+    /// unrelated.
     ahead: Duration,
-    /// How fast its clock runs, in thousandths of the world's.
+    /// The rate of this machine's clock, in thousandths of the rate of simulated time.
     rate: u64,
-    /// A read failed in its last start.
+    /// Whether a disk read failed during the last startup.
     pub(crate) misread: bool,
-    /// The lane has halted and waits for a restart.
+    /// Whether the lane has halted and is waiting to be restarted.
     pub(crate) halted: bool,
-    /// Its node was removed and no replacement has joined, so it must not start.
+    /// Whether the machine has no member, in which case it must not be started.
     pub(crate) wiped: bool,
-    /// The id with which it has lost a disk, until its node is ready again.
+    /// The ID that the node had when it lost its disk. It is cleared once the node is ready again.
     pub(crate) lost_as: Option<NodeId>,
-    /// Since when its node is a member. Connections to the one before ended with that one.
+    /// The time when the current member took over this machine. Frames sent before then belong to
+    /// the previous member, and are dropped.
     pub(crate) since: Time,
-    /// Which cluster it belongs to.
+    /// The cluster that the node belongs to.
     pub(crate) cluster: ClusterId,
-    /// When its process started.
+    /// The time when the current process started.
     pub(crate) started_at: Time,
-    /// The turn since which it has known everything that earlier processes served; `None` while it does not.
+    /// The time since which the process has known everything that the node served before its
+    /// restart, or `None` if it has not caught up yet.
     pub(crate) recovered_at: Option<Time>,
 }
 
-/// Why a node does not start.
+/// The reason why a node failed to start.
 #[derive(Debug)]
 pub(crate) enum StartError {
-    /// It crashes while it reads its log.
+    /// The node crashed while reading its log.
     Crashed,
-    /// A read failed; another one may not.
+    /// A disk read failed. The error is transient.
     Misread(String),
     /// The disk is temporarily full.
     NoSpace(String),
-    /// It refuses.
+    /// The node refused to start.
     Error(String),
 }
 
-/// A random offset for a monotonic clock.
+/// Returns a random offset for a monotonic clock.
 fn any_clock(prng: &mut Prng) -> Duration {
     Duration::from_secs(prng.below(1 << 20))
 }
 
-/// The time as the machine's own clock has it.
+/// Converts simulated time to the time on the machine's clock.
 pub(crate) fn local(now: Time, host: &Host) -> Time {
     Time(now.0 * host.rate / 1_000) + host.ahead
 }
 
-/// The first moment at which the machine's own clock shows `due`.
+/// Returns the earliest simulated time at which the machine's clock shows `due`.
 pub(crate) fn to_world_time(due: Time, host: &Host) -> Time {
     let passed = due.0.saturating_sub((Time::ZERO + host.ahead).0);
     Time(passed.saturating_mul(1_000).div_ceil(host.rate))
 }
 
 impl Host {
-    /// A machine that is off, with an empty disk.
+    /// Creates a stopped machine with an empty disk.
     pub(crate) fn new(params: &Params, node: usize, prng: &mut Prng) -> Self {
         Self {
             options: options(params, node),
@@ -127,7 +130,7 @@ impl Host {
             rate: prng.between(1_000 - params.clocks, 1_000 + params.clocks),
             misread: false,
             halted: false,
-            // The others join the cluster later.
+            // Machines beyond the initial members join the cluster later.
             wiped: node >= params.founders(),
             lost_as: None,
             since: Time::ZERO,
@@ -137,8 +140,8 @@ impl Host {
         }
     }
 
-    /// Starts; returns its id and what recovery found. With a limit it may
-    /// crash in between.
+    /// Starts the node, and returns its ID and its recovery report. If `limit` is set, the node may
+    /// crash during startup.
     pub(crate) fn boot(
         &mut self,
         now: Time,
@@ -188,13 +191,13 @@ impl Host {
         self.set_master_keys(Some(keys::renewed(self.options.master_keys.clone())));
     }
 
-    /// Sets the keys with which its node starts.
+    /// Sets the master keys for the node's next start.
     pub(crate) fn set_master_keys(&mut self, keys: Option<MasterKeys>) {
         self.disk.master_keys.clone_from(&keys);
         self.options.master_keys = keys;
     }
 
-    /// Gives its node a new master key in its next turn.
+    /// Generates a new master key, which the node receives in its next turn.
     pub(crate) fn rotate_keys(&mut self, renews_data_key: bool) {
         self.renew_master_key();
         let master = self.options.master_keys.as_ref().map(|it| it.current.clone());
@@ -203,24 +206,26 @@ impl Host {
         );
     }
 
-    /// The status of its node while that rotates its data key.
+    /// Returns the node's encryption status if a data key rotation is in progress.
     pub(crate) fn rotation(&self) -> Option<EncryptionStatus> {
         Some(self.lane.as_ref()?.encryption()).filter(|it| it.is_rotating)
     }
 
-    /// Panics if its node says that no plaintext is left, and the disk has some.
+    /// Panics if the node reports that its disk is fully encrypted, but a file still contains
+    /// plaintext.
     pub(crate) fn check_encryption(&self) {
         if self.lane.as_ref().is_some_and(|it| !it.encryption().has_plaintext) {
             let found = self.disk.file_with_plaintext();
             assert!(
                 found.is_none(),
-                "{} calls itself encrypted, and {found:?} has plaintext",
-                self.options.name
+                "{} reports that its disk is encrypted, but {} contains plaintext",
+                self.options.name,
+                found.unwrap_or_default()
             );
         }
     }
 
-    /// The process ends.
+    /// Crashes the process, and discards all its in-memory state.
     pub(crate) fn crash(&mut self, crash: Crash, prng: &mut Prng) {
         self.check_encryption();
         self.lane = None;
@@ -240,19 +245,20 @@ impl Host {
         }
     }
 
-    /// Its clock jumps ahead.
+    /// Moves the clock forward by `span`.
     pub(crate) fn jump(&mut self, span: Duration) {
         self.ahead += span;
     }
 
-    /// Its disk is gone, and with it all that it knew.
+    /// Replaces the disk with an empty one.
     pub(crate) fn lose_disk(&mut self) {
         self.disk.lose();
         self.checkpoints = Checkpoints::default();
         self.copy = None;
     }
 
-    /// Writes a data directory with this state of `default`, as the restore of etcd's snapshot does.
+    /// Writes a data directory that contains the given state for `default`, as restoring an etcd
+    /// snapshot does.
     pub(crate) fn restore(
         &mut self,
         state: etcd::Machine,
@@ -286,18 +292,20 @@ impl Host {
         self.since = now;
     }
 
-    /// Configures the host to discard its directory and start as another member. It keeps that id as `--join` would.
+    /// Configures the host to discard its data directory and start under a new member ID, as if it
+    /// had been started with `--join`.
     pub(crate) fn rejoin(&mut self, joining: Joining) {
         self.options.joining = Some(joining);
         self.checkpoints = Checkpoints::default();
     }
 
-    /// Whether its next start gives it another id.
+    /// Returns true if the node will have a new ID after its next start.
     pub(crate) fn is_rejoining(&self) -> bool {
         self.options.joining.as_ref().is_some_and(|it| it.me != self.id)
     }
 
-    /// One turn with everything that arrived and, unless it is short, one for postponed work.
+    /// Runs one turn with all pending events. Unless the turn is short, a second turn follows for
+    /// any postponed work.
     pub(crate) fn turn(&mut self, now: Time, is_short: bool, actions: &mut Vec<Action>) {
         let now = local(now, self);
         self.awake = false;
@@ -314,13 +322,15 @@ impl Host {
         }
     }
 
-    /// Visits the entries applied since the last call, except those covered by an installed checkpoint.
+    /// Visits the entries applied since the last call, except those covered by an installed
+    /// checkpoint.
     pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(GroupId, &Entry)) {
         let Some(lane) = &self.lane else { return };
         for group in groups(lane) {
             let Some(applied) = lane.applied(group) else { continue };
             let checked = self.checked.insert(group, applied).unwrap_or_default();
-            // A shard that has left the node and come back starts again.
+            // If a shard was moved off this node and back again, its replica starts from the
+            // beginning.
             let from = if checked <= applied { checked.0 } else { 0 };
             let entries =
                 (from + 1..=applied.0).filter_map(|index| lane.entry(group, Index(index)));
@@ -328,17 +338,18 @@ impl Host {
         }
     }
 
-    /// A group's applied index after the last turn of this process.
+    /// Returns a group's applied index as of this process's last turn.
     pub(crate) fn applied(&self, group: GroupId) -> Index {
         self.checked.get(&group).copied().unwrap_or_default()
     }
 
-    /// Whether it is up and has no unrepaired data loss.
+    /// Returns true if the node is running and has no unrepaired data loss.
     pub(crate) fn is_repaired(&self) -> bool {
         !self.checkpoints.lost_data && self.lane.as_ref().is_some_and(|lane| !lane.is_healing())
     }
 
-    /// Whether it knows that it is a standby, whose replica of `default` is not kept current.
+    /// Returns true if the node knows that it is a standby. A standby does not keep its replica of
+    /// `default` up to date.
     pub(crate) fn is_standby(&self) -> bool {
         self.lane
             .as_ref()
@@ -346,8 +357,8 @@ impl Host {
             .is_some_and(|it| it.members().has_role(self.id, Role::Standby))
     }
 
-    /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
-    /// cached, so it is hashed only when its applied index moves.
+    /// Visits the states that have changed since the last call. The metadata group changes rarely
+    /// and its hash is not cached, so it is only hashed when its applied index advances.
     pub(crate) fn new_states(&mut self, mut visit: impl FnMut(GroupId, Index, u64)) {
         let Some(lane) = &self.lane else { return };
         for group in groups(lane) {
@@ -364,7 +375,7 @@ impl Host {
         }
     }
 
-    /// When the lane must be stepped again, by its own clock.
+    /// Returns the time, on the machine's own clock, at which the lane must be stepped again.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.lane.as_ref()?.deadline()
     }
@@ -374,12 +385,12 @@ fn groups(lane: &Lane) -> impl Iterator<Item = GroupId> {
     [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
 }
 
-/// Where other nodes reach the one on this machine.
+/// Returns the peer URL of a machine.
 pub(crate) fn peer_url(node: usize) -> String {
     format!("http://n{node}:2380")
 }
 
-/// The address at which a machine serves clients.
+/// Returns the client URL of a machine.
 pub(crate) fn client_url(node: usize) -> String {
     format!("http://n{node}:2379")
 }
@@ -412,7 +423,8 @@ fn options(params: &Params, node: usize) -> BootOptions {
         repair: params.repair,
         segment_bytes: params.segment_bytes,
         checkpoint_bytes: params.checkpoint_bytes,
-        // The other themes fill disks without notice, as a file system does that reports no size.
+        // Only the `space` theme has a reserve. In other themes disks fill without warning, like a
+        // file system that does not report its size.
         reserve_bytes: params
             .space
             .map_or(0, |_| base::limits::RESERVE_SEGMENTS * params.segment_bytes),
@@ -423,7 +435,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         sweep_per_turn: params.sweep_per_turn,
         work_per_turn: params.work_per_turn,
         read_work_inline: params.read_work_inline,
-        // A disk that hangs is far behind soon.
+        // The limit may be lowered, so that a hung disk reaches it quickly.
         pending_bytes: pending_bytes(params),
         master_keys: None,
         seed: 0,
@@ -437,8 +449,9 @@ fn disk(params: &Params, node: usize) -> DiskParams {
     DiskParams { min, max, ..params.disk.clone() }
 }
 
-/// Where disks hang, what waits for one must reach the limit in a second. Elsewhere a
-/// disk that is slow now and then must not, nor must a single write that is large.
+/// Returns the limit for log writes that are waiting for the disk. In runs with hung disks, the
+/// limit must be reached within about a second. In other runs, neither an occasional slow sync nor
+/// a single large write may reach it.
 fn pending_bytes(params: &Params) -> usize {
     if params.faults.disk_fault > 0 && params.load.large == 0 && !params.is_far() {
         params.segment_bytes as usize / 2

@@ -1,4 +1,4 @@
-//! The master keys of a simulated machine, with a cipher that notices when a nonce is used twice.
+//! Provides the master keys of a simulated machine, with a cipher that detects nonce reuse.
 
 use base::checksum::hash64;
 use base::cipher::{Aead, Cipher, KEY_BYTES, Key, MasterKeys, NONCE_BYTES, TAG_BYTES};
@@ -6,10 +6,11 @@ use journal::memory::TestCipher;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The hash of each key, with each nonce that it has sealed with.
+/// Every pair of key hash and nonce that has been used for sealing.
 type Used = Arc<Mutex<BTreeSet<(u64, [u8; NONCE_BYTES])>>>;
 
-/// It outlives the processes, the disks and the copies of its machine.
+/// A cipher that panics on nonce reuse. It is shared by all processes, disks and disk copies of a
+/// machine.
 #[derive(Debug, Default)]
 struct CheckedCipher {
     cipher: TestCipher,
@@ -49,7 +50,7 @@ impl Aead for CheckedAead {
     ) -> [u8; TAG_BYTES] {
         let is_new =
             self.used.lock().unwrap_or_else(PoisonError::into_inner).insert((self.key, nonce));
-        assert!(is_new, "a nonce was used twice under one key");
+        assert!(is_new, "a nonce was reused with the same key");
         self.aead.seal(nonce, associated, text)
     }
 
@@ -64,8 +65,8 @@ impl Aead for CheckedAead {
     }
 }
 
-/// The keys with a new current one, or the first keys of a machine. The former ones stay, because its disk may go back to
-/// an old copy.
+/// Adds a new current key, or creates a machine's first key. Former keys are kept, because the disk
+/// may be rolled back to an old snapshot.
 pub(super) fn renewed(keys: Option<MasterKeys>) -> MasterKeys {
     let Some(MasterKeys { current, mut former }) = keys else {
         return MasterKeys {

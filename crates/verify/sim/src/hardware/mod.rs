@@ -1,4 +1,5 @@
-//! Simulated machines, disks and networks. They schedule no events; `world` does. Uses `record` and `params`.
+//! Simulated machines, disks and networks. These types only hold state; `world` schedules their
+//! events. Uses `record` and `params`.
 
 pub mod corruption;
 pub mod disk;

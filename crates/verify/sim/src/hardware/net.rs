@@ -1,7 +1,7 @@
 //! Simulates the network between nodes: delay, loss and temporary partitions.
 //!
-//! A class of frames between two nodes is a connection of its own, in order
-//! unless a frame is drawn to overtake.
+//! Each traffic class between two nodes is a separate connection. Frames on a connection arrive in
+//! order, unless one is randomly selected for reordering.
 
 use crate::params::NetParams;
 use crate::record::Link;
@@ -16,27 +16,27 @@ use std::collections::BTreeMap;
 /// A network fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
-    /// Nothing to or from this node.
+    /// Drops all frames to and from this node.
     Isolate(usize),
-    /// Nothing in this direction.
+    /// Drops all frames from the first node to the second.
     OneWay(usize, usize),
-    /// Nothing over any of these.
+    /// Drops all frames on these links.
     Links(Links),
-    /// Between these two everything or nothing, in turns of this length.
+    /// Takes the link between two nodes down and up again, switching at the given interval.
     Flap(usize, usize, Duration),
-    /// Everything between these two comes later, by this at the most.
+    /// Delays all frames between two nodes by up to the given duration.
     Slow(usize, usize, Duration),
 }
 
-/// Some of the directed links of a cluster.
+/// A set of directed links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Links([u16; Self::NODES_MAX]);
 
 impl Links {
-    /// Links of further nodes are never among them.
+    /// The number of nodes that the set can represent. Links of any further nodes are ignored.
     const NODES_MAX: usize = u16::BITS as usize;
 
-    /// With this one.
+    /// Returns the set with the given link added.
     #[must_use]
     pub fn and(mut self, from: usize, to: usize) -> Self {
         if let Some(receivers) = self.0.get_mut(from).filter(|_| to < Self::NODES_MAX) {
@@ -45,13 +45,13 @@ impl Links {
         self
     }
 
-    /// Whether this one is among them.
+    /// Returns true if the set contains the given link.
     #[must_use]
     pub fn has(self, from: usize, to: usize) -> bool {
         to < Self::NODES_MAX && self.0.get(from).is_some_and(|receivers| receivers & 1 << to != 0)
     }
 
-    /// All of them.
+    /// Iterates over the links in the set.
     pub fn all(self) -> impl Iterator<Item = (usize, usize)> {
         let pairs =
             (0..Self::NODES_MAX).flat_map(|from| (0..Self::NODES_MAX).map(move |to| (from, to)));
@@ -80,7 +80,7 @@ impl Cut {
         }
     }
 
-    /// All nodes that are part of it.
+    /// Returns the nodes that the fault affects.
     #[must_use]
     pub fn nodes(self) -> Vec<usize> {
         match self {
@@ -108,21 +108,21 @@ pub(crate) struct FrameRoute {
     pub(crate) sum: Option<u32>,
 }
 
-/// The network.
+/// The simulated network, including its active faults.
 #[derive(Debug)]
 pub struct SimNetwork {
     params: NetParams,
     prng: Prng,
-    /// How long a frame may be held back by a cut.
+    /// The maximum time for which a partition may hold back a frame.
     hold: Duration,
     cuts: BTreeMap<u64, Cut>,
     last: BTreeMap<(Link, Class), Time>,
-    /// When a connection ended last: what was on its way then is lost.
+    /// The time when each connection last broke. Frames that were in flight at that time are lost.
     ended: BTreeMap<(usize, usize, Class), Time>,
 }
 
 impl SimNetwork {
-    /// A network without partitions.
+    /// Creates a network without partitions.
     #[must_use]
     pub fn new(params: NetParams, hold: Duration, prng: Prng) -> Self {
         let cuts = BTreeMap::new();
@@ -131,7 +131,8 @@ impl SimNetwork {
         Self { params, prng, hold, cuts, last, ended }
     }
 
-    /// When a frame that is sent now arrives: never, once or twice.
+    /// Returns the arrival times of a frame that is sent now: none if it is lost, and two if it is
+    /// duplicated.
     pub fn send(&mut self, now: Time, link: Link, class: Class, counts: &mut Counts) -> Vec<Time> {
         counts.frames += 1;
         if !self.passes(now, link.from, link.to) {
@@ -149,7 +150,7 @@ impl SimNetwork {
         arrivals
     }
 
-    /// Whether a frame that arrives now gets through.
+    /// Returns true if a frame can currently travel from `from` to `to`.
     #[must_use]
     pub fn passes(&self, now: Time, from: usize, to: usize) -> bool {
         !self.cuts.values().any(|cut| cut.stops(now, from, to))
@@ -169,35 +170,36 @@ impl SimNetwork {
         Some(bytes.into())
     }
 
-    /// A connection ends.
+    /// Breaks the connection that `route` uses.
     pub(crate) fn end(&mut self, now: Time, route: &FrameRoute) {
         self.ended.insert((route.from, route.to, route.class), now);
     }
 
-    /// Whether the connection has ended since this was sent.
+    /// Returns true if the frame's connection has broken since the frame was sent.
     pub(crate) fn ended(&self, route: &FrameRoute) -> bool {
         let ended = self.ended.get(&(route.from, route.to, route.class));
         ended.is_some_and(|ended| *ended >= route.sent)
     }
 
-    /// Cuts until [`SimNetwork::mend`] is called with this name.
+    /// Starts a network fault, which lasts until [`SimNetwork::mend`] is called with the same name.
     pub fn cut(&mut self, name: u64, cut: Cut) {
         self.cuts.insert(name, cut);
     }
 
-    /// Ends a cut.
+    /// Ends a network fault.
     pub fn mend(&mut self, name: u64) {
         self.cuts.remove(&name);
     }
 
-    /// From now on everything arrives, once and in order.
+    /// Ends all network faults. From now on every frame arrives exactly once and in order.
     pub fn heal(&mut self) {
         self.cuts.clear();
         self.params =
             NetParams { loss: 0, twice: 0, reorder: 0, corrupt: 0, ..self.params.clone() };
     }
 
-    /// A connection that hangs may deliver late what it took before.
+    /// Handles a frame that is sent into a partition. It is usually lost, but may arrive late, as
+    /// on a stalled connection.
     fn stopped(&mut self, now: Time, counts: &mut Counts) -> Vec<Time> {
         if self.prng.chance(1, 4) {
             counts.held += 1;
@@ -207,12 +209,12 @@ impl SimNetwork {
         Vec::new()
     }
 
-    /// How much later a frame comes because the link is slow for a while.
+    /// Returns a random extra delay for a frame if its link is currently slow.
     pub(crate) fn late(&mut self, from: usize, to: usize) -> Duration {
         self.late_max(from, to).map_or(Duration::ZERO, |late| self.prng.span(late / 2, late))
     }
 
-    /// The longest delay that a fault adds to a link, if one does.
+    /// Returns the maximum extra delay on a link, or `None` if the link is not slow.
     pub(crate) fn late_max(&self, from: usize, to: usize) -> Option<Duration> {
         self.cuts.values().filter_map(|cut| cut.delays(from, to)).max()
     }

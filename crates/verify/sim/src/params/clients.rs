@@ -1,18 +1,20 @@
-//! The parameters of the theme `clients`.
+//! The parameters of the `clients` theme.
 
 use core::fmt;
 use core::time::Duration;
 
-/// The cluster that the client core has to follow.
+/// The cluster and the faults that the client core is tested against.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientsParams {
-    /// The voters. Each is replaced once.
+    /// The number of voters. Each voter is replaced once.
     pub members: usize,
-    /// How often a member hangs, crashes or is cut off.
+    /// The number of times that a member hangs, crashes or is isolated.
     pub faults: u64,
-    /// For how long a member accepts an auth token that it does not see; `None` if clients need none.
+    /// How long a member accepts an auth token after it last saw the token. `None` if
+    /// authentication is disabled.
     pub token_ttl: Option<Duration>,
-    /// Whether a connection to a machine without a process times out. Otherwise it is refused.
+    /// If true, connecting to a machine without a running node times out. Otherwise the connection
+    /// is refused.
     pub are_dead_addresses_silent: bool,
     /// Whether some connections break between a write and its response.
     pub loses_responses: bool,
@@ -20,15 +22,19 @@ pub struct ClientsParams {
 
 impl fmt::Display for ClientsParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "  script {} members are replaced among {} faults", self.members, self.faults)?;
+        write!(
+            f,
+            "  script    {} members are replaced, with {} faults in between",
+            self.members, self.faults
+        )?;
         if let Some(ttl) = self.token_ttl {
-            write!(f, ", tokens last {ttl:?}")?;
+            write!(f, ", tokens expire after {ttl:?}")?;
         }
         if self.are_dead_addresses_silent {
-            f.write_str(", dead addresses are silent")?;
+            f.write_str(", connections to dead members time out")?;
         }
         if self.loses_responses {
-            f.write_str(", responses are lost")?;
+            f.write_str(", some responses are lost")?;
         }
         Ok(())
     }

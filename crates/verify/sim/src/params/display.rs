@@ -1,149 +1,226 @@
-//! Prints the parameters of a run.
+//! Formats the parameters of a run as a table. Features and faults that are disabled are omitted.
 
-use super::Encryption;
-use super::{DiskParams, FaultParams, LoadParams, NetParams, Params, TcpParams};
+use super::{DiskParams, Encryption, FaultParams, LoadParams, NetParams, Params, TcpParams};
+use crate::record::name;
 use core::fmt;
+use core::time::Duration;
 
-/// A line, or nothing.
-impl fmt::Display for Encryption {
+/// The width of a row label, including its indentation.
+const LABEL_COLUMNS: usize = 12;
+
+/// The width at which rows are wrapped.
+const COLUMNS: usize = 100;
+
+impl fmt::Display for Params {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Never => Ok(()),
-            Self::FromTheStart => writeln!(f, "  the disks are encrypted, and their keys rotate"),
-            Self::AtRestart => {
-                writeln!(f, "  each disk is encrypted at its first restart, and its keys rotate")
-            }
+        let Self { nodes, fault_time, .. } = self;
+        let theme = self.theme.word();
+        let protocol = self.protocol.name();
+        if self.is_scripted() {
+            write!(f, "  theme     {theme}: {} running {protocol}", count(*nodes, "machine"))?;
+        } else {
+            write!(f, "  theme     {theme}: {} running {protocol}", count(*nodes, "node"))?;
+            write!(f, ", with a fault phase of {fault_time:.1?}")?;
         }
+        write_row(f, "timing", &self.timing_items())?;
+        write_row(f, "storage", &self.storage_items())?;
+        write_row(f, "network", &self.network_items())?;
+        write_row(f, "disks", &self.disk_items())?;
+        if let Some(script) = self.script_row() {
+            return write!(f, "\n{script}");
+        }
+        write_row(f, "clients", &self.load_items())?;
+        if !self.faults.every.is_zero() {
+            write_row(f, "faults", &self.faults.fault_items())?;
+            write_row(f, "crashes", &self.faults.crash_items())?;
+        }
+        Ok(())
     }
 }
 
 impl Params {
-    fn describe_hardware(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let NetParams { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
-        writeln!(
-            f,
-            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
-        )?;
-        if let Some(TcpParams { trip, rate, queue_bytes, late, timeout, .. }) = &self.tcp {
-            writeln!(
-                f,
-                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {timeout:.1?}"
-            )?;
-        }
-        let DiskParams { min, max, slow, fails, lies, .. } = self.disk;
-        let honest = if lies { "lying" } else { "honest" };
-        writeln!(
-            f,
-            "  disk   {honest}, {min:.1?} to {max:.1?}; {slow} of 10000 slow, {fails} fail"
-        )?;
-        if let Some((node, sync)) = self.slower {
-            writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
-        }
-        Ok(())
+    fn script_row(&self) -> Option<String> {
+        let rows = [
+            self.impatient.map(|it| it.to_string()),
+            self.startup.map(|it| it.to_string()),
+            self.recovery.map(|it| it.to_string()),
+            self.space.map(|it| it.to_string()),
+            self.clients.map(|it| it.to_string()),
+        ];
+        rows.into_iter().flatten().next()
     }
 
-    fn describe_cluster(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { theme, nodes, fault_time, .. } = self;
-        let protocol = self.protocol.name();
-        if self.is_scripted() {
-            return writeln!(f, "  {theme:?}: {nodes} machines running {protocol}");
+    fn timing_items(&self) -> Vec<String> {
+        let mut items = vec![
+            format!("heartbeat every {:.1?}", self.heartbeat),
+            format!("election timeout {:.1?}", self.election),
+            format!("events batched for up to {:.1?}", self.turn),
+        ];
+        if self.clocks > 0 {
+            items.push(format!("clock drift up to {}", percent(self.clocks * 10)));
         }
-        writeln!(
-            f,
-            "  {theme:?}: {nodes} nodes running {protocol}, faults for {fault_time:.1?}, then recovery"
-        )
+        items
     }
 
-    fn describe_values(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn storage_items(&self) -> Vec<String> {
+        let mut items = vec![
+            format!("log segments of {}", size(self.segment_bytes)),
+            format!("a checkpoint after {} of log", size(self.checkpoint_bytes)),
+            format!("compaction removes {} per turn", count(self.sweep_per_turn, "change")),
+        ];
+        items.extend(self.quota.map(|bytes| format!("quota {}", size(bytes))));
+        items.extend(self.keep_history.map(|time| format!("history retained for {time:.1?}")));
         if self.large_value_bytes < base::limits::LARGE_VALUE_BYTES {
-            let Self { large_value_bytes, cache_bytes, .. } = self;
-            let bad = self.disk.bad_value_reads;
-            writeln!(
-                f,
-                "  values of {large_value_bytes} bytes stay on disk, with a cache of {cache_bytes}; {bad} of 10000 reads are bad"
-            )?;
+            items.push(format!("values of {} bytes or more stay on disk", self.large_value_bytes));
+            items.push(format!("value cache of {}", size(self.cache_bytes)));
         }
-        Ok(())
+        match self.encryption {
+            Encryption::Never => {}
+            Encryption::FromTheStart => items.push("encrypted with rotating keys".to_owned()),
+            Encryption::AtRestart => {
+                items.push("encrypted with rotating keys after the first restart".to_owned());
+            }
+        }
+        items
     }
-}
 
-impl fmt::Display for Params {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { heartbeat, election, segment_bytes, turn, .. } = self;
-        let Self { clocks, quota, keep_history, checkpoint_bytes, sweep_per_turn, .. } = self;
-        self.describe_cluster(f)?;
-        writeln!(
-            f,
-            "  heartbeat {heartbeat:.1?}, election {election:.1?}, turn {turn:.1?}, segments of {segment_bytes} bytes"
-        )?;
-        writeln!(
-            f,
-            "  clocks off by {clocks} of 1000, quota {quota:?}, history kept for {keep_history:?}"
-        )?;
-        write!(f, "{}", self.encryption)?;
-        self.describe_values(f)?;
+    fn network_items(&self) -> Vec<String> {
+        let NetParams { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
+        let mut items = Vec::new();
+        if let Some(TcpParams { trip, rate, queue_bytes, late, timeout, .. }) = &self.tcp {
+            items.push(format!("TCP with round trips of up to {trip:.1?}"));
+            items.push(format!("bandwidth {} kB/s", *rate / 1_000));
+            items.push(format!("send queue {}", size(*queue_bytes as u64)));
+            items.push(format!("connection timeout {timeout:.1?}"));
+            items.extend(share(*late, "frames retransmitted"));
+        } else {
+            items.push(format!("delay {delay_min:.1?} to {delay_max:.1?}"));
+        }
+        items.extend(share(loss, "frames lost"));
+        items.extend(share(twice, "frames duplicated"));
+        items.extend(share(reorder, "frames reordered"));
+        items.extend(share(corrupt, "frames corrupted"));
+        items
+    }
+
+    fn disk_items(&self) -> Vec<String> {
+        let DiskParams { min, max, slow, fails, bad_value_reads, lies } = self.disk;
+        let mut items = vec![format!("latency {min:.1?} to {max:.1?}")];
+        if let Some((node, sync)) = self.slower {
+            items.push(format!("{}'s disk takes {sync:.1?}", name(node)));
+        }
+        items.extend(share(slow, "operations are slow"));
+        items.extend(share(fails, "operations fail"));
+        items.extend(share(bad_value_reads, "value reads fail or return damaged data"));
+        if lies {
+            items.push("syncs are acknowledged too early".to_owned());
+        }
+        items
+    }
+
+    fn load_items(&self) -> Vec<String> {
+        let LoadParams { clients, watchers, holders, keys, think_time, timeout, .. } = self.load;
+        let mut items = vec![
+            count(clients, "client"),
+            count(watchers, "watcher"),
+            count(holders, "lease holder"),
+            count(keys as usize, "key"),
+            format!("up to {think_time:.1?} between requests"),
+            format!("request timeout {timeout:.1?}"),
+        ];
+        items.extend(self.load.pipeline.map(|depth| format!("pipeline depth {depth}")));
+        items.extend(share(self.load.numbered, "clients use idempotent writes"));
+        items.extend(share(self.load.compactions, "writes are compactions"));
+        items.extend(share(self.load.large, "values are large"));
+        if self.faults.operator > Duration::ZERO {
+            items.push(format!("an operator action every {:.1?}", self.faults.operator));
+        }
         if self.churn > 0 {
-            writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
+            items.push(format!("keyspaces of up to {} shards are created and deleted", self.churn));
         }
-        self.describe_hardware(f)?;
-        if let Some(impatient) = &self.impatient {
-            return impatient.fmt(f);
-        }
-        if let Some(startup) = &self.startup {
-            return startup.fmt(f);
-        }
-        if let Some(recovery) = &self.recovery {
-            return recovery.fmt(f);
-        }
-        if let Some(space) = &self.space {
-            return space.fmt(f);
-        }
-        if let Some(clients) = &self.clients {
-            return clients.fmt(f);
-        }
-        self.load.fmt(f)?;
-        let FaultParams { corruption, double_corruption, log_corruption, losses, operator, .. } =
-            self.faults;
-        writeln!(
-            f,
-            "  disks  of 10000 nodes that are down {corruption} find a damaged checkpoint, {double_corruption} two of them, {log_corruption} a damaged log, of 10000 faults {losses} lose a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an admin request every {operator:.1?}"
-        )?;
-        let FaultParams { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
-        let FaultParams {
-            total_partitions,
-            fills,
-            new_leader_isolations,
-            notice,
-            disk_fault,
-            jumps,
-            misreads,
-            ..
-        } = self.faults;
-        write!(
-            f,
-            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may hit a majority, {notice} are noticed; of 10000 faults {total_partitions} isolate all nodes, {fills} fill a disk, {disk_fault} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 new leaders {new_leader_isolations} are isolated"
-        )
+        items
     }
 }
 
-impl fmt::Display for LoadParams {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LoadParams { clients, watchers, keys, large, think_time, timeout, .. } = *self;
-        let LoadParams { holders, numbered, compactions, .. } = *self;
-        writeln!(
-            f,
-            "  load   {clients} clients and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think_time:.1?}, timeout {timeout:.1?}"
-        )?;
-        writeln!(
-            f,
-            "         {holders} hold leases; of 10000 clients {numbered} number their writes, of 10000 writes {compactions} compact"
-        )?;
-        match self.pipeline {
-            Some(depth) => writeln!(
-                f,
-                "         each keeps a connection, with up to {depth} requests in flight"
-            ),
-            None => Ok(()),
+impl FaultParams {
+    fn fault_items(&self) -> Vec<String> {
+        let mut items = vec![
+            format!("one every {:.1?} on average", self.every),
+            format!("partitions last up to {:.1?}", self.cut),
+            format!("pauses last up to {:.1?}", self.pause),
+        ];
+        items.extend(share(self.total_partitions, "faults isolate every node"));
+        items.extend(share(self.fills, "faults fill a disk"));
+        items.extend(share(self.disk_fault, "faults slow down or hang a disk"));
+        items.extend(share(self.losses, "faults destroy a disk"));
+        items.extend(share(self.jumps, "faults move a clock forward"));
+        items.extend(share(self.new_leader_isolations, "new leaders are isolated"));
+        items
+    }
+
+    fn crash_items(&self) -> Vec<String> {
+        let mut items = vec![format!("nodes stay down for up to {:.1?}", self.down)];
+        items.extend(share(self.power, "crashes are power losses"));
+        items.extend(share(self.majority_crashes, "crashes may hit a majority"));
+        items.extend(share(self.notice, "crashes are signalled to peers by a closed socket"));
+        items.extend(share(self.corruption, "crashes damage one checkpoint"));
+        items.extend(share(self.double_corruption, "crashes damage both checkpoints"));
+        items.extend(share(self.log_corruption, "crashes damage the log"));
+        items.extend(share(self.misreads, "restarts hit a read error"));
+        items
+    }
+}
+
+/// Starts a new line with `label`, followed by the items. Long rows are wrapped between items.
+fn write_row(f: &mut fmt::Formatter<'_>, label: &str, items: &[String]) -> fmt::Result {
+    let mut line = format!("  {label}");
+    for item in items {
+        if line.len() > LABEL_COLUMNS {
+            line += ", ";
         }
+        if line.len() + item.len() >= COLUMNS {
+            write!(f, "\n{}", line.trim_end())?;
+            line.clear();
+        }
+        line = format!("{line:LABEL_COLUMNS$}{item}");
+    }
+    write!(f, "\n{line}")
+}
+
+/// Formats a number with a noun, such as `1 key` or `3 keys`.
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Formats a rate in parts per 10,000 as `5% of frames lost`. Returns `None` if the rate is zero.
+fn share(rate: u64, what: &str) -> Option<String> {
+    (rate > 0).then(|| format!("{} of {what}", percent(rate)))
+}
+
+/// Formats a rate in parts per 10,000 as a percentage.
+fn percent(rate: u64) -> String {
+    let text = format!("{}.{:02}", rate / 100, rate % 100);
+    format!("{}%", text.trim_end_matches('0').trim_end_matches('.'))
+}
+
+/// Formats a size in the largest binary unit that divides it.
+fn size(bytes: u64) -> String {
+    for (unit, factor) in [("GiB", 1_u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)] {
+        if bytes > 0 && bytes.is_multiple_of(factor) {
+            return format!("{} {unit}", bytes / factor);
+        }
+    }
+    format!("{bytes} bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_and_sizes_are_formatted_for_humans() {
+        assert_eq!([5, 10, 1_000, 10_000].map(percent), ["0.05%", "0.1%", "10%", "100%"]);
+        assert_eq!([0, 1_500, 65_536].map(size), ["0 bytes", "1500 bytes", "64 KiB"]);
+        assert_eq!(share(0, "frames lost"), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Draws runs with permanently high network and disk latency, and derives their election deadlines.
+//! Generates the parameters of runs with permanently high network and disk latency, and derives
+//! their election deadlines.
 
 use super::{
     NetParams, Network, Params, ProgressDeadlines, ProtocolKind, TcpParams, Theme, ms, one_of,
@@ -7,25 +8,26 @@ use super::{
 use base::prng::Prng;
 use core::time::Duration;
 
-/// Of all syncs that an election may wait for, one after the other: the one that was under
-/// way, the vote's, the voters', the opening entry's at both, and one for chance.
+/// The number of sequential disk syncs that an election may wait for: one already in progress, the
+/// candidate's vote, the voters' votes, the first entry on the leader and on the followers, and one
+/// as a margin.
 const SYNCS_MAX: u32 = 6;
-/// Election timeouts allowed for failure detection and split votes.
+/// The number of election timeouts allowed for failure detection and split votes.
 const ELECTIONS_MAX: u32 = 4;
 
 impl Params {
-    /// The longest usual sync of any disk.
+    /// Returns the longest normal sync latency of any disk.
     #[must_use]
     pub fn sync(&self) -> Duration {
         self.slower.map_or(self.disk.max, |(_, sync)| sync.max(self.disk.max))
     }
 
-    /// The longest round trip, where it is part of the world.
+    /// Returns the longest round-trip time, or zero if the run does not simulate TCP.
     fn trip(&self) -> Duration {
         self.tcp.as_ref().map_or(Duration::ZERO, |wire| wire.trip)
     }
 
-    /// How long a majority that is well may be without a leader, and without a write.
+    /// Returns how long a healthy majority may go without a leader, and without committing a write.
     #[must_use]
     pub fn limits(&self) -> ProgressDeadlines {
         let lead = self.sync() * SYNCS_MAX
@@ -37,7 +39,8 @@ impl Params {
         }
     }
 
-    /// The same for the protocol of this world. A leader of Zab serves after a third write, of its history.
+    /// Returns [`Self::limits`] adjusted for the run's protocol. A Zab leader needs an additional
+    /// write, of its history, before it can serve.
     #[must_use]
     pub fn protocol_limits(&self) -> ProgressDeadlines {
         let ProgressDeadlines { lead, commit } = self.limits();
@@ -46,7 +49,8 @@ impl Params {
         ProgressDeadlines { lead: lead + history, commit: commit + history }
     }
 
-    /// The unit of liveness deadlines: the election timeout, scaled up in high-latency runs.
+    /// Returns the unit of all liveness deadlines: the election timeout, scaled up in high-latency
+    /// runs.
     #[must_use]
     pub fn election_budget(&self) -> Duration {
         // Catch-up traffic shares the link with new entries.
@@ -54,14 +58,14 @@ impl Params {
         if self.is_far() { self.limits().lead / ELECTIONS_MAX + away } else { self.election }
     }
 
-    /// Whether the world is about distance and slow disks.
+    /// Returns true if the run simulates high network latency and slow disks.
     #[must_use]
     pub fn is_far(&self) -> bool {
         matches!(self.theme, Theme::Far | Theme::Wan)
     }
 
-    /// Selects the network model of a low-latency run: usually TCP, unless `network` is given. A separate random
-    /// stream leaves the other parameters unchanged.
+    /// Selects the network model of a low-latency run. Unless `network` is given, this is usually
+    /// TCP. It uses a separate random stream, so that the other parameters are not affected.
     pub(crate) fn connect(&mut self, network: Option<Network>, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork().fork();
         let drawn = if prng.chance(1, 8) { Network::Lossy } else { Network::Tcp };
@@ -80,7 +84,7 @@ impl Params {
         self.faults.hang_ups = one_of(&mut prng, &[0, 1_000]);
     }
 
-    /// Draws link latency, bandwidth and disk speed. One disk may be slower than the others.
+    /// Chooses link latency, bandwidth and disk speed. One disk may be slower than the others.
     pub(super) fn draw_high_latency(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 3, 3, 5]);
         self.heartbeat = ms(100);
@@ -125,8 +129,8 @@ impl Params {
         self.fault_time = faults.every * some(prng.between(10, 16));
     }
 
-    /// Keeps links and disks, and leaves out what takes most of the time of a run: quiet periods between faults,
-    /// large values and large files.
+    /// Makes a high-latency run cheaper. It keeps the slow links and disks, but removes what costs
+    /// the most CPU time: long quiet periods between faults, large values and large files.
     pub(super) fn shorten(&mut self, prng: &mut Prng) {
         self.segment_bytes = 256 << 10;
         self.checkpoint_bytes = one_of(prng, &[64 << 10, 16 << 20]);
@@ -138,10 +142,11 @@ impl Params {
         faults.after_commit = 7_500;
         faults.down = self.election * one_of(prng, &[1, 4]);
         faults.cut = one_of(prng, &[ms(1_000), ms(4_000), ms(12_000)]);
-        // The callers need about as long for their requests as the faults take.
+        // With this load, the clients reach the minimum number of requests at about the time the
+        // faults end.
         load.clients = 160;
         load.think_time = ms(4_000);
-        // They fill at most a quarter of a link.
+        // Client traffic uses at most a quarter of a link's bandwidth.
         load.bytes = one_of(prng, &[0, 200, 2_000]).min(rate / 250);
     }
 
@@ -157,8 +162,8 @@ impl Params {
         self.disk.fails = 0;
     }
 
-    /// Sizes the workload to the bandwidth: all pending writes together occupy a link for a few hundred milliseconds
-    /// at most.
+    /// Sizes the workload to the bandwidth, so that all pending writes together occupy a link for
+    /// at most a few hundred milliseconds.
     fn size_workload(&mut self, prng: &mut Prng, rate: u64) {
         let clients = &mut self.load;
         clients.clients = if self.disk.max > ms(100) { 32 } else { one_of(prng, &[8, 16]) };

@@ -1,34 +1,37 @@
-//! The parameters of the impatient operator.
+//! The parameters of the `impatient` and `health` themes.
 
 use core::fmt;
 use core::time::Duration;
 
-/// Bytes that a link carries in a second, which is one election timeout.
+/// The link bandwidth, in bytes per second. The election timeout in these themes is one second.
 pub(super) const RATE: u64 = 64_000;
 
-/// The cluster that the impatient operator finds, and how much it does.
+/// The initial cluster and the amount of work for the impatient operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ImpatientParams {
-    /// The members at the first start.
+    /// The number of initial members.
     pub founders: usize,
-    /// Whether they begin with a restored `default`. Otherwise a client fills it.
+    /// If true, the initial members start with a restored `default` keyspace. Otherwise a client
+    /// fills it.
     pub is_restored: bool,
-    /// How long a link needs for a filled keyspace, at the least.
+    /// The minimum time needed to copy a filled keyspace over a link.
     pub copy_time: Duration,
-    /// Whether there is a keyspace of Consul's, which like ZooKeeper's has a replica on every voter.
+    /// Whether there is a Consul keyspace. Like a ZooKeeper keyspace, it has a replica on every
+    /// voter.
     pub has_consul: bool,
-    /// Whether that is filled too.
+    /// Whether the Consul keyspace is also filled with data.
     pub fills_consul: bool,
     /// Whether there is a keyspace with several shards.
     pub has_shards: bool,
-    /// Clients write only after the operator has stopped something, so no write helps a change along.
+    /// If true, clients write only after the operator has stopped a node, so membership changes
+    /// must complete without any write traffic.
     pub is_idle: bool,
-    /// How many procedures the operator carries out.
+    /// The number of procedures that the operator performs.
     pub procedures: u64,
 }
 
 impl ImpatientParams {
-    /// The bytes of the values in a filled keyspace.
+    /// Returns the total size of the values in a filled keyspace, in bytes.
     pub(crate) const fn filled_bytes(&self) -> u64 {
         RATE * self.copy_time.as_secs()
     }
@@ -39,14 +42,15 @@ impl fmt::Display for ImpatientParams {
         let Self { founders, copy_time, procedures, .. } = self;
         write!(
             f,
-            "  script {procedures} procedures, {founders} founders, a copy takes {copy_time:?}"
+            "  script    {procedures} procedures, {founders} initial members, copying a \
+             keyspace takes {copy_time:?}"
         )?;
         for (applies, words) in [
-            (self.is_restored, ", restored"),
-            (self.has_consul, ", a keyspace of Consul's"),
-            (self.fills_consul, " that is filled"),
+            (self.is_restored, ", restored from a snapshot"),
+            (self.has_consul, ", a Consul keyspace"),
+            (self.fills_consul, " filled with data"),
             (self.has_shards, ", a sharded keyspace"),
-            (self.is_idle, ", no writes during changes"),
+            (self.is_idle, ", no writes during membership changes"),
         ] {
             if applies {
                 f.write_str(words)?;

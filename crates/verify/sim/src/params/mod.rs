@@ -1,4 +1,5 @@
-//! The parameters of a run, drawn from its seed: sizes, latencies and fault rates. Uses `record`.
+//! The parameters of a run: sizes, latencies and fault rates. They are generated from the run's
+//! seed. Uses `record`.
 
 mod clients;
 mod display;
@@ -23,67 +24,77 @@ pub use recovery::RecoveryParams;
 pub use space::{SpaceParams, SpaceScript};
 pub use startup::{Dialect, StartupParams};
 
-/// Selects the random stream that decides on pipelining. It was chosen so that the seeds that were stored or
-/// documented before clients could pipeline keep their runs.
+/// Selects the random stream that decides whether clients pipeline. The value was chosen so that
+/// adding pipelining did not change the runs of stored or documented seeds.
 const PIPELINING_STREAM: u64 = 4_806 << 32;
 
-/// The focus of a run.
+/// The focus of a run. A theme selects the workloads and biases the random parameters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Theme {
-    /// A little of everything.
+    /// A mix of all basic operations and faults.
     Mixed,
-    /// New leaders fail at once, nodes crash while they persist votes, and logs are too long for one message.
+    /// New leaders fail immediately, nodes crash while persisting their votes, and logs grow too
+    /// long to replicate in one message.
     Elections,
-    /// Checkpoints all the time, nodes that are away for long, and disks that go
-    /// bad or are lost.
+    /// Frequent checkpoints, long node outages, and disks that are corrupted or lost.
     Checkpoints,
-    /// Many leases, and leaders who are cut off while their holders renew.
+    /// Many leases, with leaders that are isolated while clients renew them.
     Leases,
-    /// A keyspace of several shards beside the default one, whose shards move all the time.
+    /// An additional sharded keyspace whose shards move constantly.
     Shards,
-    /// A user whose rights come and go, in a keyspace of its own.
+    /// An additional keyspace with a user whose permissions are repeatedly granted and revoked.
     Users,
-    /// Nodes that are far from each other, over links of any width, and disks that are slow
-    /// from beginning to end.
+    /// High network latency, varying bandwidth, and disks that are slow for the whole run.
     Far,
-    /// The links and disks of `Far` and the user of `Users` in a short run: the next fault comes as soon as
-    /// the cluster has recovered from the last one.
+    /// A short run with the links and disks of `Far` and the user of `Users`. Each fault is
+    /// injected as soon as the cluster has recovered from the previous one.
     Wan,
-    /// Sessions that move between nodes and read at every consistency level, while shards move and clocks drift.
+    /// Sessions that move between nodes and read at every consistency level, while shards move and
+    /// clocks drift.
     Consistency,
-    /// More members than voters, in zones. The cluster moves the votes and shards of silent members, and removes them.
+    /// More members than voters, spread across zones. The cluster reassigns the votes and shards of
+    /// unresponsive members, and then removes those members.
     Repair,
-    /// ZooKeeper's sessions pipeline requests, move, expire, watch and contend for a lock.
+    /// ZooKeeper clients that pipeline requests, reconnect, let sessions expire, set watches and
+    /// contend for a lock.
     ZooKeeper,
-    /// Consul's callers renew sessions and TTL checks, contend for locks and hold blocking queries.
+    /// Consul clients that renew sessions and TTL checks, contend for locks and run blocking
+    /// queries.
     Consul,
-    /// The clients of etcd, ZooKeeper and Consul at once.
+    /// etcd, ZooKeeper and Consul clients on the same cluster.
     Apis,
-    /// Seven members that grow to nine, with all three APIs, shards that move, and up to seven replicas. The cluster
-    /// replaces silent members.
+    /// A cluster that grows from seven to nine members, with all three APIs, moving shards and up
+    /// to seven replicas. The cluster replaces unresponsive members.
     Large,
-    /// Keyspaces get other shards and protocols, or are restored, with faults aimed at each step.
+    /// Keyspaces are resharded, switched to another protocol or restored, with faults targeted at
+    /// each step.
     Rebuilds,
-    /// Nodes crash while they install a checkpoint, and again soon after the restart. Then that checkpoint is corrupted.
+    /// Nodes crash while installing a checkpoint, and again soon after restarting. The installed
+    /// checkpoint is then corrupted.
     Installs,
     /// Shards move while nodes lose their shard checkpoints, their logs, or both.
     ShardDamage,
-    /// A script changes the members, and at once does the worst that each reply or probe permits.
+    /// A script changes the membership, and immediately takes the riskiest action that each
+    /// response or health probe allows.
     Impatient,
-    /// A script asks `status` which failures the cluster survives, and causes them.
+    /// A script reads from `status` which failures the cluster can tolerate, and then causes those
+    /// failures.
     Health,
-    /// Nodes begin on empty disks and find each other by address. They are emptied, moved and copied.
+    /// Nodes start with empty disks and discover each other by address. They are then wiped, moved
+    /// to new addresses and cloned.
     Startup,
-    /// Most replicas suffer damage to their logs, and the cluster or the shard is then recovered.
+    /// The logs of a majority of replicas are damaged, and the cluster or shard is then recovered.
     Recovery,
-    /// Disks are finite. They fill, and only the printed remedy frees them.
+    /// Disks have a finite size and fill up. The script frees space only by following the hints
+    /// that the nodes print.
     Space,
-    /// The production client core keeps leases, locks and watches while members hang and are replaced, and tokens expire.
+    /// The production client core keeps leases, locks and watches while members hang and are
+    /// replaced, and tokens expire.
     Clients,
 }
 
 impl Theme {
-    /// Every theme.
+    /// All themes.
     pub const ALL: &[Self] = &[
         Self::Mixed,
         Self::Elections,
@@ -110,7 +121,7 @@ impl Theme {
         Self::Clients,
     ];
 
-    /// Its display name.
+    /// Returns the name used on the command line.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -140,263 +151,276 @@ impl Theme {
         }
     }
 
-    /// One line for the help of a command.
+    /// Returns a one-line description for the command-line help.
     #[must_use]
     pub const fn about(self) -> &'static str {
         match self {
             Self::Mixed => "All kinds of operations and faults",
-            Self::Elections => "Leaders fail right after their election",
+            Self::Elections => "Leaders fail right after they are elected",
             Self::Checkpoints => "Frequent checkpoints, with corrupted or lost disks",
-            Self::Leases => "Many leases, with leaders that are partitioned during renewals",
+            Self::Leases => "Many leases, with leaders that are isolated during renewals",
             Self::Shards => "A keyspace whose shards move constantly",
             Self::Users => "A user whose permissions are constantly granted and revoked",
             Self::Far => "High latency, varying bandwidth and slow disks",
-            Self::Wan => "Like `far`, in short runs with many faults and changing permissions",
+            Self::Wan => "Like `far`, but with shorter runs, more faults and changing permissions",
             Self::Consistency => {
                 "Sessions that move between nodes and read at every consistency level"
             }
             Self::Repair => {
-                "More members than voters, in zones; the cluster replaces and removes silent ones"
+                "More members than voters, across zones; the cluster replaces unresponsive members"
             }
-            Self::ZooKeeper => "ZooKeeper's sessions, watches and locks",
-            Self::Consul => "Consul's sessions, locks, checks and blocking queries",
-            Self::Apis => "The clients of etcd, ZooKeeper and Consul at once",
+            Self::ZooKeeper => "ZooKeeper sessions, watches and locks",
+            Self::Consul => "Consul sessions, locks, health checks and blocking queries",
+            Self::Apis => "etcd, ZooKeeper and Consul clients on the same cluster",
             Self::Large => {
                 "Nine members, all three APIs, and moving shards with up to seven replicas"
             }
-            Self::Rebuilds => "Keyspaces that get new shards, with faults at each step",
+            Self::Rebuilds => "Keyspaces are resharded and restored, with faults at each step",
             Self::Installs => "Crashes and corruption while nodes install checkpoints",
             Self::ShardDamage => "Shards move while their checkpoints and logs are damaged",
-            Self::Impatient => "A script that changes the members, and never waits",
-            Self::Health => "A script that stops as many nodes as `status` allows",
-            Self::Startup => "Nodes begin on empty disks, and are emptied, moved and copied",
-            Self::Recovery => {
-                "Damaged logs on a majority, then `recover quorum` or `recover shards`"
+            Self::Impatient => "A script changes the membership as fast as the responses allow",
+            Self::Health => {
+                "A script stops as many nodes as `status` reports that the cluster can tolerate"
             }
-            Self::Space => "Finite disks fill, and only the printed remedies free them",
+            Self::Startup => "Nodes start with empty disks, and are then wiped, moved and cloned",
+            Self::Recovery => {
+                "A majority of logs is damaged, then `recover quorum` or `recover shards` is run"
+            }
+            Self::Space => "Disks fill up, and space is freed only by following the printed hints",
             Self::Clients => {
-                "The real client keeps leases, locks and watches while all members are replaced"
+                "The production client keeps leases, locks and watches while all members are \
+                 replaced"
             }
         }
     }
 }
 
-/// When the nodes get a key for their disks. From then on they rotate their keys at random times.
+/// When disk encryption is enabled. Once it is, the nodes rotate their keys at random times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encryption {
-    /// They get none.
+    /// The disks are never encrypted.
     Never,
-    /// Before their first start.
+    /// Each disk is encrypted from the node's first start.
     FromTheStart,
-    /// At their first restart.
+    /// Each disk is encrypted when its node first restarts.
     AtRestart,
 }
 
-/// The parameters of one run. Rates are in parts of 10 000.
+/// The parameters of one run. Unless noted otherwise, rates are probabilities in parts per 10,000.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Params {
     /// The focus of the run.
     pub theme: Theme,
-    /// The consensus protocol. It is not drawn, so a seed has the same parameters under each protocol.
+    /// The consensus protocol. It is not chosen at random, so a seed has the same parameters under
+    /// every protocol.
     pub protocol: ProtocolKind,
-    /// Nodes of the cluster.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many zones the nodes are in, in turn; 0: they have none.
+    /// The number of zones, to which nodes are assigned round-robin. 0 means no zones.
     pub zones: usize,
-    /// How the cluster repairs itself.
+    /// The policy for replacing and removing failed members.
     pub repair: RepairPolicy,
     /// The quorum configuration. The first node is voter 1.
     pub voters: Voters,
-    /// How long faults are injected, at the least, before everything heals.
+    /// The minimum duration of the fault phase.
     pub fault_time: Duration,
-    /// The heartbeat of the nodes.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
     /// The minimum election timeout.
     pub election: Duration,
     /// The server-side request timeout.
     pub request_timeout: Duration,
-    /// The size of a log segment: small, so that switches happen.
+    /// The size of a log segment, in bytes. It is kept small so that runs switch segments often.
     pub segment_bytes: u64,
-    /// Bytes of the log that make a checkpoint due.
+    /// The number of log bytes after which a node writes a checkpoint.
     pub checkpoint_bytes: u64,
-    /// Bytes of entries that a node keeps for absent members, if `checkpoint_bytes` is not less.
+    /// The number of log bytes that a node retains for absent members, limited by
+    /// `checkpoint_bytes`.
     pub backlog_bytes: usize,
-    /// From this size on, a value stays on disk.
+    /// The size in bytes at or above which a value is kept on disk instead of in memory.
     pub large_value_bytes: usize,
-    /// The size of the cache of such values.
+    /// The size of the cache for on-disk values, in bytes.
     pub cache_bytes: u64,
-    /// Changes that one turn takes out of a compacted keyspace.
+    /// The maximum number of compacted changes that a keyspace removes per turn.
     pub sweep_per_turn: usize,
-    /// The work of a keyspace in one turn. With 1, every further entry and read waits for the next turn.
+    /// A keyspace's work budget per turn. With a budget of 1, each turn handles one entry or read
+    /// and defers the rest.
     pub work_per_turn: u64,
-    /// The work beyond which a read runs on a snapshot.
+    /// The amount of work above which a read runs in the background, on a snapshot.
     pub read_work_inline: u64,
-    /// A turn with one event is short, as in an idle server.
+    /// Whether a turn with a single event is run as a short turn, as on an idle server.
     pub has_short_turns: bool,
-    /// Whether the disks are encrypted.
+    /// When disk encryption is enabled.
     pub encryption: Encryption,
-    /// How much faster or slower than the world a node's clock may run, in thousandths.
+    /// The maximum drift of a node's clock from simulated time, in parts per 1,000.
     pub clocks: u64,
-    /// Bytes that the keyspace may hold.
+    /// The keyspace quota in bytes, or `None` for no small quota.
     pub quota: Option<u64>,
-    /// How long history is kept before it is compacted by itself.
+    /// How long history is retained before automatic compaction, or `None` to disable automatic
+    /// compaction.
     pub keep_history: Option<Duration>,
-    /// Only history can fill the quota, never live data, so no request may fail for lack of space.
+    /// If true, only history can fill the quota, never live data, so no request may fail for lack
+    /// of space.
     pub history_fills_quota: bool,
-    /// The most shards of keyspaces that are made and deleted all the time; 0: there are none.
+    /// The maximum shard count of keyspaces that are continually created and deleted. 0 disables
+    /// this workload.
     pub churn: u64,
-    /// What the network does.
+    /// The network latency and fault rates.
     pub net: NetParams,
     /// The TCP parameters, if the run simulates TCP.
     pub tcp: Option<TcpParams>,
-    /// The node whose disk is slower than the others', and how long its syncs take.
+    /// The node whose disk is slower than the others, if any, and its sync latency.
     pub slower: Option<(usize, Duration)>,
-    /// What the disks do.
+    /// The disk latency and fault rates.
     pub disk: DiskParams,
     /// The longest delay before a node's turn, during which events are batched.
     pub turn: Duration,
-    /// What the callers do.
+    /// The client workload.
     pub load: LoadParams,
     /// The fault rates and durations.
     pub faults: FaultParams,
-    /// Set if the impatient operator takes the place of all workloads and faults.
+    /// Set if the impatient operator's script replaces all workloads and random faults.
     pub impatient: Option<ImpatientParams>,
-    /// Set if the script of the theme `startup` does, which also carries the frames.
+    /// Set if the `startup` script replaces all workloads and random faults. That script also
+    /// simulates the network.
     pub startup: Option<StartupParams>,
-    /// Set if the script of the theme `recovery` does.
+    /// Set if the `recovery` script replaces all workloads and random faults.
     pub recovery: Option<RecoveryParams>,
-    /// Set if the script of the theme `space` does.
+    /// Set if the `space` script replaces all workloads and random faults.
     pub space: Option<SpaceParams>,
-    /// Set if the script of the theme `clients` does.
+    /// Set if the `clients` script replaces all workloads and random faults.
     pub clients: Option<ClientsParams>,
 }
 
-/// What a network does to frames.
+/// Network latency and per-frame fault rates, in parts per 10,000.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NetParams {
-    /// The least delay.
+    /// The minimum delay of a frame.
     pub delay_min: Duration,
-    /// The greatest usual delay.
+    /// The maximum delay of a frame when there is no fault.
     pub delay_max: Duration,
-    /// Frames that are lost.
+    /// The rate of lost frames.
     pub loss: u64,
-    /// Frames that arrive twice.
+    /// The rate of duplicated frames.
     pub twice: u64,
-    /// Frames that overtake or are overtaken.
+    /// The rate of reordered frames.
     pub reorder: u64,
-    /// Frames of which some bits change on the way.
+    /// The rate of frames with flipped bits.
     pub corrupt: u64,
 }
 
-/// How long disks take.
+/// Disk latency and per-operation fault rates, in parts per 10,000.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DiskParams {
-    /// At the least.
+    /// The minimum latency of an operation.
     pub min: Duration,
-    /// Usually at the most.
+    /// The maximum latency of an operation when there is no fault.
     pub max: Duration,
-    /// Operations that take twenty times as long.
+    /// The rate of operations that take twenty times as long as usual.
     pub slow: u64,
-    /// Operations that fail, and stop the lane.
+    /// The rate of operations that fail, which stops the lane.
     pub fails: u64,
-    /// Reads of large values that fail, give a wrong bit, or find one copy damaged for good.
+    /// The rate of large-value reads that fail, return a flipped bit, or find one copy permanently
+    /// damaged.
     pub bad_value_reads: u64,
-    /// The disk says "synced" when a write was only begun.
+    /// If true, the disk acknowledges a sync before the data is durable.
     pub lies: bool,
 }
 
-/// What callers do.
+/// The client workload on the default keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LoadParams {
-    /// How many callers put, get and delete.
+    /// The number of clients that read and write keys.
     pub clients: usize,
-    /// How many requests a client may have in flight on the connection that it keeps. `None`: it sends one at a time,
-    /// each on a new connection to any node.
+    /// The maximum number of requests that a client has in flight on its persistent connection. If
+    /// `None`, clients send one request at a time, each on a new connection to a random node.
     pub pipeline: Option<usize>,
-    /// How many watch.
+    /// The number of clients that watch keys.
     pub watchers: usize,
-    /// How many hold leases.
+    /// The number of clients that hold leases.
     pub holders: usize,
-    /// The rate of clients that number their writes and retry until they know the outcome.
+    /// The rate of clients that use idempotent writes and retry until they know the outcome.
     pub numbered: u64,
-    /// Writes that compact history.
+    /// The rate of writes that are compactions.
     pub compactions: u64,
-    /// How many keys they share.
+    /// The number of keys that the clients share.
     pub keys: u64,
-    /// Of 10 000 values, those that fill most of a message between nodes.
+    /// The rate of values that are large enough to fill most of a peer message.
     pub large: u64,
-    /// Bytes of each other value, at most.
+    /// The maximum size of all other values, in bytes.
     pub bytes: u64,
-    /// How long a caller pauses between two requests, at most.
+    /// The maximum time that a client waits between two requests.
     pub think_time: Duration,
-    /// How long a caller waits for an answer.
+    /// How long a client waits for a response.
     pub timeout: Duration,
 }
 
-/// Fault rates and durations.
+/// Fault rates, in parts per 10,000, and fault durations.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FaultParams {
-    /// The time between two faults, on average; zero is no fault at all.
+    /// The mean time between two faults. Zero disables random faults.
     pub every: Duration,
-    /// Faults that wait, once they are due, until the cluster has committed something.
+    /// The rate of faults that are postponed until the cluster has committed another entry.
     pub after_commit: u64,
-    /// How long a node stays down, at most.
+    /// The maximum time that a crashed node stays down.
     pub down: Duration,
     /// The minimum election timeout.
     pub election: Duration,
-    /// How long a cut of the network lasts, at most.
+    /// The maximum duration of a network partition.
     pub cut: Duration,
-    /// How long a pause of a process lasts, at most.
+    /// The maximum duration of a process pause.
     pub pause: Duration,
-    /// Crashes that are power losses, the others being `kill -9`.
+    /// The rate of crashes that are power losses. The other crashes act like `kill -9`.
     pub power: u64,
-    /// Crashes that may take the majority with them.
+    /// The rate of crashes that are allowed to take down a majority.
     pub majority_crashes: u64,
-    /// Faults that isolate all nodes at once.
+    /// The rate of faults that isolate every node.
     pub total_partitions: u64,
-    /// Faults that fill a node's disk for a while.
+    /// The rate of faults that temporarily fill a node's disk.
     pub fills: u64,
-    /// Faults that cut the leader off, if one is known.
+    /// The rate of faults that isolate the leader, if there is one.
     pub isolated: u64,
-    /// New leaders that are cut off at once.
+    /// The rate of new leaders that are isolated right after their election.
     pub new_leader_isolations: u64,
-    /// Faults that make a disk slow, or hang, for a while.
+    /// The rate of faults that temporarily slow down or hang a disk.
     pub disk_fault: u64,
-    /// Faults that break TCP connections.
+    /// The rate of faults that break TCP connections.
     pub hang_ups: u64,
-    /// Faults that make a clock jump ahead.
+    /// The rate of faults that make a clock jump forward.
     pub jumps: u64,
-    /// Starts in which a read fails.
+    /// The rate of restarts during which a disk read fails.
     pub misreads: u64,
-    /// New leaders with whom figure 8 of the Raft paper is played.
+    /// The rate of new leaders that trigger the failure sequence from figure 8 of the Raft paper.
     pub figure8: u64,
-    /// Crashes after which one checkpoint is corrupted.
+    /// The rate of crashes after which one checkpoint is corrupted.
     pub corruption: u64,
-    /// Crashes after which both checkpoints are corrupted.
+    /// The rate of crashes after which both checkpoints are corrupted.
     pub double_corruption: u64,
-    /// Allows data loss on more than a minority of disks, which exceeds the guarantees.
+    /// Allows data loss on a majority of disks, which is more than the system is designed to
+    /// survive.
     pub excess_corruption: bool,
-    /// Crashes after which durable log data is corrupted.
+    /// The rate of crashes after which durable log data is corrupted.
     pub log_corruption: u64,
-    /// Faults that take a disk away.
+    /// The rate of faults that destroy a disk.
     pub losses: u64,
-    /// Isolated leaders that receive a burst of writes that they cannot replicate.
+    /// The rate of isolated leaders that receive a burst of writes, which they cannot replicate.
     pub write_bursts: u64,
-    /// Nodes that take over a checkpoint and crash when they have it.
+    /// The rate of checkpoint installs that are immediately followed by a crash.
     pub switch_crashes: u64,
-    /// Restarts that the next crash follows at once.
+    /// The rate of restarts that are immediately followed by another crash.
     pub early_crashes: u64,
-    /// Crashes after which a checkpoint without a fallback is corrupted.
+    /// The rate of crashes after which a checkpoint without a fallback is corrupted.
     pub corruption_without_fallback: u64,
-    /// Crashes after which all checkpoints of some shards are deleted or corrupted.
+    /// The rate of crashes after which all checkpoints of some shards are deleted or corrupted.
     pub shard_corruption: u64,
-    /// The mean time between operator actions; zero disables them.
+    /// The mean time between operator actions. Zero disables them.
     pub operator: Duration,
-    /// The time between two changes of members, on average; zero: there is none.
+    /// The mean time between membership changes. Zero disables them.
     pub members: Duration,
-    /// The time that some messages and writes take.
+    /// The time needed for a few messages and disk writes. It is used to schedule a fault shortly
+    /// after an event.
     pub moment: Duration,
-    /// The rate at which peers notice that a dead node's sockets closed.
+    /// The rate at which peers notice that a crashed node's sockets have closed.
     pub notice: u64,
 }
 
@@ -409,7 +433,7 @@ const fn us(count: u64) -> Duration {
 }
 
 impl Params {
-    /// What this seed's generator draws; a theme that is given is not drawn.
+    /// Generates random parameters. If `theme` is `None`, the theme is also chosen at random.
     #[must_use]
     pub fn new(prng: &mut Prng, theme: Option<Theme>, lying_disk: bool) -> Self {
         let drawn = match prng.below(16) {
@@ -466,10 +490,12 @@ impl Params {
         params
     }
 
-    /// Lets the clients of one run in four keep their connections and pipeline. There are then fewer of them.
+    /// Enables pipelining in one of four runs. Clients then keep their connections open, and there
+    /// are fewer clients.
     ///
-    /// That needs TCP. It excludes high-latency runs, whose progress checker needs writes at every node, and those
-    /// of ZooKeeper's and Consul's sessions, which are to have most of the load.
+    /// Pipelining requires TCP. It is disabled in high-latency runs, where the progress checker
+    /// needs writes at every node, and in ZooKeeper and Consul runs, where most of the load should
+    /// come from those APIs.
     pub(crate) fn draw_pipelining(&mut self, seed: u64) {
         let is_excluded = self.is_far()
             || matches!(self.theme, Theme::ZooKeeper | Theme::Consul | Theme::Apis | Theme::Large);
@@ -481,8 +507,9 @@ impl Params {
         }
     }
 
-    /// The simulated requests are too cheap to use up a turn. So with every eighth seed from 100 on, each one does.
-    /// Every fourth has short turns.
+    /// Chooses the turn parameters from the seed. Simulated requests are normally too cheap to
+    /// exhaust a turn's work budget, so every eighth seed from 100 onward sets the budget to 1.
+    /// Every fourth seed enables short turns.
     pub(crate) const fn choose_turn_budget(&mut self, seed: u64) {
         self.has_short_turns = seed >= 100 && seed % 4 == 3;
         if seed >= 100 && seed % 8 == 7 {
@@ -490,7 +517,8 @@ impl Params {
         }
     }
 
-    /// With every fourth seed from 100 on, a read runs on a snapshot if it visits any row, or more than two.
+    /// Makes even small reads run on snapshots, for every fourth seed from 100 onward. The
+    /// threshold is zero or two rows.
     pub(crate) const fn choose_read_allowance(&mut self, seed: u64) {
         match seed % 8 {
             1 if seed >= 100 => self.read_work_inline = 0,
@@ -499,7 +527,8 @@ impl Params {
         }
     }
 
-    /// Every fourth seed from 100 on encrypts the disks. That is not drawn, so the other seeds keep their runs.
+    /// Enables disk encryption for every fourth seed from 100 onward. This consumes no random
+    /// numbers, so other seeds are not affected.
     pub(crate) const fn choose_encryption(&mut self, seed: u64) {
         self.encryption = match (seed >= 100, seed % 8) {
             (true, 2) => Encryption::FromTheStart,
@@ -508,8 +537,8 @@ impl Params {
         };
     }
 
-    /// With two seeds of three from 100 on, nearly all values stay on disk, and hardly one fits in the cache. With every other of
-    /// those, reads of values fail or give damaged bytes.
+    /// Keeps nearly all values on disk, with a tiny cache, for two of three seeds from 100 onward.
+    /// In half of those runs, some value reads also fail or return damaged bytes.
     pub(crate) fn choose_values_on_disk(&mut self, seed: u64) {
         if seed >= 100 && !seed.is_multiple_of(3) {
             self.large_value_bytes = if seed.is_multiple_of(5) { 16 } else { 2 };
@@ -518,15 +547,17 @@ impl Params {
         }
     }
 
-    /// Three seeds in seven of the theme `space` test reclamation. Five nodes are then in zones of 2, 2 and 1, so the lone node
-    /// holds every shard and fills first.
+    /// Selects the reclamation script for three of seven seeds in the `space` theme. A five-node
+    /// cluster is then split into zones of 2, 2 and 1 nodes, so that the single node holds every
+    /// shard and fills up first.
     pub(crate) const fn choose_space_script(&mut self, seed: u64) {
         if let Some(space) = &mut self.space
             && matches!(seed % 7, 0 | 1 | 3)
         {
             space.script = SpaceScript::Reclamation;
             if !seed.is_multiple_of(7) {
-                // Only on disks of the guide's size must the usual data fit again.
+                // The baseline data is only guaranteed to fit again on disks of the size that the
+                // sizing guide recommends.
                 space.disk_percent = 100;
             }
             if self.nodes == 5 {
@@ -538,14 +569,16 @@ impl Params {
         }
     }
 
-    /// With two seeds of seven from 100 on, nodes keep a backlog. Without one, a short absence already needs a checkpoint.
+    /// Makes nodes retain a log backlog, for two of seven seeds from 100 onward. Without a backlog,
+    /// a node needs a checkpoint after even a short outage.
     pub(crate) const fn choose_backlog(&mut self, seed: u64) {
         if seed >= 100 && seed % 7 >= 5 {
             self.backlog_bytes = base::limits::BACKLOG_BYTES;
         }
     }
 
-    /// How many nodes found the cluster. The other machines are empty until a member joins there.
+    /// Returns the number of initial members. The other machines stay empty until a new member
+    /// joins on them.
     pub(crate) fn founders(&self) -> usize {
         if let Some(clients) = self.clients {
             return clients.members;
@@ -553,7 +586,7 @@ impl Params {
         self.nodes.min(self.impatient.map_or(base::limits::VOTERS_MAX, |it| it.founders))
     }
 
-    /// Whether a script takes the place of all workloads and faults.
+    /// Returns true if a script replaces all workloads and random faults.
     pub(crate) const fn is_scripted(&self) -> bool {
         self.impatient.is_some()
             || self.startup.is_some()
@@ -562,19 +595,19 @@ impl Params {
             || self.clients.is_some()
     }
 
-    /// Whether members are replaced.
+    /// Returns true if members are replaced during the run.
     #[must_use]
     pub const fn changes_members(&self) -> bool {
         !self.faults.members.is_zero() || self.impatient.is_some() || self.clients.is_some()
     }
 
-    /// Whether authentication is enabled, and the rights of a user change.
+    /// Returns true if authentication is enabled and a user's permissions change during the run.
     #[must_use]
     pub const fn has_users(&self) -> bool {
         matches!(self.theme, Theme::Users | Theme::Wan | Theme::Rebuilds)
     }
 
-    /// Whether live data may exceed the quota.
+    /// Returns true if live data may exceed the quota.
     #[must_use]
     pub const fn may_exceed_quota(&self) -> bool {
         self.quota.is_some() && !self.history_fills_quota
@@ -622,7 +655,7 @@ impl NetParams {
         }
     }
 
-    /// Every frame arrives, once, in order and as it was sent.
+    /// Disables frame loss, duplication, reordering and corruption.
     pub(crate) const fn quiet(&mut self) {
         self.loss = 0;
         self.twice = 0;
@@ -659,7 +692,7 @@ impl LoadParams {
 }
 
 impl FaultParams {
-    /// No faults; peers notice every closed connection.
+    /// Returns parameters without any faults, in which peers notice every closed connection.
     pub(crate) const fn none() -> Self {
         let zero = Duration::ZERO;
         Self {

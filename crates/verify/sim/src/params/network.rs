@@ -1,52 +1,54 @@
-//! The parameters of the network models, and the progress deadlines of a healthy quorum.
+//! The parameters of the network models, and the deadlines within which a healthy quorum must make
+//! progress.
 
 use core::time::Duration;
 
-/// The deadlines of a high-latency run while a quorum is healthy.
+/// The deadlines that apply in a high-latency run while a quorum is healthy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProgressDeadlines {
-    /// Until a leader is elected.
+    /// The maximum time until a leader is elected.
     pub lead: Duration,
-    /// Until something is committed, while callers write.
+    /// The maximum time until an entry is committed, provided that clients are writing.
     pub commit: Duration,
 }
 
 impl ProgressDeadlines {
-    /// The round trips that an election may wait for, with those that open a connection.
+    /// The number of round trips that an election may take, including connection setup.
     pub(crate) const TRIPS_MAX: u32 = 10;
 }
 
 /// The parameters of simulated TCP connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TcpParams {
-    /// The longest round trip: each pair of nodes has one between half of this and all.
+    /// The maximum round-trip time. Each pair of nodes gets a value between half of this and all of
+    /// it.
     pub trip: Duration,
-    /// Bytes that a link carries in a second, in each direction.
+    /// The bandwidth of a link in each direction, in bytes per second.
     pub rate: u64,
-    /// Bytes that may wait for a connection.
+    /// The capacity of a connection's send queue, in bytes.
     pub queue_bytes: usize,
-    /// Frames of which a part is sent again by the kernel, and comes later.
+    /// The rate of frames that are delayed by a kernel retransmission, in parts per 10,000.
     pub late: u64,
-    /// How long a connection goes on though nothing that is sent is acknowledged.
+    /// How long a connection stays open while the data sent on it is not acknowledged.
     pub timeout: Duration,
-    /// The unit of retransmission and redial delays: an election timeout.
+    /// The base for retransmission and redial delays. It equals the election timeout.
     pub unit: Duration,
 }
 
 /// The network model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Network {
-    /// Connections: what is sent over one arrives once and in order, until it ends.
+    /// Each connection delivers frames exactly once and in order, until it breaks.
     Tcp,
-    /// Frames are lost, doubled and overtaken one by one.
+    /// Individual frames are lost, duplicated and reordered.
     Lossy,
 }
 
 impl Network {
-    /// Every network model.
+    /// All network models.
     pub const ALL: &[Self] = &[Self::Tcp, Self::Lossy];
 
-    /// Its display name.
+    /// Returns the name used on the command line.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -55,16 +57,16 @@ impl Network {
         }
     }
 
-    /// One line for the help of a command.
+    /// Returns a one-line description for the command-line help.
     #[must_use]
     pub const fn about(self) -> &'static str {
         match self {
             Self::Tcp => "Connections deliver messages once and in order, until they break",
-            Self::Lossy => "Single messages are lost, duplicated and reordered",
+            Self::Lossy => "Individual messages are lost, duplicated and reordered",
         }
     }
 
-    /// The one of this name.
+    /// Returns the network model with the given name.
     #[must_use]
     pub fn named(word: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|network| network.word() == word)

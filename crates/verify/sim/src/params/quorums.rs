@@ -1,17 +1,17 @@
-//! Names the initial voters of a world.
+//! Defines the initial voters of a run.
 
 use super::Params;
 use base::NodeId;
 use consensus::quorum::Voters;
 
 impl Params {
-    /// Gives each initial member a vote.
+    /// Gives each initial member one vote.
     pub(crate) fn count_equally(&mut self) {
         self.voters = Voters::majority((0..self.founders()).map(voter));
     }
 }
 
-/// The voter id of a node.
+/// Returns the ID that represents a node in [`Params::voters`].
 pub(crate) const fn voter(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }

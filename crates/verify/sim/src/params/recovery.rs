@@ -1,19 +1,20 @@
-//! The parameters of the theme `recovery`.
+//! The parameters of the `recovery` theme.
 
 use core::fmt;
 
-/// The shape of a run in which most replicas of a group suffer damage to their logs.
+/// The parameters of a run that damages the logs of a majority of a group's replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryParams {
-    /// Whether only a shard loses its quorum, so that `recover shards` applies instead of `recover quorum`.
+    /// Whether only a shard loses its quorum, so that `recover shards` applies instead of
+    /// `recover quorum`.
     pub is_shard_only: bool,
-    /// The number of shards of the sharded keyspace.
+    /// The number of shards in the sharded keyspace.
     pub shards: usize,
     /// The number of replicas of each shard.
     pub replicas: usize,
     /// The number of writes in each phase of the script.
     pub writes: u64,
-    /// How often the nodes start after the damage. The first start quarantines a damaged log.
+    /// The number of restarts after the damage. The first restart quarantines a damaged log.
     pub restarts: u64,
 }
 
@@ -23,7 +24,8 @@ impl fmt::Display for RecoveryParams {
         let command = if *is_shard_only { "recover shards" } else { "recover quorum" };
         write!(
             f,
-            "  script {writes} writes per phase, {shards} shards with {replicas} replicas; {restarts} restarts after the damage, then {command}"
+            "  script    {shards} shards with {replicas} replicas, {writes} writes per phase, \
+             {restarts} restarts after the damage, then `{command}`"
         )
     }
 }

@@ -1,37 +1,44 @@
-//! The parameters of the theme `space`.
+//! The parameters of the `space` theme.
 
 use core::fmt;
 
-/// The data and the disks of a run with finite disks.
+/// The data set and disk sizes of a run with finite disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SpaceParams {
-    /// The size of each disk, in percent of what the sizing guide asks for.
+    /// The size of each disk, as a percentage of the size that the sizing guide recommends.
     pub disk_percent: u64,
-    /// The keys of each of the two keyspaces.
+    /// The number of keys in each of the two keyspaces.
     pub keys: u64,
-    /// The size of their values.
+    /// The size of each value, in bytes.
     pub value_bytes: usize,
-    /// How many episodes the script plays.
+    /// The number of episodes that the script runs.
     pub episodes: u64,
-    /// Which episodes those are.
+    /// The kind of episodes to run.
     pub script: SpaceScript,
 }
 
-/// What a run with finite disks tests.
+/// The script of a run with finite disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SpaceScript {
-    /// Full disks are reported, and the suggested fixes work. These include enlarging a disk.
+    /// Tests that full disks are reported and that the suggested fixes work, including enlarging a
+    /// disk.
     Remedies,
-    /// Disks fill unevenly or run out of log space, and deleting data alone must free every node.
+    /// Tests that deleting data is enough to recover every node after disks fill unevenly or run
+    /// out of log space.
     Reclamation,
 }
 
 impl fmt::Display for SpaceParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { disk_percent, keys, value_bytes, episodes, script } = self;
+        let script = match script {
+            SpaceScript::Remedies => "the suggested fixes",
+            SpaceScript::Reclamation => "space reclamation",
+        };
         write!(
             f,
-            "  script {episodes} episodes of {script:?}; two keyspaces of {keys} values of {value_bytes} bytes, on {disk_percent} % of the disk that the guide asks for"
+            "  script    {episodes} episodes that test {script}, two keyspaces with {keys} \
+             values of {value_bytes} bytes, disks at {disk_percent}% of the recommended size"
         )
     }
 }

@@ -1,44 +1,55 @@
-//! The parameters of the theme `startup`.
+//! The parameters of the `startup` theme.
 
 use core::fmt;
 
-/// How the nodes are configured.
+/// The style of cluster configuration that the nodes use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Dialect {
-    /// The founders have `--initial-cluster`, and the others `--join`.
+    /// The initial members use `--initial-cluster`, and the other nodes use `--join`.
     #[default]
     Listed,
-    /// All have both, and `--bootstrap-signal`.
+    /// All nodes use `--initial-cluster`, `--join` and `--bootstrap-signal`.
     Signalled,
-    /// All have a `zoo.cfg`.
+    /// All nodes use a `zoo.cfg`.
     Numbered,
-    /// All have `-bootstrap-expect`, and each other in `-retry-join`.
+    /// All nodes use `-bootstrap-expect`, and list each other in `-retry-join`.
     Expected,
-    /// The first has `-bootstrap-expect` or `-bootstrap`, and the others join it.
+    /// The first node uses `-bootstrap-expect` or `-bootstrap`, and the others join it.
     Invited,
-    /// All have `-bootstrap-expect 3`, and the first two in `-retry-join`. Each further server makes its own list of founders.
+    /// All nodes use `-bootstrap-expect 3`, and list only the first two in `-retry-join`. Each
+    /// additional server therefore computes a different list of initial members.
     TwoSeeds,
 }
 
-/// The cluster that is to form, and how much happens to it.
+/// The cluster to bootstrap, and the number of episodes to run against it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StartupParams {
-    /// How it is configured.
+    /// The configuration style.
     pub dialect: Dialect,
-    /// Its size. Each member has a second machine, for copies of its disk.
+    /// The number of members. Each member also has a spare machine, on which copies of its disk are
+    /// started.
     pub members: usize,
-    /// How many of them found it.
+    /// The number of initial members.
     pub founders: usize,
-    /// How many episodes follow the founding.
+    /// The number of episodes after the bootstrap.
     pub episodes: u64,
 }
 
 impl fmt::Display for StartupParams {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { dialect, members, founders, episodes } = self;
+        let dialect = match dialect {
+            Dialect::Listed => "--initial-cluster and --join",
+            Dialect::Signalled => "--bootstrap-signal",
+            Dialect::Numbered => "zoo.cfg",
+            Dialect::Expected => "-bootstrap-expect on every node",
+            Dialect::Invited => "-bootstrap-expect or -bootstrap on the first node",
+            Dialect::TwoSeeds => "-bootstrap-expect and two seed nodes",
+        };
         write!(
             f,
-            "  script {episodes} episodes, {members} members, {founders} founders, {dialect:?}"
+            "  script    {episodes} episodes, {members} members ({founders} initial), \
+             configured with {dialect}"
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Adapts the drawn parameters to a theme.
+//! Adjusts the random parameters for each theme.
 
 use super::impatient::{self, ImpatientParams};
 use super::{
@@ -10,7 +10,7 @@ use core::time::Duration;
 use node::lane::boot::RepairPolicy;
 
 impl Params {
-    /// Applies the theme and removes useless parameter combinations.
+    /// Applies the theme, and removes parameter combinations that test nothing useful.
     pub(super) fn shape(&mut self, prng: &mut Prng) {
         match self.theme {
             Theme::Mixed => {
@@ -20,7 +20,7 @@ impl Params {
             Theme::Elections => self.stress_elections(prng),
             Theme::Leases => self.stress_leases(prng),
             Theme::Shards | Theme::Users | Theme::Repair => {}
-            // The largest drift that the ages of reads allow for.
+            // This is the largest clock drift that the reported age of a read accounts for.
             Theme::Consistency => self.clocks = 100,
             Theme::Far => return self.draw_high_latency(prng),
             Theme::Wan => {
@@ -56,21 +56,25 @@ impl Params {
         self.keep_in_proportion();
     }
 
-    /// Sessions in a keyspace of their own, beside little load on the default one.
+    /// Prepares a run in which sessions use their own keyspace, with little load on the default
+    /// keyspace.
     fn prepare_for_sessions(&mut self, prng: &mut Prng) {
         self.prepare_for_shards(prng);
         self.fill_disks(prng);
-        // The keyspace has three replicas, so a fourth node serves it without one.
+        // The keyspace has three replicas, so a fourth node has to serve it without a local
+        // replica.
         self.nodes = self.nodes.min(4);
         if self.nodes == 3 {
-            // No member can leave, and every node holds the keyspace, so one may lose its copy.
+            // The membership is fixed and every node holds the keyspace, so one node can safely
+            // lose its replica.
             self.faults.members = Duration::ZERO;
             self.faults.losses = one_of(prng, &[0, 1_000]);
             self.faults.log_corruption = one_of(prng, &[0, 3_000]);
         }
-        // The largest drift at which a client still gives up its session first.
+        // With any more drift, the cluster could expire a session before its client gives it up.
         self.clocks = self.clocks.min(50);
-        // Sessions need calm between the faults, or they would spend the run reconnecting.
+        // Leave quiet periods between faults. Otherwise the clients would spend the whole run
+        // reconnecting.
         self.fault_time = self.election * 8;
         self.faults.every = self.election * 3;
         self.faults.cut = self.election * some(prng.between(2, 4));
@@ -88,7 +92,8 @@ impl Params {
         self.load.think_time = self.election;
     }
 
-    /// Time for several rebuilds, whose workload adds faults of its own.
+    /// Makes the run long enough for several rebuilds. The rebuild workload injects additional
+    /// faults.
     fn prepare_for_rebuilds(&mut self, prng: &mut Prng) {
         self.prepare_for_sessions(prng);
         self.faults.fills = 0;
@@ -96,12 +101,13 @@ impl Params {
         self.faults.log_corruption = 0;
         self.fault_time = self.election * 20;
         self.faults.every = self.election * some(prng.between(2, 6));
-        // A page is an eighth of this.
+        // An upload page is one eighth of this size.
         self.checkpoint_bytes = one_of(prng, &[4 << 10, 16 << 10]);
     }
 
-    /// Moving shards of two data models, on nodes that often restart with damaged files. Each shard has three replicas and
-    /// the members do not change, so every loss can be repaired.
+    /// Prepares a run with moving shards of two data models, in which nodes often restart with
+    /// damaged files. Each shard has three replicas and the membership is fixed, so all damage can
+    /// be repaired.
     fn damage_shards(&mut self, prng: &mut Prng) {
         self.prepare_for_sessions(prng);
         self.nodes = one_of(prng, &[3, 4, 4, 5]);
@@ -113,12 +119,12 @@ impl Params {
         self.faults.corruption = one_of(prng, &[0, 3_000]);
         self.fault_time = self.election * 24;
         self.faults.every = self.election * 2;
-        // With the small sizes a shard's log loses its first entries during the run.
+        // With the small checkpoint size, a shard's log is truncated during the run.
         self.checkpoint_bytes = one_of(prng, &[1 << 10, 1 << 10, 16 << 10]);
         self.segment_bytes = 16 << 10;
     }
 
-    /// The largest groups that a cluster can have, and two members beside them.
+    /// Prepares a cluster with the maximum number of voters, plus two additional members.
     fn enlarge(&mut self, prng: &mut Prng) {
         self.prepare_for_sessions(prng);
         self.nodes = base::limits::VOTERS_MAX + 2;
@@ -128,15 +134,16 @@ impl Params {
         self.faults.down = self.election * some(prng.between(3, 8));
         self.faults.members = self.election * one_of(prng, &[8, 1_000]);
         self.faults.log_corruption = 0;
-        // A separate random stream leaves the other parameters unchanged.
+        // Use a separate random stream, so that the other parameters are not affected.
         self.faults.losses = one_of(&mut prng.clone().fork(), &[0, 0, 0, 2_000]);
         if self.faults.losses > 0 {
-            // A member is either replaced by the operator or emptied.
+            // A run either replaces members or wipes disks, but not both.
             self.faults.members = self.election * 1_000;
         }
     }
 
-    /// Fewer voters than nodes, and so little patience that ordinary faults make members dead.
+    /// Prepares a cluster with fewer voters than nodes, and with timeouts so short that ordinary
+    /// faults cause members to be declared dead.
     fn prepare_for_repair(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[5, 6, 7]);
         self.zones = one_of(prng, &[0, 2, 3, 3]);
@@ -155,19 +162,19 @@ impl Params {
         self.load.watchers = 2;
     }
 
-    /// Draws corruption rates from a separate random stream.
+    /// Chooses the corruption rates, using a separate random stream.
     fn draw_corruption(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork();
         self.faults.log_corruption = one_of(&mut prng, &[0, 1_000, 3_000]);
         self.faults.double_corruption = one_of(&mut prng, &[0, 0, 0, 300]);
     }
 
-    /// Avoids useless or slow combinations: clock jumps where time matters, many nodes with few clients, and a
-    /// checkpoint after every large value.
+    /// Avoids parameter combinations that are useless or slow: clock jumps in runs that check
+    /// timing, many nodes with few clients, and a checkpoint after every large value.
     fn keep_in_proportion(&mut self) {
         self.load.clients += 2 * self.nodes.saturating_sub(3);
         if self.load.holders > 0 || self.keep_history.is_some() {
-            // Nothing is promised of time when clocks jump.
+            // Timing guarantees do not hold when clocks jump.
             self.faults.jumps = 0;
         }
         if self.load.large > 0 {
@@ -175,18 +182,19 @@ impl Params {
         }
     }
 
-    /// Draws the rate of full disks from a separate random stream, which leaves other runs unchanged.
+    /// Chooses the rate of full disks, using a separate random stream so that the other parameters
+    /// are not affected.
     fn fill_disks(&mut self, prng: &Prng) {
         self.faults.fills = one_of(&mut prng.clone().fork(), &[0, 0, 1_000]);
     }
 
-    /// Sometimes selects many small writes, few keys, a small quota and no client compaction. Uses a separate random
-    /// stream.
+    /// Sometimes configures a small quota that is filled by history alone: many small writes to a
+    /// few keys, and no compaction by clients. Uses a separate random stream.
     fn draw_small_quota(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork();
         self.history_fills_quota = prng.chance(1, 8);
         if self.history_fills_quota {
-            // Leave space for the writes that arrive while a compaction goes through the log.
+            // Leave space for the writes that arrive while a compaction is being replicated.
             self.quota = Some(prng.between(160_000, 320_000));
             self.keep_history = Some(Duration::from_secs(3_600));
             self.load.clients = 6;
@@ -197,7 +205,8 @@ impl Params {
         }
     }
 
-    /// Three nodes with true clocks, of which one after the other is cut off.
+    /// Configures three nodes with accurate clocks and many leases, and repeatedly isolates the
+    /// leader.
     fn stress_leases(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         self.clocks = 0;
@@ -214,7 +223,8 @@ impl Params {
         self.faults.jumps = 0;
     }
 
-    /// Three to five nodes, mostly without data loss, because a shard may have a single replica.
+    /// Configures three to five nodes. Most runs have no data loss, because a shard may have only
+    /// one replica.
     fn prepare_for_shards(&mut self, prng: &mut Prng) {
         self.nodes = one_of(prng, &[3, 4, 5]);
         self.quota = None;
@@ -228,19 +238,20 @@ impl Params {
         self.faults.losses = 0;
         self.faults.fills = 0;
         self.faults.jumps = 0;
-        // A separate random stream leaves the other parameters unchanged.
+        // Use a separate random stream, so that the other parameters are not affected.
         let mut beside = prng.clone().fork();
         if beside.chance(1, 2) {
             self.faults.members = self.election * some(beside.between(2, 12));
         }
         if self.theme == Theme::Users && self.nodes == 3 && self.faults.members.is_zero() {
-            // Every node holds every shard, so one may forget the users with its disk or its log.
+            // Every node holds every shard, so one node can safely lose its disk or log, and with
+            // it its copy of the users.
             self.faults.losses = one_of(&mut beside, &[0, 1_000]);
             self.faults.log_corruption = one_of(&mut beside, &[0, 3_000]);
         }
         // Nodes notice either all connection changes or none.
         self.faults.notice = one_of(prng, &[0, 10_000]);
-        // Another separate random stream.
+        // This choice also uses a separate random stream.
         let mut beside = prng.clone().fork().fork();
         if self.theme == Theme::Shards && beside.chance(1, 3) {
             self.enable_churn(one_of(&mut beside, &[2, 8, 24]));
@@ -248,7 +259,8 @@ impl Params {
         self.draw_full_quota(prng);
     }
 
-    /// Sometimes selects a quota that the keyspaces of the workloads reach early. Uses a separate random stream.
+    /// Sometimes sets a quota that the workloads reach early in the run. Uses a separate random
+    /// stream.
     fn draw_full_quota(&mut self, prng: &Prng) {
         let mut prng = prng.clone().fork().fork().fork();
         let bytes = match self.theme {
@@ -261,14 +273,15 @@ impl Params {
         self.quota = prng.chance(1, 4).then_some(bytes);
     }
 
-    /// Enables keyspace churn. Segments are small, because a log forgets deleted groups when it drops a segment.
+    /// Enables keyspace churn. Segments are kept small, because a log only forgets deleted groups
+    /// when it drops a segment.
     pub(crate) const fn enable_churn(&mut self, shards_max: u64) {
         self.churn = shards_max;
         self.segment_bytes = 16 << 10;
         self.checkpoint_bytes = 16 << 10;
     }
 
-    /// Three nodes that write much, of which one is away for long.
+    /// Configures three nodes with a heavy write load and long outages.
     fn stress_checkpoints(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         self.checkpoint_bytes = 4 << 10;
@@ -289,7 +302,8 @@ impl Params {
         }
     }
 
-    /// Aims the faults at the time between an install and the second checkpoint that follows it.
+    /// Targets faults at the window between a checkpoint install and the second checkpoint after
+    /// it.
     fn stress_installs(&mut self, prng: &mut Prng) {
         self.stress_checkpoints(prng);
         self.fill_disks(prng);
@@ -300,15 +314,16 @@ impl Params {
         self.faults.corruption_without_fallback = one_of(prng, &[2_000, 5_000]);
     }
 
-    /// No random faults, and links so narrow that a small store takes long to copy.
+    /// Disables random faults, and limits the bandwidth so that even a small keyspace takes a long
+    /// time to copy.
     fn draw_impatient(&mut self, prng: &mut Prng) {
         self.heartbeat = ms(200);
         self.election = ms(1_000);
         self.request_timeout = self.election * some(prng.between(3, 7));
         self.quiet();
-        // Small clusters have the least to spare, and are the cheapest to run.
+        // Small clusters have the least redundancy, and are the cheapest to simulate.
         let members_max = one_of(prng, &[2, 2, 3, 3, 3, 3, 4, 4, 5, 7]);
-        // A newcomer needs a machine beside that of the voter that it replaces.
+        // A replacement member needs a machine of its own.
         self.nodes = members_max + 1;
         self.faults.notice = one_of(prng, &[0, 10_000, 10_000]);
         self.repair.replace_after = Some(Duration::from_secs(3_600));
@@ -335,7 +350,8 @@ impl Params {
         });
     }
 
-    /// The world of the impatient operator with short copies, and enough members to tolerate failures.
+    /// Uses the parameters of the impatient operator, but with fast copies and enough members to
+    /// tolerate failures.
     fn draw_health(&mut self, prng: &mut Prng) {
         self.draw_impatient(prng);
         self.nodes = one_of(prng, &[3, 4, 4, 5, 6]);
@@ -351,7 +367,7 @@ impl Params {
         });
     }
 
-    /// No random faults, and everything about a thousand times smaller than by default.
+    /// Disables random faults, and scales all sizes down to about a thousandth of their defaults.
     fn draw_space(&mut self, prng: &mut Prng) {
         self.heartbeat = ms(200);
         self.election = ms(1_000);
@@ -365,7 +381,7 @@ impl Params {
         self.checkpoint_bytes = 64 << 10;
         self.sweep_per_turn = base::limits::SWEEP_PER_TURN;
         self.backlog_bytes = base::limits::BACKLOG_BYTES;
-        // The data must be large beside the fixed part of the guide's rule.
+        // The data must be large compared to the fixed overhead in the sizing guide's formula.
         let value_bytes = one_of(prng, &[1_000, 4_000, 8_000]);
         self.space = Some(SpaceParams {
             disk_percent: one_of(prng, &[100, 100, 70, 50, 35]),
@@ -376,7 +392,8 @@ impl Params {
         });
     }
 
-    /// No random faults. The election timeout is the server's default, because the times of a client are constants.
+    /// Disables random faults. The election timeout is the server's default, because the client's
+    /// timeouts are constants.
     fn draw_clients(&mut self, prng: &mut Prng) {
         self.heartbeat = ms(200);
         self.election = ms(1_000);
@@ -386,7 +403,7 @@ impl Params {
         self.segment_bytes = 256 << 10;
         self.checkpoint_bytes = one_of(prng, &[32 << 10, 1 << 30]);
         let members = one_of(prng, &[3, 3, 3, 3, 5]);
-        // No address is used twice.
+        // Each replacement member gets a new machine, so that no address is reused.
         self.nodes = 2 * members;
         self.clients = Some(ClientsParams {
             members,
@@ -397,7 +414,7 @@ impl Params {
         });
     }
 
-    /// No random faults, and logs that span a few segments and checkpoints.
+    /// Disables random faults, and makes the logs span several segments and checkpoints.
     fn draw_recovery(&mut self, prng: &mut Prng) {
         self.heartbeat = ms(200);
         self.election = ms(1_000);
@@ -413,7 +430,8 @@ impl Params {
         self.large_value_bytes = one_of(prng, &[self.large_value_bytes, 200]);
         let is_shard_only = prng.chance(1, 3);
         let replicas = if is_shard_only {
-            // The metadata must keep its quorum without a majority of the shard's replicas.
+            // The metadata group must keep its quorum when a majority of the shard's replicas is
+            // damaged.
             let replicas = one_of(prng, &[1, 3, 3]);
             self.nodes = replicas + 2;
             replicas
@@ -430,7 +448,7 @@ impl Params {
         });
     }
 
-    /// Three nodes, few other troubles.
+    /// Configures three nodes with frequent elections and few other faults.
     fn stress_elections(&mut self, prng: &mut Prng) {
         self.nodes = 3;
         self.clocks = 0;
@@ -449,7 +467,8 @@ impl Params {
         self.faults.cut = self.election * 4;
     }
 
-    /// No random faults. The timing is the server's default, because the times of a start are constants.
+    /// Disables random faults. The timing is the server's default, because the startup timeouts are
+    /// constants.
     fn draw_startup(&mut self, prng: &mut Prng) {
         use Dialect::{Expected, Invited, Listed, Numbered, Signalled, TwoSeeds};
         self.heartbeat = ms(100);

@@ -1,8 +1,10 @@
-//! Records the log of every group as nodes apply it, whether or not clients received a response.
+//! Records the log of every group as the nodes apply it, whether or not clients received a
+//! response.
 //!
-//! An entry that any node has applied is committed for ever. Applying a different entry at the same index violates
-//! state machine safety (Raft, figure 3).
+//! Once any node has applied an entry, that entry is permanently committed. Applying a different
+//! entry at the same index violates state machine safety (Raft paper, figure 3).
 
+use super::describe;
 use crate::record::history::Timestamp;
 use crate::record::{Violation, name};
 use base::{Ballot, GroupId, Index};
@@ -10,12 +12,12 @@ use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
 use std::collections::BTreeMap;
 
-/// An entry and when a node applied it for the first time.
+/// A log entry and the time when it was first applied.
 #[derive(Clone, Debug)]
 pub struct AppliedEntry {
-    /// The entry.
+    /// The log entry.
     pub entry: Entry,
-    /// When any node had applied it.
+    /// The time when the first node applied the entry.
     pub at: Timestamp,
 }
 
@@ -26,7 +28,8 @@ pub struct AppliedLogs {
 }
 
 impl AppliedLogs {
-    /// Records that `node` applied `entry`. A conflicting entry or a gap is a violation.
+    /// Records that `node` applied `entry`. Returns a violation if the entry conflicts with an
+    /// earlier one or leaves a gap.
     pub fn record(
         &mut self,
         node: usize,
@@ -38,18 +41,21 @@ impl AppliedLogs {
         let position = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
         let what = match log.get(position) {
             Some(known) if known.entry == *entry => return None,
-            Some(known) => format!("applied {entry:?} instead of {:?}", known.entry),
+            Some(known) => format!("applied entry {entry} instead of {}", known.entry),
             None if position == log.len() => {
                 log.push(AppliedEntry { entry: entry.clone(), at });
                 return None;
             }
-            None => format!("skips to {entry:?}"),
+            None => format!("skipped ahead to entry {entry}"),
         };
-        Some(Violation::new("applied", format!("{group}: {} {what}", name(node))))
+        Some(Violation::new(
+            "applied",
+            format!("{} {what} in {}", name(node), describe::group(group)),
+        ))
     }
 
-    /// The group begins with a state that was restored at `last`. Empty entries stand for the indexes up to there, which
-    /// no node applies.
+    /// Records that a group starts from a state that was restored at index `last`. No node applies
+    /// the entries up to that index, so they are filled with placeholders.
     pub(crate) fn on_restored(&mut self, group: GroupId, last: Index) {
         let placeholder = |index| {
             let entry = Entry {
@@ -64,19 +70,19 @@ impl AppliedLogs {
         self.groups.insert(group, (1..=last.0).map(placeholder).collect());
     }
 
-    /// The entries of a group, from index 1 on.
+    /// Returns the entries of a group, starting at index 1.
     #[must_use]
     pub fn of(&self, group: GroupId) -> &[AppliedEntry] {
         self.groups.get(&group).map_or(&[], Vec::as_slice)
     }
 
-    /// The last index of a group that any node has applied.
+    /// Returns the highest index that any node has applied in a group.
     #[must_use]
     pub fn last(&self, group: GroupId) -> Index {
         Index(self.of(group).len() as u64)
     }
 
-    /// How many entries of other groups than the default keyspace were recorded.
+    /// Returns the number of recorded entries in all groups except the default keyspace.
     #[must_use]
     pub fn beside_default(&self) -> u64 {
         let others = self.groups.iter().filter(|(group, _)| **group != GroupId::DEFAULT);
@@ -113,7 +119,7 @@ mod tests {
             assert_eq!(record(1, 1, first), None);
             assert!(record(1, 2, "c").unwrap().what.contains("instead of"));
             assert!(record(2, 1, "b").unwrap().what.contains("instead of"), "another order");
-            assert!(record(1, 4, "d").unwrap().what.contains("skips"));
+            assert!(record(1, 4, "d").unwrap().what.contains("skipped"));
             assert_eq!(logs.last(group), Index(2));
         }
     }

@@ -3,7 +3,7 @@
 use core::fmt;
 use core::ops::AddAssign;
 
-/// The minimum number of requests per swarm run. A shorter run tests too little.
+/// The minimum number of requests in a swarm run. A run with fewer requests does not test enough.
 pub const OPERATIONS_MIN: u64 = 1_000;
 
 /// The minimum number of faults per swarm run.
@@ -11,20 +11,20 @@ pub const FAULTS_MIN: u64 = 10;
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident $label:literal,)+) => {
-        /// How often each kind of thing happened.
+        /// Counters for the events of a run.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
         pub struct Counts {
             $($(#[$doc])* pub $name: u64,)+
         }
 
         impl Counts {
-            /// Requests whose outcomes were checked.
+            /// Returns the number of requests whose outcome was checked.
             #[must_use]
             pub const fn operations(&self) -> u64 {
                 self.ok + self.failed + self.unknown
             }
 
-            /// Every counter with its display name.
+            /// Returns every counter with its display name.
             #[must_use]
             pub const fn all(&self) -> [(&'static str, u64); [$($label),+].len()] {
                 [$(($label, self.$name)),+]
@@ -40,204 +40,205 @@ macro_rules! counts {
 }
 
 counts! {
-    /// Turns of lanes.
+    /// Event loop iterations (turns) on all nodes.
     turns "turns",
-    /// Events that lanes were stepped with.
+    /// Events processed by the nodes.
     steps "node steps",
-    /// Frames sent.
+    /// Frames sent between nodes.
     frames "frames",
-    /// Frames that were lost, by chance or by a cut.
+    /// Frames lost at random or in a partition.
     lost "frames lost",
-    /// Frames that arrived twice.
+    /// Frames delivered twice.
     twice "frames duplicated",
-    /// Frames that arrived out of order.
+    /// Frames delivered out of order.
     reordered "frames reordered",
-    /// Frames that a cut held back and delivered later.
+    /// Frames held back by a partition and delivered later.
     held "frames held",
     /// Corrupted frames that failed the checksum and closed their connection.
     corrupted "frames corrupted",
     /// Frames dropped because a send queue was full.
     no_capacity "frames dropped by full queues",
-    /// Connections that ended while both nodes ran.
+    /// Connections that broke while both nodes were running.
     ended "connections ended",
-    /// Silent connections that a node had replaced.
+    /// Unresponsive connections that a node replaced.
     replaced "connections replaced",
     /// Lanes that stopped because a disk operation failed.
     halts "lanes stopped",
     /// Disk operations.
     disk_ops "disk operations",
-    /// Background jobs: checkpoints, chunks, log files.
+    /// Background jobs that worked on checkpoints, chunks or log files.
     jobs "jobs",
-    /// Crashes that left the page cache.
+    /// Process kills, which preserve the page cache.
     kills "kills",
-    /// Crashes that lost the page cache.
+    /// Power losses, which discard the page cache.
     power_losses "power losses",
-    /// Crashes in the middle of a turn's actions.
+    /// Crashes after a node had performed only some of a turn's actions.
     mid_turn "crashes in a turn",
-    /// Crashes in the middle of a disk operation.
+    /// Crashes during a disk operation.
     in_sync "crashes in a sync",
     /// Crashes between writing a checkpoint and recording it in the log.
     in_checkpoint_switch "crashes at a checkpoint",
-    /// Crashes while a node read its log back.
+    /// Crashes while a node was reading its log at startup.
     in_recovery "crashes in recovery",
-    /// Crashes of all nodes at once.
+    /// Simultaneous crashes of all nodes.
     blackouts "crashes of all nodes",
-    /// Starts after a crash.
+    /// Restarts after a crash.
     restarts "restarts",
-    /// Starts after a loss of power that took the last writes wholly.
+    /// Restarts after a power loss that discarded the last writes completely.
     lost_tails "lost tails",
-    /// Starts after a loss of power that left a part of a write.
+    /// Restarts after a power loss that left a partial write.
     torn_tails "torn tails",
-    /// Starts in which a read failed.
+    /// Read errors during startup.
     misreads "failed reads at a start",
-    /// Reads of a node that ran which failed.
+    /// Read errors on a running node.
     bad_reads "failed reads",
-    /// Writes, with their syncs, that failed.
+    /// Failed writes or syncs.
     bad_syncs "failed syncs",
-    /// Disks that were slow for a while.
+    /// Temporary disk slowdowns.
     slow_disks "slow disks",
-    /// Disks that did not answer for a while.
+    /// Temporary disk hangs.
     hung_disks "hung disks",
-    /// Clocks that jumped ahead.
+    /// Forward clock jumps.
     jumps "clock jumps",
-    /// Disks that were lost.
+    /// Disks lost with all their data.
     losses "lost disks",
-    /// Members that got another address.
+    /// Members that moved to a new address.
     new_addresses "new addresses",
-    /// Moves that waited for the operator's command.
+    /// Address changes that the operator had to confirm.
     confirmed_moves "moves confirmed",
-    /// Processes on a copy of a disk that ended for that reason.
+    /// Processes that exited because they were started on a copy of another node's disk.
     refused_copies "copies refused",
-    /// Founders that a member of their earlier cluster stopped.
+    /// Nodes that bootstrapped a second cluster and stopped when a member of their original cluster
+    /// contacted them.
     disputes "founders disputed",
     /// Corrupted checkpoints.
     corrupted_checkpoints "corrupted checkpoints",
     /// Corrupted logs.
     corrupted_logs "corrupted log records",
-    /// Logs that lost their durable end.
+    /// Logs that lost durable records at the tail.
     lost_ends "logs that lost their end",
-    /// Disks that went back to an older copy.
+    /// Disks rolled back to an older copy.
     rollbacks "disks rolled back",
     /// Starts that failed for lack of disk space.
     no_start "starts without disk space",
     /// Completed repairs after a partial loss of the log.
     repairs "repairs",
-    /// Leaders asked to hand over.
+    /// Requested leadership transfers.
     moves "leadership transfers",
     /// Graceful shutdowns.
     stops "graceful shutdowns",
-    /// Backups that were taken and read again.
+    /// Backups that were taken and restored.
     backups "backups",
-    /// Processes stopped for a while.
+    /// Temporary process pauses.
     pauses "pauses",
-    /// Disks that were full for a while.
+    /// Disks that were temporarily full.
     fills "full disks",
-    /// Nodes cut off for a while.
+    /// Nodes that were temporarily isolated.
     isolations "isolations",
-    /// New leaders that were cut off at once.
+    /// Leaders that were isolated right after their election.
     new_leader_isolations "new leaders isolated",
-    /// Times at which all nodes were isolated.
+    /// Partitions that isolated every node.
     total_partitions "total partitions",
-    /// Links cut in one direction for a while.
+    /// Links that were temporarily cut in one direction.
     cuts "one-way cuts",
-    /// Times at which some links of some nodes were cut.
+    /// Partitions that cut a random subset of the links.
     partitions "partial partitions",
-    /// Links that came and went for a while.
+    /// Links that repeatedly went down and up.
     flaps "flapping links",
-    /// Links that were slow for a while.
+    /// Temporary link slowdowns.
     slow_links "slow links",
-    /// Times at which connections between two nodes ended.
+    /// Faults that broke the connections between two nodes.
     hang_ups "broken connections",
-    /// Worlds that ended before they had done enough to prove much.
+    /// Runs that ended with too few requests or faults to be meaningful.
     short "runs too short",
     /// Checkpoints installed from another node.
     installs "checkpoints installed",
-    /// Requests about a keyspace of several shards that were answered.
+    /// Completed requests to a sharded keyspace.
     shared "sharded requests",
-    /// Reads of sessions that were served at a level below linearizable, and checked.
+    /// Checked reads that were served at a consistency level weaker than linearizable.
     weak_reads "weak reads",
-    /// Times at which its shards were moved about, or nodes drained.
+    /// Shard moves and node drains requested by the workload.
     reassigned "shard reassignments",
-    /// Shards of keyspaces that came and went.
+    /// Shards that were deleted with their keyspace.
     deleted "shards deleted",
-    /// Rights of a user that were taken away.
+    /// Permissions revoked from a user.
     revoked "permissions revoked",
-    /// Requests without a user that were refused while authentication was enabled.
+    /// Anonymous requests rejected while authentication was enabled.
     intrusions "anonymous requests refused",
-    /// Members that were removed and stopped, to be replaced.
+    /// Members that were removed and stopped so that they could be replaced.
     removals "members replaced",
     /// Compactions while a watch was open.
     compactions "compactions under open watches",
     /// Requests rejected immediately for lack of disk space.
     no_space "rejected for lack of space",
-    /// Entries that took the place of a write to a full keyspace other than `default`.
+    /// Log entries that record the rejection of a write to a full keyspace other than `default`.
     quota_refusals "refusals in the logs of full keyspaces",
-    /// Requests that were answered.
+    /// Requests that received a definite result from the state machine.
     ok "ok",
-    /// Requests that were refused and not done.
+    /// Requests that were rejected and had no effect.
     failed "failed",
     /// Requests whose outcome is unknown.
     unknown "unknown",
-    /// Requests sent on a connection that had others in flight.
+    /// Requests sent while others were in flight on the same connection.
     pipelined "pipelined requests",
-    /// Sessions that a new connection took up.
+    /// Sessions that were resumed on a new connection.
     sessions_moved "sessions moved",
-    /// Clients that came back and found their session expired.
+    /// Clients that reconnected and found their session expired.
     sessions_expired "sessions found expired",
-    /// Events that a watch had missed when it was set again.
+    /// Missed events that were delivered when a watch was re-registered.
     missed_events "events caught up on",
-    /// Times at which a lock passed to another session.
+    /// Times that a lock passed to another session.
     lock_handovers "lock handovers",
-    /// Those among them that followed the expiry of the holder.
+    /// Times that a lock passed to another session because the holder's session expired.
     expired_holders "lock holders expired",
-    /// Pipelined writes that were in flight during a change of leader, and were answered.
+    /// Pipelined writes that were in flight during a leader change and still received a response.
     failover_writes "pipelined writes over a failover",
-    /// Hosts whose agents crashed or were cut off.
+    /// Hosts whose Consul agent crashed or was isolated.
     hosts_failed "hosts failed",
-    /// TTL checks that turned critical.
+    /// TTL checks that became critical.
     checks_expired "TTL checks expired",
-    /// Blocking queries that waited until a change ended them.
+    /// Blocking queries that returned because their result changed.
     queries_woken "blocking queries woken",
-    /// Blocking queries whose time passed.
+    /// Blocking queries that timed out.
     queries_timed_out "blocking queries timed out",
-    /// DNS questions that were answered from the catalog.
+    /// DNS queries answered from the catalog.
     dns_answers "DNS answers",
-    /// DNS questions that got SERVFAIL.
+    /// DNS queries that returned SERVFAIL.
     dns_failures "DNS failures",
-    /// Writes with a token of limited life that succeeded.
+    /// Successful writes with an expiring token.
     token_writes "writes with expiring tokens",
-    /// Requests whose token was refused.
+    /// Requests whose token was rejected.
     tokens_refused "tokens refused",
-    /// Calls that were served after every configured endpoint of their client was replaced.
+    /// Calls that succeeded after all of the client's configured endpoints had been replaced.
     calls_beyond_endpoints "calls after the last endpoint",
-    /// Attempts that a client gave up at a hung member.
+    /// Attempts that timed out at a hung member.
     hung_attempts "timeouts at hung members",
-    /// Writes that were applied, and whose connection broke before the response.
+    /// Writes that were applied, but whose connection broke before the response arrived.
     lost_write_responses "write responses lost",
-    /// Probes of an address whose token was refused.
+    /// Member probes whose token was rejected.
     refused_probes "probes with expired tokens",
-    /// Watches whose stream broke, and that the client core opened again.
+    /// Watches that the client core resumed after their stream broke.
     watches_moved "watches resumed",
     /// Watches that had to log in again.
     watch_logins "watches with expired tokens",
     /// Event batches delivered to watchers.
     batches "watch batches",
-    /// Event batches of a shard that came through a node without a replica of it.
+    /// Event batches relayed by a node that has no replica of the shard.
     relayed "relayed watch batches",
-    /// Terms that had a leader.
+    /// Terms in which a leader was elected.
     elections "elections",
-    /// States that were compared.
+    /// State hashes compared between replicas.
     states "states compared",
-    /// Applied entries of the metadata group and of shards that were checked.
+    /// Checked log entries in the metadata group and in shards other than `default`.
     other_entries "entries checked outside default",
     /// Checkpoints compared between nodes.
     checkpoints "checkpoints compared",
-    /// Milliseconds of simulated time.
+    /// Simulated time, in milliseconds.
     millis "simulated ms",
 }
 
 impl Counts {
-    /// The number of injected faults, excluding those that affect a single frame.
+    /// Returns the number of injected faults, excluding those that affect only a single frame.
     #[must_use]
     pub const fn faults(&self) -> u64 {
         self.halts
@@ -265,7 +266,7 @@ impl Counts {
             + self.hang_ups
     }
 
-    /// Whether this is enough to prove something.
+    /// Returns true if the run had enough requests and faults to be meaningful.
     #[must_use]
     pub const fn are_enough(&self) -> bool {
         self.operations() >= OPERATIONS_MIN && self.faults() >= FAULTS_MIN

@@ -1,12 +1,12 @@
 //! Records client requests, responses and watch events for the checkers.
 
-use super::name;
+use super::{describe, name};
 use base::{Revision, Time};
 use core::fmt;
 use etcd::{Change, Command, KeyRange, LeaseQuery, Query};
 use node::event::{Consistency, RequestError, Response, ServiceResponse};
 
-/// The pattern of an etcd response with this result.
+/// Expands to a pattern that matches an etcd response with the given result.
 macro_rules! etcd_result {
     ($result:pat) => {
         node::event::Response::Service(node::event::ServiceResponse::Etcd(etcd::Response {
@@ -18,30 +18,31 @@ macro_rules! etcd_result {
 
 pub(crate) use etcd_result;
 
-/// A response about leases or alarms. The revision in its header says nothing about when it was read.
+/// Builds a lease or alarm response with revision 0. The revision in such a response does not show
+/// when it was read, so the checkers must ignore it.
 #[must_use]
 pub fn without_revision(result: etcd::OpResult) -> Response {
     Response::Service(etcd::Response { revision: base::Revision::ZERO, result: Ok(result) }.into())
 }
 
-/// A totally ordered timestamp: simultaneous events are ordered by execution.
+/// A totally ordered timestamp. Events at the same simulated time are ordered by execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Timestamp {
-    /// The time.
+    /// The simulated time.
     pub time: Time,
-    /// How many things happened before, in the whole run.
+    /// A counter that increases throughout the run, used to break ties.
     pub order: u64,
 }
 
-/// The client id and sequence number of a write, if its client numbers writes.
+/// The client ID and sequence number of an idempotent write, or `None` for a plain write.
 pub type SequenceNumber = Option<(u64, u64)>;
 
 /// A client operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// A write.
+    /// A write, optionally with a sequence number.
     Write(Command, SequenceNumber),
-    /// A read.
+    /// A read at a consistency level.
     Read(Query, Consistency),
     /// A lease renewal or TTL query.
     Lease(LeaseQuery),
@@ -57,50 +58,56 @@ impl fmt::Display for Operation {
             Self::Write(command, number) => {
                 command_words(f, command)?;
                 match number {
-                    Some((client, sequence)) => write!(f, " (number {client}.{sequence})"),
+                    Some((client, sequence)) => {
+                        write!(f, " (client ID {client}, sequence number {sequence})")
+                    }
                     None => Ok(()),
                 }
             }
             Self::Read(query, level) => {
-                let weak =
-                    if *level == Consistency::EVENTUAL { ", its own state will do" } else { "" };
+                let weak = if *level == Consistency::EVENTUAL { " (eventual read)" } else { "" };
                 match query {
-                    Query::Range(range) => write!(f, "get {}{weak}", keys(&range.range)),
-                    Query::Txn(_) => write!(f, "a transaction that reads{weak}"),
-                    other => write!(f, "{other:?}"),
+                    Query::Range(range) => {
+                        let at = range.revision.map(|it| format!(" at revision {}", it.0));
+                        write!(f, "get {}{}{weak}", keys(&range.range), at.unwrap_or_default())
+                    }
+                    Query::Txn(_) => write!(f, "read-only txn{weak}"),
+                    _ => write!(f, "query{weak}"),
                 }
             }
             Self::Lease(LeaseQuery { id, renew: true }) => write!(f, "renew lease {id:x}"),
-            Self::Lease(LeaseQuery { id, renew: false }) => write!(f, "TTL of lease {id:x}"),
+            Self::Lease(LeaseQuery { id, renew: false }) => write!(f, "get TTL of lease {id:x}"),
             Self::Leases => f.write_str("list leases"),
             Self::Alarms => f.write_str("list alarms"),
         }
     }
 }
 
-fn command_words(f: &mut fmt::Formatter<'_>, command: &Command) -> fmt::Result {
+/// Writes a short description of a command.
+pub(crate) fn command_words(f: &mut fmt::Formatter<'_>, command: &Command) -> fmt::Result {
     match command {
         Command::Put(put) => {
             let key = String::from_utf8_lossy(&put.key);
-            let value = put.value.as_deref().unwrap_or_default();
-            let value: String = String::from_utf8_lossy(value).chars().take(12).collect();
-            write!(f, "put {key} {}", value.trim_end_matches(['.', '-']))
+            match &put.value {
+                Some(value) => write!(f, "put {key}={}", describe::value(value)),
+                None => write!(f, "put {key}, keeping its value"),
+            }
         }
         Command::DeleteRange(delete) => write!(f, "delete {}", keys(&delete.range)),
         Command::Txn(txn) => write!(
             f,
-            "a transaction: {} compares, {} or {} operations",
+            "txn with {} compares, {} success ops and {} failure ops",
             txn.compare.len(),
             txn.success.len(),
             txn.failure.len()
         ),
-        Command::Compact(compact) => write!(f, "compact history before {}", compact.revision),
-        Command::LeaseGrant(grant) => write!(f, "grant a lease of {} s", grant.ttl_s),
+        Command::Compact(compact) => write!(f, "compact at revision {}", compact.revision.0),
+        Command::LeaseGrant(grant) => write!(f, "grant lease with TTL {}s", grant.ttl_s),
         Command::LeaseRevoke { id } => write!(f, "revoke lease {id:x}"),
-        other => {
-            let text: String = format!("{other:?}").chars().take(60).collect();
-            f.write_str(&text)
-        }
+        Command::LeaseExpire { ids } => write!(f, "expire leases [{}]", describe::lease_ids(ids)),
+        Command::LeaseRenew { ids, .. } => write!(f, "renew leases [{}]", describe::lease_ids(ids)),
+        Command::Alarm(change) if change.raise => f.write_str("activate an alarm"),
+        Command::Alarm(_) => f.write_str("deactivate an alarm"),
     }
 }
 
@@ -109,41 +116,57 @@ fn keys(range: &KeyRange) -> String {
     match range {
         KeyRange::One(key) => text(key),
         KeyRange::Span { start, end } => format!("{:?} to {:?}", text(start), text(end)),
-        KeyRange::From(start) if start.iter().all(|byte| *byte == 0) => "everything".into(),
-        KeyRange::From(start) => format!("{:?} and all behind it", text(start)),
+        KeyRange::From(start) if start.iter().all(|byte| *byte == 0) => "all keys".into(),
+        KeyRange::From(start) => format!("all keys from {:?}", text(start)),
     }
 }
 
-/// What a caller knows of its request.
+/// The outcome of a request, as seen by its client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It was answered.
+    /// The client received a response.
     Ok(Response),
-    /// Nothing was done.
+    /// The request was rejected and had no effect.
     Failed(RequestError),
-    /// It may have been done, or be done later.
+    /// The request may have taken effect, or may still do so.
     Unknown,
 }
 
-/// One request and its outcome. Its history index travels with it, so that log entries can be traced to requests.
+/// A request and its outcome. The request carries its history index into the log, so that the
+/// checkers can match log entries to requests.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Op {
-    /// Which caller.
+    /// The index of the client that sent the request.
     pub client: usize,
-    /// Which node was asked.
+    /// The node that received the request.
     pub node: usize,
-    /// The node's process number, if that process does not know what earlier ones served.
+    /// The node's process number, if that process does not know what the node served before it
+    /// restarted.
     pub process: Option<u64>,
-    /// What was asked.
+    /// The requested operation.
     pub what: Operation,
-    /// When it was asked.
+    /// The time when the request was sent.
     pub invoke: Timestamp,
-    /// When the caller knew its outcome; an unknown one stays open for ever.
+    /// The time when the client learned the outcome, or `None` if it never did.
     pub complete: Option<Timestamp>,
-    /// How much of the log was applied somewhere at that moment.
+    /// The number of log entries that any node had applied when the request completed.
     pub applied_then: usize,
-    /// What came of it.
+    /// The outcome of the request.
     pub outcome: Outcome,
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, sent to {} at {}", self.what, name(self.node), self.invoke.time)?;
+        if let Some(complete) = self.complete {
+            write!(f, ", completed at {}", complete.time)?;
+        }
+        match &self.outcome {
+            Outcome::Ok(response) => write!(f, " → {}", describe::response(response)),
+            Outcome::Failed(error) => write!(f, " → failed: {}", describe::request_error(*error)),
+            Outcome::Unknown => f.write_str(" → outcome unknown"),
+        }
+    }
 }
 
 impl fmt::Debug for Op {
@@ -160,19 +183,19 @@ impl fmt::Debug for Op {
 }
 
 impl Op {
-    /// Whether it was a compaction that was done.
+    /// Returns true if this is a successful compaction.
     #[must_use]
     pub fn compacted(&self) -> bool {
         matches!(self.what, Operation::Write(Command::Compact(_), _)) && self.succeeded()
     }
 
-    /// Whether it got a reply that is no error.
+    /// Returns true if the request received a successful etcd response.
     #[must_use]
     pub const fn succeeded(&self) -> bool {
         matches!(&self.outcome, Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) if reply.result.is_ok())
     }
 
-    /// The completion time and response, if the request succeeded.
+    /// Returns the completion time and the response, if the client received one.
     #[must_use]
     pub const fn answered(&self) -> Option<(Timestamp, &Response)> {
         match (&self.outcome, self.complete) {
@@ -185,32 +208,32 @@ impl Op {
 /// The watch events of one revision.
 pub type Batch = (Revision, Vec<Change>);
 
-/// The gapless sequence of events that one watcher received over consecutive watches.
+/// The events that one watcher received across consecutive watches. The sequence must have no gaps.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchHistory {
-    /// Which watcher.
+    /// The index of the watcher.
     pub watcher: usize,
-    /// Which keys.
+    /// The watched keys.
     pub range: KeyRange,
-    /// Without puts.
+    /// Whether put events are filtered out.
     pub no_put: bool,
-    /// Without deletions.
+    /// Whether delete events are filtered out.
     pub no_delete: bool,
-    /// With the pair before.
+    /// Whether events include the previous key-value pair.
     pub want_previous: bool,
-    /// The first revision that it must receive; `None` until a watch is opened.
+    /// The first revision that the watcher must receive, or `None` until a watch is opened.
     pub from: Option<Revision>,
     /// The received batches, in order.
     pub batches: Vec<Batch>,
     /// Each progress notification's revision, and the number of batches received before it.
     pub progress: Vec<(Revision, usize)>,
-    /// If compaction cancelled the watch: the oldest available revision, and how many entries were applied at that
-    /// moment.
+    /// If a compaction cancelled the watch, the oldest available revision and the number of entries
+    /// applied at that time.
     pub compacted: Option<(Revision, usize)>,
 }
 
 impl WatchHistory {
-    /// A watch history that has not begun.
+    /// Creates an empty watch history.
     #[must_use]
     pub const fn new(watcher: usize, range: KeyRange, from: Option<Revision>) -> Self {
         Self {
@@ -226,7 +249,8 @@ impl WatchHistory {
         }
     }
 
-    /// The watch history of the same watcher that begins where this one broke off.
+    /// Returns a new history for the same watcher that starts at `oldest`, for use after a
+    /// compaction has cancelled the watch.
     #[must_use]
     pub fn after(&self, oldest: Revision) -> Self {
         let Self { no_put, no_delete, want_previous, .. } = *self;
@@ -234,7 +258,7 @@ impl WatchHistory {
         Self { no_put, no_delete, want_previous, ..next }
     }
 
-    /// Where the next watch goes on.
+    /// Returns the revision at which the next watch must resume.
     #[must_use]
     pub fn resume(&self) -> Option<Revision> {
         let batches = self.batches.last().map(|(revision, _)| revision.next());
@@ -246,8 +270,8 @@ impl WatchHistory {
 /// All client operations and watch events of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
-    /// The requests, in the order in which they were made.
+    /// The requests, in the order in which they were sent.
     pub ops: Vec<Op>,
-    /// The events that watchers received.
+    /// The events received by each watcher.
     pub watch_histories: Vec<WatchHistory>,
 }

@@ -1,7 +1,9 @@
-//! What a run leaves behind: client history, applied logs, trace, timeline, counts and violations. Uses no other folder.
+//! The records of a run: the client history, applied logs, trace, timeline, counters and
+//! violations. Uses no other folder.
 
 pub mod applied_log;
 pub mod counts;
+pub(crate) mod describe;
 pub mod history;
 pub mod timeline;
 pub mod trace;
@@ -11,9 +13,9 @@ use core::fmt;
 /// A violation of a safety or liveness property.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// The checker that found it.
+    /// The name of the checker that found the violation.
     pub checker: &'static str,
-    /// What is wrong.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -29,7 +31,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The direction from one node to another.
+/// A directed link between two nodes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Link {
@@ -37,7 +39,7 @@ pub struct Link {
     pub to: usize,
 }
 
-/// A node's display name, numbered from 1.
+/// Returns the display name of a node: node 0 is `n1`.
 #[must_use]
 pub fn name(node: usize) -> String {
     format!("n{}", node + 1)

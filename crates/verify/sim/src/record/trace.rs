@@ -1,12 +1,13 @@
-//! Traces all events of a run as a hash and, optionally, as text.
+//! Traces all events of a run as a running hash and, optionally, as text.
 
 use base::Time;
 use base::checksum::hash64;
 
-/// The most numbers hashed per event, including its time, its kind and the previous hash.
+/// The maximum number of values hashed per event, including its time, its kind and the previous
+/// hash.
 const NUMBERS_MAX: usize = 8;
 
-/// The kind of a traced event. Its number is part of the hash.
+/// The kind of a traced event. The discriminant is part of the hash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Traced {
     Request = 1,
@@ -52,13 +53,13 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// Creates a trace, which stores text only if `kept`.
+    /// Creates a trace. It stores the text of each event only if `kept` is true.
     #[must_use]
     pub fn new(kept: bool) -> Self {
         Self { hash: 0, lines: kept.then(Vec::new) }
     }
 
-    /// Hashes the numbers of an event, and stores its description if text is kept.
+    /// Adds an event's numbers to the hash, and stores its description if text is enabled.
     pub(crate) fn add(
         &mut self,
         now: Time,
@@ -67,7 +68,7 @@ impl Trace {
         describe: impl FnOnce() -> String,
     ) {
         let mut bytes = [0; 8 * NUMBERS_MAX];
-        assert!(numbers.len() + 3 <= NUMBERS_MAX, "what does not fit is not in the hash");
+        assert!(numbers.len() + 3 <= NUMBERS_MAX, "too many numbers to hash for one event");
         let all = [self.hash, now.0, kind as u64].into_iter().chain(numbers.iter().copied());
         let mut used = 0;
         for (place, number) in bytes.chunks_exact_mut(8).zip(all) {
@@ -80,20 +81,21 @@ impl Trace {
         }
     }
 
-    /// The hash of all events so far.
+    /// Returns the hash of all events so far.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// The lines, if they were kept.
+    /// Returns the stored lines, which are empty unless text was enabled.
     #[must_use]
     pub fn into_lines(self) -> Vec<String> {
         self.lines.unwrap_or_default()
     }
 }
 
-/// The text with every long run of one character made short: most of a value is filler.
+/// Shortens long runs of a repeated character, because simulated values consist mostly of padding.
+/// Digits are left alone, so that numbers stay correct.
 #[must_use]
 pub fn brief(text: &str) -> String {
     let mut short = String::with_capacity(text.len().min(1 << 10));
@@ -102,7 +104,7 @@ pub fn brief(text: &str) -> String {
     for character in text.chars() {
         run = if character == last { run + 1 } else { 0 };
         last = character;
-        if run < 4 {
+        if run < 4 || character.is_ascii_digit() {
             short.push(character);
         }
     }
@@ -116,6 +118,7 @@ mod tests {
     #[test]
     fn brief_shortens_value_padding() {
         assert_eq!(brief("v1........., aabb"), "v1...., aabb");
+        assert_eq!(brief("1000000 bytes"), "1000000 bytes");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Finds the commands of a log that reach the data model: those that pass the fence and the duplicate filter.
+//! Extracts the commands in a log that reach the data model, which are those that pass the auth
+//! fence and the duplicate filter.
 
 use crate::record::applied_log::AppliedEntry;
 use base::Time;
@@ -10,25 +11,26 @@ use std::collections::BTreeMap;
 /// A command in the log.
 #[derive(Clone, Debug)]
 pub struct Logged<C> {
-    /// The command.
+    /// The decoded command.
     pub command: C,
-    /// The log time of its entry, in milliseconds.
+    /// The log time of the entry, in milliseconds.
     pub log_time: u64,
-    /// When the first node applied it.
+    /// The time when the entry was first applied.
     pub at: Time,
-    /// The place of an earlier command with the same sequence number. This one then only gets that one's response.
+    /// The index of an earlier command with the same sequence number. If set, this command is a
+    /// retry and only returns the earlier response.
     pub repeats: Option<usize>,
 }
 
-/// The last numbered write of a client.
+/// A client's last idempotent write.
 #[derive(Default)]
 struct LastWrite {
     sequence: u64,
-    /// Its place among the commands; `None` if it was refused for lack of space.
+    /// The write's index among the commands, or `None` if it was rejected for lack of space.
     place: Option<usize>,
 }
 
-/// The commands of a log, in order. Fails if an entry cannot be decoded.
+/// Returns the commands in a log, in order. Fails if an entry cannot be decoded.
 pub fn commands<M: DataModel>(entries: &[AppliedEntry]) -> Result<Vec<Logged<M::Command>>, String> {
     let mut all = Vec::new();
     let mut clients: BTreeMap<_, LastWrite> = BTreeMap::new();
@@ -36,7 +38,7 @@ pub fn commands<M: DataModel>(entries: &[AppliedEntry]) -> Result<Vec<Logged<M::
     for AppliedEntry { entry, at } in
         entries.iter().filter(|it| it.entry.kind == EntryKind::Command)
     {
-        let unreadable = |why| format!("{} is no command: {why}", entry.index);
+        let unreadable = |why| format!("cannot decode the command in entry {}: {why}", entry.index);
         let (envelope, payload) = decode::<M>(entry.body.clone()).map_err(unreadable)?;
         let command = match payload {
             Payload::Fence(revision) => {

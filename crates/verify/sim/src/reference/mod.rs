@@ -1,6 +1,9 @@
-//! Naive reference models of ZooKeeper's and Consul's data, for the checkers and for differential tests. They are
-//! written from the documented semantics, with plain maps and linear searches, and use only the types of the
-//! production crates. They omit the limits on sizes. etcd's is in `check/etcd/model`. Uses `record`.
+//! Naive reference models of the ZooKeeper and Consul data models, used by the checkers and by
+//! differential tests.
+//!
+//! They are written from the documented semantics, using plain maps and linear searches, and share
+//! only type definitions with the production crates. They do not enforce size limits. The etcd
+//! model is in `check/etcd/model`. Uses `record`.
 
 pub mod consul;
 pub mod log;

@@ -1,8 +1,8 @@
-//! Times to live, as the log knows them (docs/decisions/0033-lease-time.md).
+//! TTL timers that run on log time (docs/decisions/0033-lease-time.md).
 
 use std::collections::BTreeMap;
 
-/// The running timers, by id. All times are milliseconds of log time.
+/// The running timers, keyed by ID. All times are in milliseconds of log time.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Timers(BTreeMap<i64, Timer>);
 
@@ -10,7 +10,7 @@ pub(super) struct Timers(BTreeMap<i64, Timer>);
 struct Timer {
     ttl: u64,
     since: u64,
-    /// A new leader has restarted it, and no entry has renewed it since.
+    /// Whether a new leader has restarted the timer, with no renewal since.
     is_inherited: bool,
 }
 
@@ -25,8 +25,8 @@ impl Timers {
         }
     }
 
-    /// The entry with which a leader renews timers. A new leader first restarts all that its predecessor may have
-    /// renewed without an entry.
+    /// Applies an entry in which a leader renews timers. A new leader first restarts all timers
+    /// that its predecessor may have renewed without logging an entry.
     pub(super) fn on_renewals(&mut self, is_new_leader: bool, ids: &[i64], now: u64) {
         for timer in self.0.values_mut().filter(|it| is_new_leader && !it.is_inherited) {
             timer.since = now;

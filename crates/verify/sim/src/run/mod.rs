@@ -1,4 +1,5 @@
-//! Runs one seed: injects faults, heals them, requires recovery, then runs the checkers. Uses all folders but `swarm`.
+//! Runs one seed: injects faults, ends them, waits for the cluster to recover, and runs the
+//! checkers. Uses all folders but `swarm`.
 
 pub mod report;
 pub mod scale;
@@ -21,39 +22,43 @@ use core::time::Duration;
 use report::{Marks, Report, VERSION};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// How far the fault phase is extended if it has had too few requests or faults.
+/// The maximum time by which the fault phase is extended if it has had too few requests or faults.
 const EXTENSION_MAX: Duration = Duration::from_secs(600);
 
-/// A rotation may take as long as so many copies of the fullest disk: it writes both checkpoints, and surveys between them.
+/// The time allowed for a key rotation, as a multiple of the time needed to copy the fullest disk.
+/// A rotation rewrites both checkpoints, and scans the disk in between.
 const ROTATION_TRANSFERS: u32 = 8;
 
 /// The options of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Options {
-    /// Decides everything.
+    /// The seed that determines every random choice.
     pub seed: u64,
     /// The focus of the run; `None` lets the seed choose.
     pub theme: Option<Theme>,
     /// The consensus protocol.
     pub protocol: ProtocolKind,
-    /// A deliberate bug of the world: its disks say "synced" too early.
+    /// Makes disks acknowledge syncs before the data is durable. This deliberate bug is used to
+    /// test the checkers.
     pub lying_disk: bool,
-    /// Corruption that exceeds the guarantees: a node loses both checkpoints.
+    /// Injects more corruption than the system is designed to survive, such as the loss of both
+    /// checkpoints on several nodes.
     pub excess_corruption: bool,
-    /// The network model; `None` lets the seed choose, or selects the lossy network for a scenario.
+    /// The network model. If `None`, scenarios use the lossy network and other runs let the seed
+    /// choose.
     pub network: Option<Network>,
-    /// Nodes of the cluster; `None` lets the seed choose.
+    /// The number of nodes; `None` lets the seed choose.
     pub nodes: Option<usize>,
-    /// How long faults are injected; `None` lets the seed choose.
+    /// The duration of the fault phase; `None` lets the seed choose.
     pub time: Option<Duration>,
     /// A hand-written fault schedule that replaces the random faults.
     pub scenario: Option<Scenario>,
-    /// What is kept beside the counts.
+    /// The details to record in addition to the counters.
     pub keep: Capture,
 }
 
 impl Options {
-    /// The arguments of `sim run` that reproduce these options with `seed`.
+    /// Returns the `sim run` arguments that reproduce these options with `seed`.
     #[must_use]
     pub fn again(&self, seed: u64) -> String {
         let mut words = self.scenario.as_ref().map_or_else(String::new, |it| it.name.clone() + " ");
@@ -71,12 +76,12 @@ impl Options {
         words
     }
 
-    /// The protocol, if it is not the usual one.
+    /// Returns the protocol, unless it is the default.
     fn non_default_protocol(&self) -> Option<ProtocolKind> {
         Some(self.protocol).filter(|kind| *kind != ProtocolKind::default())
     }
 
-    /// Draws the parameters and applies these options as overrides.
+    /// Generates the parameters of the run, and overrides them with these options.
     #[must_use]
     pub fn params(&self, prng: &mut Prng) -> Params {
         let theme = self.scenario.as_ref().and_then(|it| it.theme).or(self.theme);
@@ -110,8 +115,8 @@ impl Options {
     }
 }
 
-/// Runs one seed. An invariant that is broken inside (a panic) is a
-/// violation like the others.
+/// Runs one seed. A panic, such as a failed assertion in the node code, is caught and reported as a
+/// violation.
 #[must_use]
 pub fn run(options: Options) -> Report {
     let mut prng = Prng::new(options.seed);
@@ -122,7 +127,8 @@ pub fn run(options: Options) -> Report {
     Report { again, ..play(options.seed, params, prng, plan) }
 }
 
-/// Runs a script with previously drawn parameters. The script replaces the random faults and requests.
+/// Replays a recorded script with the given parameters. The script replaces the random faults and
+/// requests.
 #[must_use]
 pub fn run_script(seed: u64, mut params: Params, keep: Capture, script: Vec<Step>) -> Report {
     let mut prng = Prng::new(seed);
@@ -135,7 +141,7 @@ pub fn run_script(seed: u64, mut params: Params, keep: Capture, script: Vec<Step
     play(seed, params, prng, RunPlan { keep, script: Some(script), ..RunPlan::default() })
 }
 
-/// The settings of a run that are not drawn.
+/// The settings of a run that do not depend on the seed.
 #[derive(Clone, Debug, Default)]
 struct RunPlan {
     /// Whether the fault phase is extended until it has had enough requests and faults.
@@ -203,7 +209,8 @@ fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default()
 }
 
-/// Starts the nodes and runs the fault phase. Returns how long that was to last.
+/// Starts the nodes and runs the fault phase. Returns the scheduled duration of that phase,
+/// including extensions.
 fn inject_faults(driver: &mut Driver, extend: bool) -> Duration {
     (0..driver.world.size()).for_each(|node| driver.world.start(node, None));
     let begun = driver.world.now();
@@ -217,7 +224,8 @@ fn inject_faults(driver: &mut Driver, extend: bool) -> Duration {
             break;
         }
         end += world.params.election;
-        // Under the progress checker, the cluster needs time to recover between faults.
+        // Don't inject extra faults in high-latency runs, where the progress checker needs the
+        // cluster to recover between faults.
         if world.counts.operations() >= OPERATIONS_MIN && !world.params.is_far() {
             world.signal(Signal::InjectFault);
             driver.deliver_signals(&mut ());
@@ -226,13 +234,13 @@ fn inject_faults(driver: &mut Driver, extend: bool) -> Duration {
     end.since(begun)
 }
 
-/// Heals the world, and takes the workloads through their final phases.
+/// Ends all faults, and runs the final phases of every workload.
 fn finish(driver: &mut Driver) {
     driver.for_each(|workload, driver| workload.stop(&mut driver.world));
     if !driver.world.violations.is_empty() {
         return;
     }
-    // The clients still have their connections, sessions and locks.
+    // Validate now, while the clients still have their connections, sessions and locks.
     driver.world.hosts.validate();
     driver.world.faults().heal();
     driver.for_each(|workload, driver| workload.drain(driver));
@@ -254,7 +262,7 @@ fn finish(driver: &mut Driver) {
     driver.world.hosts.validate();
 }
 
-/// Requires every rotation of a data key to end.
+/// Waits for all data key rotations to finish, and reports a violation if one takes too long.
 fn await_rotations(driver: &mut Driver) {
     let world = &driver.world;
     let limit = world.params.election_budget() * live::CONVERGENCE_ELECTIONS_MAX
@@ -265,8 +273,9 @@ fn await_rotations(driver: &mut Driver) {
     };
     while let Some((node, status)) = rotating(&driver.world) {
         if !driver.step(&mut (), end) {
+            let failure = status.failure.map(|why| format!(": {why}")).unwrap_or_default();
             let text = format!(
-                "{} has not ended the rotation of its keys within {limit:.1?}: {status:?}",
+                "{} did not finish rotating its encryption keys within {limit:.1?}{failure}",
                 crate::record::name(node)
             );
             return driver.world.violations.push(Violation::new("rotation", text));
@@ -274,8 +283,8 @@ fn await_rotations(driver: &mut Driver) {
     }
 }
 
-/// Requires the nodes to converge without new requests: they must detect lost messages without a later write. The
-/// deadline includes transfer time.
+/// Waits for the nodes to converge without new requests. This checks that they detect lost messages
+/// without the help of a later write. The deadline includes the time needed to transfer data.
 fn await_convergence(driver: &mut Driver) {
     let election = driver.world.params.election_budget();
     let begun = driver.world.now();

@@ -1,4 +1,4 @@
-//! Holds and formats the result of a run.
+//! The result of a run, and its detailed text format.
 
 use crate::check::consistency::SessionCall;
 use crate::check::etcd::evidence::Evidence;
@@ -11,45 +11,46 @@ use crate::world::script::Step;
 use base::check::Mark;
 use core::fmt;
 
-/// The program version. A seed reproduces a run only within one version.
+/// The Trimaran version. A seed produces the same run only within one version.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The result of one seed.
+/// The result of one run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
     /// The command-line arguments that reproduce the run.
     pub again: String,
-    /// The drawn parameters.
+    /// The parameters generated from the seed.
     pub params: Params,
-    /// How much happened.
+    /// The event counters.
     pub counts: Counts,
-    /// Hit counts of the coverage marks. Correct only if the process runs one simulation at a time.
+    /// The hit counts of the coverage marks. They are only accurate if the process runs one
+    /// simulation at a time.
     pub marks: Marks,
-    /// A hash of all events. Equal seeds give equal hashes.
+    /// A hash of all events. The same seed always produces the same hash.
     pub trace: u64,
-    /// How long it took until a write was acknowledged after the last cut, in
-    /// hundredths of an election timeout, if a scenario demands that.
+    /// The time from the last partition to the first acknowledged write, in hundredths of an
+    /// election timeout. Only set if the scenario has a `settle` requirement.
     pub settled: Option<u64>,
-    /// The faults and requests, if kept.
+    /// The faults and requests, if they were captured.
     pub steps: Vec<Step>,
-    /// The events for diagrams, if kept.
+    /// The events for diagrams, if they were captured.
     pub timeline: Vec<TimelineEvent>,
-    /// What happened, line by line, if that was asked for.
+    /// A line of text for every event, if the trace was captured.
     pub trace_lines: Vec<String>,
-    /// How soon the healed cluster worked again.
+    /// How long the cluster took to recover after the faults ended.
     pub progress: RecoveryTimes,
-    /// The input of the checkers, if kept.
+    /// The input to the checkers, if it was captured.
     pub evidence: Option<Evidence>,
-    /// The calls of the theme `consistency`.
+    /// The calls made by the `consistency` workload.
     pub session_calls: Vec<SessionCall>,
-    /// The violations found.
+    /// The violations that the checkers found.
     pub violations: Vec<Violation>,
 }
 
 impl Report {
-    /// Whether nothing was wrong.
+    /// Returns true if no violation was found.
     #[must_use]
     pub const fn passed(&self) -> bool {
         self.violations.is_empty()
@@ -68,7 +69,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Says what is wrong, and the command that shows it again.
+/// Writes `passed`, or the violations and the command that reproduces them.
 pub fn write_result(
     f: &mut fmt::Formatter<'_>,
     again: &str,
@@ -77,7 +78,7 @@ pub fn write_result(
     if violations.is_empty() {
         return write!(f, "passed");
     }
-    writeln!(f, "FAILED; to repeat: trimaran sim run {again}")?;
+    writeln!(f, "FAILED; to reproduce: trimaran sim run {again}")?;
     violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))
 }
 
@@ -86,32 +87,32 @@ pub fn write_result(
 pub struct Marks(Vec<u64>);
 
 impl Marks {
-    /// The counts of this process so far.
+    /// Returns the current counts for this process.
     #[must_use]
     pub fn now() -> Self {
         Self(Mark::ALL.iter().map(|mark| mark.count()).collect())
     }
 
-    /// What was added since `earlier`.
+    /// Returns the hits since `earlier`.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self(self.0.iter().zip(&earlier.0).map(|(now, then)| now.saturating_sub(*then)).collect())
     }
 
-    /// How often `mark` was reached.
+    /// Returns the number of times that `mark` was reached.
     #[must_use]
     pub fn count(&self, mark: Mark) -> u64 {
         self.0.get(mark as usize).copied().unwrap_or(0)
     }
 
-    /// Marks that were reached, and how often.
+    /// Returns the marks that were reached, with their hit counts.
     #[must_use]
     pub fn reached(&self) -> Vec<(Mark, u64)> {
         let all = Mark::ALL.iter().map(|mark| (*mark, self.count(*mark)));
         all.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Marks that were never reached.
+    /// Returns the marks that were never reached.
     #[must_use]
     pub fn never(&self) -> Vec<Mark> {
         Mark::ALL.iter().filter(|mark| self.count(**mark) == 0).copied().collect()

@@ -1,7 +1,9 @@
-//! Measures what a large cluster costs when nothing fails: it grows node by node, gets a keyspace, and rests.
+//! Measures the overhead of a large, idle cluster. The cluster grows one node at a time, gets a
+//! sharded keyspace, and is then left alone.
 
 use crate::hardware::host::peer_url;
 use crate::params::{Network, Params, Theme};
+use crate::record::describe;
 use crate::workload::generate;
 use crate::world::{Capture, Observed, World};
 use base::KeyspaceId;
@@ -15,25 +17,28 @@ use node::lane::Lane;
 
 const NAME: &str = "scale";
 
-/// Long enough for groups to quiesce, and for the monitors of finished calls to expire.
+/// An idle period that is long enough for groups to quiesce and for the monitors of finished calls
+/// to expire.
 const REST: Duration = Duration::from_secs(15);
 const MEASURED_SECONDS: u32 = 10;
 
-/// The costs of an idle cluster with the default timing, for each node.
+/// The per-node overhead of an idle cluster with default timing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IdleCosts {
-    /// The median number of peers that get a node's heartbeats.
+    /// The median number of peers to which a node sends heartbeats.
     pub neighbours: usize,
-    /// The same at the node that has the most, which is the metadata leader.
+    /// The highest number of peers to which a node sends heartbeats. This node is the metadata
+    /// leader.
     pub neighbours_max: usize,
-    /// The frames that a node sends in a second, on average.
+    /// The average number of frames that a node sends per second.
     pub frames: u64,
 }
 
-/// Grows a cluster in three zones to `nodes` members with `shards` shards, writes through every member, and measures.
+/// Grows a three-zone cluster to `nodes` members, creates a keyspace with `shards` shards, writes
+/// through every member, and measures the idle overhead.
 ///
 /// # Errors
-/// Says which step did not complete, or which invariant was broken.
+/// Returns a description of the step that did not complete, or of the invariant that was violated.
 pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
     let mut prng = Prng::new(1);
     let mut params = Params::new(&mut prng, Some(Theme::Shards), false);
@@ -53,12 +58,14 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
         let add = MemberChange::Add { peer_urls: vec![peer_url(node)], learner: false };
         match call(&mut world, 0, generate::of_cluster(Body::ChangeMembers(add))) {
             Some(Response::Joined { node: id, members }) => world.join(node, id, &members),
-            other => return Err(format!("node {node} cannot join: {other:?}")),
+            other => {
+                return Err(format!("node {node} failed to join: {}", describe_outcome(other)));
+            }
         }
     }
     rest(&mut world, REST + params.heartbeat * u32::try_from(nodes).unwrap_or(u32::MAX));
     if !world.hosts.is_whole(&world.params) {
-        return Err("the members have not found their roles".into());
+        return Err("the membership did not stabilize after all nodes joined".into());
     }
     let name = NAME.into();
     let service = ServiceKind::Etcd;
@@ -80,7 +87,9 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
             generate::request(keyspace, Body::Write(Command::Put(put).into())),
         ) {
             Some(Response::Service(_)) => {}
-            other => return Err(format!("node {node} cannot write: {other:?}")),
+            other => {
+                return Err(format!("a write at node {node} failed: {}", describe_outcome(other)));
+            }
         }
     }
     rest(&mut world, REST);
@@ -119,4 +128,8 @@ fn call(world: &mut World, node: usize, request: Request) -> Option<Response> {
         }
     }
     None
+}
+
+fn describe_outcome(response: Option<Response>) -> String {
+    response.as_ref().map_or_else(|| "no response".to_owned(), describe::response)
 }

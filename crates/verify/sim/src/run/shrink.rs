@@ -1,9 +1,9 @@
 //! Shrinks a failing run to a minimal schedule that fails in the same way.
 //!
-//! A run is recorded as a script: every fault and every request, with its time.
-//! The script is played again with parts left out, large ones first (delta
-//! debugging: Zeller and Hildebrandt, "Simplifying and isolating
-//! failure-inducing input", 2002); what still fails is kept.
+//! The run is first recorded as a script that lists every fault and request with its time. The
+//! script is then replayed with parts removed, starting with large chunks, and each removal is kept
+//! if the run still fails. This is delta debugging (Zeller and Hildebrandt, "Simplifying and
+//! isolating failure-inducing input", 2002).
 
 use crate::params::Params;
 use crate::record::Violation;
@@ -17,22 +17,22 @@ use core::time::Duration;
 /// A minimized failing run.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The last run that failed, of what is left.
+    /// The report of the minimized run.
     pub report: Report,
     /// The remaining steps.
     pub steps: Vec<Step>,
-    /// How many steps there were.
+    /// The number of steps in the original run.
     pub before: usize,
-    /// How many runs it took.
+    /// The number of runs needed for shrinking.
     pub runs: usize,
 }
 
-/// Why a run could not be shrunk.
+/// The reason why a run could not be shrunk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotShrunk {
-    /// The seed passes.
+    /// The seed does not fail.
     Passes,
-    /// What was recorded does not fail in the same way when it is played again.
+    /// Replaying the recorded script does not reproduce the violation.
     NotRepeated(Violation),
 }
 
@@ -56,7 +56,8 @@ impl Shrinker {
     }
 }
 
-/// Shrinks a failing run within `runs_max` runs. `on_progress` receives the run count and the size of each candidate.
+/// Shrinks a failing run, using at most `runs_max` runs. `on_progress` is called with the number of
+/// runs so far and the size of each candidate.
 pub fn shrink(
     options: &Options,
     runs_max: usize,
@@ -75,7 +76,8 @@ pub fn shrink(
     }
     loop {
         let count = left.len();
-        // Faults come first: there are few, and each one that goes makes the requests less dependent on their timing.
+        // Remove faults first. There are few of them, and removing one makes the requests less
+        // sensitive to timing.
         for calls in [false, true] {
             let (tried, kept): (Vec<Unit>, Vec<Unit>) =
                 left.into_iter().partition(|unit| is_call(unit) == calls);
@@ -103,7 +105,8 @@ fn is_call(unit: &Unit) -> bool {
     unit.first().is_some_and(|step| !matches!(step.act, ScriptAction::Intervention(_)))
 }
 
-/// Disables the parameters that the failure does not need, and returns whether any changed.
+/// Disables the parameters that are not needed for the failure. Returns true if any parameter
+/// changed.
 fn simplify_parameters(params: &mut Params, left: &[Unit], shrinker: &mut Shrinker) -> bool {
     let last = left.iter().flatten().map(|step| step.at.0).max().unwrap_or(0);
     let changes: [&dyn Fn(&mut Params); 8] = [
@@ -128,7 +131,7 @@ fn simplify_parameters(params: &mut Params, left: &[Unit], shrinker: &mut Shrink
     any
 }
 
-/// Whether any step is about a node from this one on.
+/// Returns true if any step involves a node with index `node` or higher.
 fn reaches(left: &[Unit], node: usize) -> bool {
     use crate::world::script::Intervention;
     left.iter().flatten().any(|step| match &step.act {
@@ -163,7 +166,8 @@ fn reaches(left: &[Unit], node: usize) -> bool {
     })
 }
 
-/// Removes chunks of decreasing size while `fails` stays true. If the input fails, so does the result.
+/// Removes chunks of decreasing size as long as `fails` returns true. If the input fails, the
+/// result also fails.
 pub fn minimise<T: Clone>(mut items: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Vec<T> {
     if items.is_empty() || fails(&[]) {
         return Vec::new();
@@ -198,11 +202,11 @@ pub fn minimise<T: Clone>(mut items: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool
 impl fmt::Display for NotShrunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Passes => f.write_str("this seed passes: there is nothing to shrink"),
+            Self::Passes => f.write_str("this seed passes, so there is nothing to shrink"),
             Self::NotRepeated(violation) => write!(
                 f,
-                "what was recorded does not fail in the same way when it is played again, so \
-                 nothing can be taken away; the seed itself fails with: {violation}"
+                "cannot shrink this run, because replaying its recorded faults and requests \
+                 does not reproduce the failure; the original failure was: {violation}"
             ),
         }
     }
@@ -214,15 +218,15 @@ impl fmt::Display for Shrunk {
         let nodes = report.params.nodes;
         let count = steps.len();
         let seed = report.seed;
-        let left = if count == 1 { "step is" } else { "steps are" };
-        writeln!(f, "seed {seed}: of {before} steps {count} {left} left after {runs} runs")?;
-        writeln!(f, "A cluster of {nodes} nodes; only these steps happen.")?;
+
+        writeln!(f, "seed {seed}: reduced {before} steps to {count} in {runs} runs")?;
+        writeln!(f, "These steps reproduce the failure on a cluster of {nodes} nodes:")?;
         for step in steps {
             let at = step.at.0 / 1_000;
             let text = step.act.to_string();
             writeln!(f, "  at {:>5}.{:03} ms  {text}", at / 1_000, at % 1_000)?;
         }
-        writeln!(f, "Then everything heals, and the checkers report:")?;
+        writeln!(f, "After the faults end, the checkers report:")?;
         report.violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))
     }
 }
@@ -238,8 +242,8 @@ mod tests {
     use etcd::OpResult;
     use node::event::{Response, ServiceResponse};
 
-    /// Writes one after the other, all of them acknowledged; those that are not
-    /// `kept` are in no log.
+    /// Checks a history of sequential, acknowledged writes. Writes whose flag is false are missing
+    /// from the log.
     fn violations_of(writes: &[(&'static str, bool)]) -> Vec<Violation> {
         let mut ops = Vec::<Op>::new();
         let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! Tells on one screen what happened in a run, and what was checked.
+//! Formats a one-screen summary of what happened in a run and what was checked.
 
 use super::report::{Report, VERSION, write_result};
 use crate::params::{Params, Theme};
@@ -8,7 +8,7 @@ use core::time::Duration;
 /// The width of a small terminal.
 const COLUMNS: usize = 80;
 
-/// The width of a row's label, with its indentation.
+/// The width of a row label, including its indentation.
 const LABEL_COLUMNS: usize = 12;
 
 /// The short form of a [`Report`].
@@ -25,16 +25,19 @@ impl fmt::Display for RunSummary<'_> {
         writeln!(f, "seed {seed} of trimaran {VERSION}, theme {theme}")?;
         writeln!(
             f,
-            "{} machine{plural} ran {protocol} for {time:.1?} of simulated time.",
+            "Simulated {} machine{plural} running {protocol} for {time:.1?}.",
             params.nodes
         )?;
         if params.disk.lies {
-            writeln!(f, "The disks lied: they reported syncs too early.")?;
+            writeln!(
+                f,
+                "The disks acknowledged syncs before the data was durable (--lying-disk)."
+            )?;
         }
         writeln!(f, "\nWhat happened")?;
         self.write_faults(f)?;
         self.write_work(f)?;
-        // A run ends at its first violation, before the other checks.
+        // A run stops at its first violation, so the remaining checks did not run.
         if violations.is_empty() {
             writeln!(f, "\nWhat was checked")?;
             for guarantee in guarantees(params) {
@@ -43,7 +46,7 @@ impl fmt::Display for RunSummary<'_> {
         }
         writeln!(
             f,
-            "\n--html FILE draws the run; --details prints all parameters, counts and coverage."
+            "\nUse --html FILE for a diagram, or --details for all parameters and counters."
         )?;
         writeln!(f, "trace {trace:016x}")?;
         write_result(f, again, violations)
@@ -54,12 +57,12 @@ impl RunSummary<'_> {
     fn write_faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let it = &self.0.counts;
         let nodes = [
-            ("killed", it.kills),
-            ("lost power", it.power_losses),
-            ("paused", it.pauses),
+            ("kills", it.kills),
+            ("power losses", it.power_losses),
+            ("pauses", it.pauses),
             ("clock jumps", it.jumps),
-            ("removed", it.removals),
-            ("moved", it.new_addresses),
+            ("removals", it.removals),
+            ("address changes", it.new_addresses),
         ];
         write_row(f, "nodes", &nodes)?;
         let network = [
@@ -88,12 +91,12 @@ impl RunSummary<'_> {
         ];
         write_row(f, "cluster", &cluster)?;
         let requests =
-            [("answered", it.ok), ("refused", it.failed), ("outcome unknown", it.unknown)];
+            [("completed", it.ok), ("rejected", it.failed), ("outcome unknown", it.unknown)];
         write_row(f, "requests", &requests)
     }
 }
 
-/// Writes the counts that are not zero, on as many lines as they need.
+/// Writes a labelled row of the nonzero counts, wrapping it as needed.
 fn write_row(f: &mut fmt::Formatter<'_>, label: &str, counts: &[(&str, u64)]) -> fmt::Result {
     let mut line = format!("  {label}");
     for (name, count) in counts.iter().filter(|(_, count)| *count > 0) {
@@ -110,50 +113,52 @@ fn write_row(f: &mut fmt::Formatter<'_>, label: &str, counts: &[(&str, u64)]) ->
     if line.len() > LABEL_COLUMNS { writeln!(f, "{line}") } else { Ok(()) }
 }
 
-/// The main checks of a run. docs/internals/checkers.md has all.
+/// Returns the main guarantees that a run checks. See docs/internals/checkers.md for the full list.
 fn guarantees(params: &Params) -> Vec<&'static str> {
     let mut all = vec![
         "No acknowledged write was lost.",
         "All replicas applied the same entries in the same order.",
     ];
     if !params.is_scripted() {
-        all.push("The responses fit one order of all requests (linearizability).");
+        all.push("The client history was linearizable.");
         if params.load.watchers > 0 {
-            all.push("Watches delivered each change once and in order.");
+            all.push("Watches delivered each change exactly once and in order.");
         }
         if params.load.holders > 0 {
-            all.push("No lease expired before its time.");
+            all.push("No lease expired early.");
         }
-        all.push("After the faults ended, every node served again in time.");
+        all.push("Every node recovered in time after the faults ended.");
     }
     all.push(match params.theme {
-        Theme::Shards | Theme::Repair | Theme::ShardDamage => {
-            "Shards kept their data when they moved."
+        Theme::Shards | Theme::Repair | Theme::ShardDamage => "No data was lost when shards moved.",
+        Theme::Users => "No request succeeded without the required permission.",
+        Theme::Far | Theme::Wan => {
+            "Writes were committed whenever a majority was healthy and connected."
         }
-        Theme::Users => "No request succeeded without its permission.",
-        Theme::Far | Theme::Wan => "A connected majority committed writes, also between faults.",
-        Theme::Consistency => "Each weaker read met the level that its response named.",
+        Theme::Consistency => {
+            "Every read satisfied the consistency level reported in its response."
+        }
         Theme::ZooKeeper | Theme::Consul | Theme::Apis | Theme::Large => {
-            "No two sessions held a lock at once."
+            "No two sessions held a lock at the same time."
         }
-        Theme::Rebuilds => "Every rebuild ended, and lost or doubled no write.",
+        Theme::Rebuilds => "Every rebuild finished without losing or duplicating a write.",
         Theme::Impatient if params.is_scripted() => {
-            "Writes went on while a majority of the known voters ran."
+            "Writes succeeded whenever a majority of the known voters was running."
         }
         Theme::Health if params.is_scripted() => {
-            "The cluster survived every failure that `status` permitted."
+            "The cluster survived every failure that `status` reported as tolerable."
         }
         Theme::Startup if params.is_scripted() => {
-            "No node left its cluster, and no copy of a disk was admitted."
+            "No node split off from its cluster, and no cloned disk was admitted."
         }
         Theme::Recovery if params.is_scripted() => {
-            "The recovery kept every readable write and deletion."
+            "The recovery preserved every write and deletion that was still readable."
         }
         Theme::Space if params.is_scripted() => {
-            "Full disks were reported, and the printed remedy worked."
+            "Full disks were reported, and the suggested fixes worked."
         }
         Theme::Clients if params.is_scripted() => {
-            "No lease, lock or watch was lost, and no write or event came twice."
+            "No lease, lock or watch was lost, and no write or event was duplicated."
         }
         _ => return all,
     });

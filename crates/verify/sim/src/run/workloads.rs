@@ -1,4 +1,5 @@
-//! Lists the workloads and says which runs have them. A new workload is added here, and nowhere else.
+//! Selects the workloads for a run. This is the only place where a new workload has to be
+//! registered.
 
 use crate::faults::playback::Playback;
 use crate::faults::random::RandomFaults;
@@ -27,8 +28,8 @@ use base::prng::Prng;
 
 /// Creates the workloads of a run.
 ///
-/// Each takes its generator from `prng` in this order. Add a new one at the end, and only for runs that ask for it:
-/// the stored seeds then keep their runs.
+/// Each workload forks its random generator from `prng`, so the order matters. To keep stored seeds
+/// reproducible, add new workloads at the end, and only for runs that explicitly enable them.
 pub(super) fn create(
     scenario: Option<Scenario>,
     script: Option<Vec<Step>>,
@@ -49,7 +50,8 @@ pub(super) fn create(
     let runner = ScenarioRunner::new(scenario, world);
     let mut all: Vec<Box<dyn Workload>> =
         vec![Box::new(etcd), Box::new(faults), Box::new(operator), Box::new(runner)];
-    // The moves and drains of this workload also move the shards that sessions read.
+    // The `consistency` theme needs this workload too, because its moves and drains also affect the
+    // shards that the sessions read.
     if matches!(params.theme, Theme::Shards | Theme::Repair | Theme::Large | Theme::ShardDamage)
         || params.theme == Theme::Consistency && !is_scenario
     {
@@ -84,7 +86,7 @@ pub(super) fn create(
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));
     }
-    // It writes after the others have checked their histories.
+    // This workload comes last, because it writes after the others have checked their histories.
     all.push(Box::new(SettledWorkload::default()));
     all
 }

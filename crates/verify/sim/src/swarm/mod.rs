@@ -1,4 +1,5 @@
-//! Runs many seeds and aggregates their reports. Uses `run` and the folders below it.
+//! Runs a swarm, which is a range of seeds, and aggregates their reports. Uses `run` and the
+//! folders below it.
 
 pub mod self_test;
 pub mod soak;
@@ -18,39 +19,43 @@ use std::sync::{Mutex, PoisonError};
 /// The aggregated result of many seeds.
 #[derive(Clone, Debug)]
 pub struct SwarmReport {
-    /// The seeds.
+    /// The seeds that were run.
     pub seeds: Range<u64>,
-    /// The options of every run.
+    /// The options shared by all runs.
     pub options: Options,
-    /// How much happened in all of them.
+    /// The event counters, summed over all runs.
     pub counts: Counts,
-    /// Hit counts of the coverage marks.
+    /// The hit counts of the coverage marks.
     pub marks: Marks,
     /// The combined trace hash of all runs.
     pub trace: u64,
-    /// How late the slowest healed cluster worked again.
+    /// The longest recovery times of any run.
     pub progress: RecoveryTimes,
-    /// What became of the self-test: without it a swarm proves nothing.
+    /// The result of the self-test. Passing seeds are only meaningful if the self-test passed.
     pub self_test: SelfTest,
-    /// The seeds that failed, in order, and what was wrong.
+    /// The seeds that failed, in ascending order, with their violations.
     pub failed: Vec<(u64, Vec<Violation>)>,
-    /// The seeds whose worlds ended before they had done enough, in order.
+    /// The seeds whose runs had too few requests or faults, in ascending order.
     pub short: Vec<u64>,
 }
 
 impl SwarmReport {
-    /// Whether all seeds passed, the runs tested enough, and the self-test was caught.
+    /// Returns true if all seeds passed, every run tested enough, and the self-test detected its
+    /// bugs.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.failed.is_empty() && self.inconclusive().is_none() && self.self_test.caught()
     }
 
-    /// Why the runs tested too little, if they did. That is a failure of the harness.
+    /// Returns the reason if the runs did not test enough. This indicates a problem with the
+    /// simulator, not with the nodes.
     #[must_use]
     pub fn inconclusive(&self) -> Option<String> {
         let planned = self.options.scenario.is_some();
         match (self.counts.faults(), self.short.as_slice()) {
-            (0, _) if !planned => Some("no fault was injected: this proves nothing".into()),
+            (0, _) if !planned => {
+                Some("no faults were injected, so the result is inconclusive".into())
+            }
             (_, []) => None,
             (_, [first, ..]) => {
                 let short = self.short.len();
@@ -61,7 +66,8 @@ impl SwarmReport {
         }
     }
 
-    /// One more seed, and how it ended. The order in which they come does not matter.
+    /// Adds the report of one seed and returns its outcome. The result does not depend on the order
+    /// of the calls.
     fn add(&mut self, report: Report) -> SeedOutcome {
         self.counts += report.counts;
         self.progress = self.progress.max(report.progress);
@@ -81,36 +87,36 @@ impl SwarmReport {
     }
 }
 
-/// How a seed ended.
+/// The outcome of one seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SeedOutcome {
-    /// Nothing was wrong.
+    /// No violation was found.
     Passed,
-    /// No violation, but too few requests or faults.
+    /// No violation was found, but the run had too few requests or faults.
     Short,
     /// A checker found a violation.
     Failed,
 }
 
-/// How far a swarm is.
+/// The progress of a running swarm.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
-    /// The seed that ended just now.
+    /// The seed that just finished.
     pub seed: u64,
-    /// How it did.
+    /// The outcome of that seed.
     pub ending: SeedOutcome,
-    /// Seeds that were run.
+    /// The number of seeds that have finished.
     pub done: u64,
-    /// Seeds that there are.
+    /// The total number of seeds.
     pub all: u64,
-    /// Seeds that failed.
+    /// The number of seeds that have failed.
     pub failed: usize,
-    /// How much happened so far.
+    /// The event counters so far.
     pub counts: Counts,
 }
 
-/// Runs the seeds on `jobs` threads and reports progress after each. Every run is single-threaded, so the result does
-/// not depend on `jobs`.
+/// Runs the seeds on `jobs` threads, and calls `on_progress` after each seed. Every run is
+/// single-threaded, so the result does not depend on `jobs`.
 #[must_use]
 pub fn swarm_with(
     seeds: Range<u64>,
@@ -124,7 +130,7 @@ pub fn swarm_with(
     })
 }
 
-/// Like [`swarm_with`], but starts no further seed once `on_progress` returns `false`.
+/// Like [`swarm_with`], but stops starting new seeds once `on_progress` returns `false`.
 #[must_use]
 pub fn swarm_while(
     seeds: Range<u64>,
@@ -172,7 +178,7 @@ pub fn swarm_while(
         work();
     });
     let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
-    // Every started seed has finished.
+    // Every seed that was started has finished by now.
     let seeds = seeds.start..next.into_inner().min(seeds.end);
     SwarmReport { seeds, marks: Marks::now().since(&before), ..sum }
 }
@@ -181,7 +187,7 @@ impl fmt::Display for SwarmReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Range { start, end } = self.seeds;
         let count = end.saturating_sub(start);
-        writeln!(f, "{count} seeds from {start} on, of trimaran {VERSION}")?;
+        writeln!(f, "{count} seeds starting at {start}, trimaran {VERSION}")?;
         writeln!(f, "counts\n{}", self.counts)?;
         writeln!(f, "coverage marks\n{}", self.marks)?;
         writeln!(f, "progress\n{}", self.progress)?;

@@ -1,4 +1,5 @@
-//! Tests the harness itself with two known-bad runs. Passing seeds count only if the checkers detect both.
+//! Tests the checkers themselves with two runs that are known to be bad. Passing seeds only count
+//! if the checkers detect both.
 
 use crate::check::etcd::evidence::Evidence;
 use crate::record::Violation;
@@ -9,18 +10,19 @@ use base::Index;
 use core::fmt;
 use model::machine::entry::envelope;
 
-/// The seed that last detected the lying disk. It is tried first, then the seeds from 0 on.
+/// The seed that most recently detected the lying disk. It is tried first, followed by the seeds
+/// from 0.
 const FIRST: u64 = 4;
 
-/// Seeds that may pass although their disks lie.
+/// The number of seeds within which a lying disk must be detected.
 const SEEDS: u64 = 64;
 
 /// The violations found in the two known-bad runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SelfTest {
-    /// The seed that detected disks acknowledging a sync too early, and its violation.
+    /// The first seed that detected disks acknowledging syncs too early, and its violation.
     pub disk: Option<(u64, Violation)>,
-    /// The violation found after an acknowledged write was removed from the log of a good run.
+    /// The violation found after removing an acknowledged write from the log of a passing run.
     pub history: Option<Violation>,
 }
 
@@ -39,7 +41,7 @@ impl SelfTest {
         Self { disk, history }
     }
 
-    /// Whether both were caught.
+    /// Returns true if both bugs were detected.
     #[must_use]
     pub const fn caught(&self) -> bool {
         self.disk.is_some() && self.history.is_some()
@@ -64,7 +66,7 @@ fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
     if let Some(number) = number_of(&lost.entry.body) {
         evidence.log.retain(|line| number_of(&line.entry.body) != Some(number));
     }
-    // The entry count alone must not reveal the loss.
+    // Adjust the applied indexes, so that the number of entries alone does not reveal the loss.
     evidence.applied_indexes.fill(Index(evidence.log.len() as u64));
     evidence.check_all()
 }
@@ -74,13 +76,19 @@ impl fmt::Display for SelfTest {
         let short = |it: &Violation| it.to_string().chars().take(90).collect::<String>();
         match &self.disk {
             Some((seed, what)) => {
-                writeln!(f, "  a disk that lies: caught by seed {seed} ({}…)", short(what))?;
+                writeln!(
+                    f,
+                    "  early sync acknowledgements: detected by seed {seed} ({}…)",
+                    short(what)
+                )?;
             }
-            None => writeln!(f, "  A DISK THAT LIES WAS NOT NOTICED by any of {SEEDS} seeds")?,
+            None => {
+                writeln!(f, "  early sync acknowledgements: NOT DETECTED by any of {SEEDS} seeds")?
+            }
         }
         match &self.history {
-            Some(what) => write!(f, "  a history that lacks a write: caught ({}…)", short(what)),
-            None => write!(f, "  A HISTORY THAT LACKS A WRITE WAS NOT NOTICED"),
+            Some(what) => write!(f, "  lost write: detected ({}…)", short(what)),
+            None => write!(f, "  lost write: NOT DETECTED"),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reports a long swarm run and compares its coverage with the required totals.
+//! Reports the result of a soak test (a long swarm run), and compares its coverage with the
+//! required totals.
 
 use crate::record::counts::{Counts, FAULTS_MIN, OPERATIONS_MIN};
 use crate::run::report::VERSION;
@@ -9,7 +10,8 @@ use core::time::Duration;
 /// The number of seeds required for a release.
 pub const SEEDS_WANTED: u64 = 100_000;
 
-/// What that many seeds must reach together, or they prove less than is claimed.
+/// The minimum event totals for [`SEEDS_WANTED`] seeds. Each row has a label, the counters to sum,
+/// and the required total.
 const TOTALS: &[(&str, &[&str], u64)] = &[
     ("elections", &["elections"], 200_000),
     ("checkpoints installed", &["checkpoints installed"], 50_000),
@@ -18,7 +20,7 @@ const TOTALS: &[(&str, &[&str], u64)] = &[
     ("compactions under open watches", &["compactions under open watches"], 10_000),
 ];
 
-/// What of [`Counts`] is a fault.
+/// The names of the [`Counts`] that are listed as faults.
 const FAULTS: &[&str] = &[
     "kills",
     "power losses",
@@ -56,16 +58,16 @@ const FAULTS: &[&str] = &[
     "frames corrupted",
 ];
 
-/// The result and cost of a long swarm run.
+/// The result and cost of a soak test.
 #[derive(Clone, Debug)]
 pub struct Soak {
-    /// The result.
+    /// The aggregated result of all seeds.
     pub swarm: SwarmReport,
-    /// The processor time of all its threads.
+    /// The CPU time of all threads.
     pub cpu: Duration,
-    /// The time that passed.
+    /// The elapsed wall-clock time.
     pub wall: Duration,
-    /// Worlds at a time.
+    /// The number of parallel runs.
     pub jobs: usize,
 }
 
@@ -80,7 +82,7 @@ impl Soak {
         self.swarm.seeds.end.saturating_sub(self.swarm.seeds.start)
     }
 
-    /// The totals that so many seeds should have and do not.
+    /// Returns a description of each required total that was not reached.
     fn lacking(&self) -> Vec<String> {
         let lacks = |(what, names, wanted): &(&str, &[&str], u64)| {
             let is = count(&self.swarm.counts, names);
@@ -95,13 +97,14 @@ impl Soak {
         wanted.saturating_mul(self.seeds()).div_ceil(SEEDS_WANTED)
     }
 
-    /// Whether nothing was wrong; as many seeds as are wanted must reach the totals too.
+    /// Returns true if the swarm passed. A soak with the full number of seeds must also reach the
+    /// required totals.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.swarm.passed() && (self.seeds() < SEEDS_WANTED || self.lacking().is_empty())
     }
 
-    /// A one-line summary for the results file.
+    /// Returns a one-line summary for the results file.
     #[must_use]
     pub fn line(&self, commit: &str) -> String {
         let Self { swarm, cpu, .. } = self;
@@ -135,7 +138,7 @@ impl fmt::Display for Soak {
         let from = swarm.seeds.start;
         let to = swarm.seeds.end;
         let seeds = self.seeds();
-        row("seeds", format!("{seeds}, {from}..{to}, of trimaran {VERSION}"))?;
+        row("seeds", format!("{seeds} ({from}..{to}), trimaran {VERSION}"))?;
         row("operations checked", format!("{}", counts.operations()))?;
         let each = counts.operations() / seeds.max(1);
         row("  per seed, on average", format!("{each} (at least {OPERATIONS_MIN})"))?;
@@ -168,7 +171,7 @@ impl fmt::Display for Soak {
         let steps = self.rate(counts.steps);
         row(
             "CPU time",
-            format!("{:.1} s, {jobs} runs at a time for {:.1?}", cpu.as_secs_f64(), wall),
+            format!("{:.1} s ({jobs} parallel runs, {:.1?} elapsed)", cpu.as_secs_f64(), wall),
         )?;
         row("operations per CPU second", format!("{operations:.0}"))?;
         row("node steps per CPU second", format!("{steps:.0}"))?;
@@ -177,11 +180,11 @@ impl fmt::Display for Soak {
         let never: Vec<String> = never.iter().map(|mark| format!("{mark:?}")).collect();
         row("marks never reached", format!("{} {}", never.len(), never.join(" ")))?;
         row("trace", format!("{:016x}", swarm.trace))?;
-        row("self_test", swarm.self_test.to_string().replace('\n', " · "))?;
+        row("self-test", swarm.self_test.to_string().replace('\n', " · "))?;
         for (seed, violations) in &swarm.failed {
             writeln!(
                 f,
-                "seed {seed} FAILED; to repeat: trimaran sim run {}",
+                "seed {seed} FAILED; to reproduce: trimaran sim run {}",
                 swarm.options.again(*seed)
             )?;
             violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))?;
@@ -197,7 +200,7 @@ impl fmt::Display for Soak {
     }
 }
 
-/// Formats a progress line after `passed` of at most `most`.
+/// Formats a progress line. `passed` is the elapsed time, and `most` is the time limit, if any.
 #[must_use]
 pub fn progress(progress: &Progress, passed: Duration, most: Option<Duration>) -> String {
     let Progress { done, all, failed, counts, .. } = progress;

@@ -1,16 +1,20 @@
-//! Sessions that write a few keys of a sharded keyspace and read them at every consistency level. Most calls go to a
-//! random node, with the session's token. After healing, every node must serve every level again.
+//! Sessions that write a few keys in a sharded keyspace and read them at every consistency level.
+//!
+//! Most calls go to a random node and carry the session's token. After the faults end, every node
+//! must serve every level again.
 
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload, generate};
 use crate::check::consistency::{self, Access, KeyState, SessionCall};
 use crate::hardware::host::local;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::{Violation, name};
 use crate::world::{Message, Observed, World};
 use base::consistency::{Choice, Consistency, Level, Positions};
 use base::prng::Prng;
 use base::{GroupId, Index, KeyspaceId, Time};
+use core::fmt;
 use core::ops::Range;
 use core::time::Duration;
 use etcd::{Command, KeyRange, KeyValue, OpResult, Put, Query, RangeQuery};
@@ -20,48 +24,52 @@ use node::event::{Body, Request, Response, Served, StateQuery};
 use std::sync::Arc;
 
 const NAME: &str = "levels";
-/// The last three sessions each stay at one node, so that they also meet one that is far behind.
+/// The number of sessions. The last three each stick to one node, so that they also read from nodes
+/// that are far behind.
 const SESSIONS: usize = 9;
 const MOVING: usize = 6;
 const KEYS: u64 = 6;
 
-/// When the calls of a scenario begin. The shards have their first leaders by then.
+/// The time when a scenario's calls start. By then, the shards have elected their first leaders.
 const SCENARIO_START: Duration = Duration::from_secs(1);
 
-/// How long a call waits in a scenario. Sessions that wait at a node which is cut off make no other calls.
+/// The call timeout in a scenario. It is short because a session that waits at an isolated node
+/// cannot make other calls.
 const SCENARIO_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The deadline of the final reads, in election timeouts.
+/// The deadline for the final reads, in election timeouts.
 const ELECTIONS_MAX: u32 = 200;
 
-/// What was asked.
+/// The kind of a pending request.
 #[derive(Clone, Debug)]
 enum Asked {
-    /// To create the keyspace, or for its shards.
+    /// Creates the keyspace, or lists its shards.
     Keyspace,
-    /// The call at this place of the history, about these keys.
+    /// The call at this history index, which accesses these keys.
     Call(usize, Range<u64>),
-    /// A session read with a token from the future.
+    /// A session read with a forged token from the future.
     Forged,
 }
 
-/// The timer of a session's next call.
+/// The timer for a session's next call.
 struct SessionDue(usize);
 
-/// The workload of the theme `consistency`.
+/// The workload of the `consistency` theme.
 #[derive(Debug)]
 pub(crate) struct ConsistencyWorkload {
     prng: Prng,
-    /// The faults are hand-written: every node holds every shard, and reads use only `menu`.
+    /// Whether the run is a hand-written scenario. If so, every node holds every shard, and reads
+    /// use only the levels in `menu`.
     is_scenario: bool,
-    /// Each level alone, and one list.
+    /// The levels to read at: each individual level, and one list of levels.
     menu: Vec<Consistency>,
     /// The shards, once the keyspace exists.
     groups: Vec<GroupId>,
     tokens: [Positions; SESSIONS],
     pending: Pending<Asked>,
     history: Vec<SessionCall>,
-    /// After the fault phase: the reads that must still succeed, each at its node.
+    /// The final reads that still have to succeed, each with its node. `None` during the fault
+    /// phase.
     last_reads: Option<Vec<(usize, Consistency)>>,
 }
 
@@ -77,8 +85,11 @@ impl Workload for ConsistencyWorkload {
             Observed::Response { id, response, served, .. } => {
                 let Some(Sent { node, actor, kind, .. }) = self.pending.take(*id) else { return };
                 if !self.on_response(actor, &kind, served.as_ref(), response, world) {
-                    let what =
-                        format!("{}, asked for {kind:?}: {served:?}, {response:?}", name(node));
+                    let what = format!(
+                        "{} returned an unexpected response to {kind}: {}",
+                        name(node),
+                        describe::response(response)
+                    );
                     world.violations.push(Violation::new("consistency", what));
                 }
                 self.schedule_next(actor, world);
@@ -105,7 +116,10 @@ impl Workload for ConsistencyWorkload {
         driver.world.set_timer(Duration::ZERO, SessionDue(0));
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.last_reads.iter().all(Vec::is_empty)) {
-            let what = format!("the healed cluster does not serve {:?}", self.last_reads);
+            let reads = self.last_reads.iter().flatten();
+            let reads =
+                describe::list(reads.map(|(node, level)| format!("{level} at {}", name(*node))));
+            let what = format!("these reads did not succeed after the faults ended: {reads}");
             driver.world.violations.push(Violation::new("consistency", what));
         }
     }
@@ -149,7 +163,8 @@ impl ConsistencyWorkload {
     }
 
     fn schedule_next(&mut self, session: usize, world: &mut World) {
-        // A call that follows a write at once finds the replicas that are behind.
+        // Sometimes read immediately after a write, which is when replicas are most likely to be
+        // behind.
         let longest = world.params.election / if self.prng.chance(1, 2) { 1_000 } else { 3 };
         world.set_timer(self.prng.span(Duration::ZERO, longest), SessionDue(session));
     }
@@ -188,7 +203,7 @@ impl ConsistencyWorkload {
     }
 
     fn create(&mut self, world: &World) -> Request {
-        // The keyspace may exist already, if a response was lost.
+        // The keyspace may already exist if a response was lost.
         if self.prng.chance(1, 2) {
             return generate::of_cluster(Body::Read(StateQuery::Keyspaces));
         }
@@ -233,7 +248,7 @@ impl ConsistencyWorkload {
         }
     }
 
-    /// Some of the levels, with any bound and limits.
+    /// Returns a random list of consistency levels, with random staleness bounds and time limits.
     fn any_list(&mut self, election: Duration) -> Consistency {
         let bounded = Level::bounded(self.prng.span(Duration::ZERO, election));
         let mut levels = [Level::Linearizable, Level::Session, bounded, Level::Eventual];
@@ -261,7 +276,7 @@ impl ConsistencyWorkload {
         (Asked::Call(place, keys), read)
     }
 
-    /// Adds a call to the history and returns its place.
+    /// Adds a call to the history, and returns its index.
     fn record(&mut self, session: usize, node: usize, access: Access, world: &mut World) -> usize {
         let began = world.at();
         let seen = Vec::new();
@@ -269,7 +284,7 @@ impl ConsistencyWorkload {
         self.history.len() - 1
     }
 
-    /// Records a response. Returns whether it is one that the request may get.
+    /// Records a response. Returns false if the response is not valid for the request.
     fn on_response(
         &mut self,
         session: usize,
@@ -329,7 +344,7 @@ fn request(body: Body) -> Request {
     generate::request(KeyspaceId::named(NAME), body)
 }
 
-/// A read of one key, or of all.
+/// Builds a read of one key or of all keys.
 fn range(keys: &Range<u64>) -> Request {
     let range = if keys.end - keys.start == 1 {
         KeyRange::One(keys.start.to_string().into())
@@ -343,4 +358,14 @@ fn key_state(key: u64, found: &[KeyValue]) -> KeyState {
     let found = found.iter().find(|it| it.key == key.to_string());
     let writer = found.and_then(|it| core::str::from_utf8(&it.value).ok()?.parse().ok());
     KeyState { key, version: found.map_or(0, |it| it.version), writer }
+}
+
+impl fmt::Display for Asked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Keyspace => "a keyspace request",
+            Self::Call(..) => "a session call",
+            Self::Forged => "a read with a forged session token",
+        })
+    }
 }

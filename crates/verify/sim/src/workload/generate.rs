@@ -1,4 +1,4 @@
-//! Generates random commands and queries. They use few keys, so that they conflict.
+//! Generates random commands and queries. They use only a few keys, so that they often conflict.
 
 use crate::world::World;
 use base::prng::Prng;
@@ -11,29 +11,31 @@ use etcd::{
 use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Caller, Request, StateQuery};
 
-/// Every key that there can be.
+/// Returns the range of all keys.
 pub(crate) fn everything() -> KeyRange {
     KeyRange::From(Bytes::from_static(b"\0"))
 }
 
-/// An anonymous request to a keyspace.
+/// Builds an anonymous request to a keyspace.
 pub(crate) const fn request(keyspace: KeyspaceId, body: Body) -> Request {
     Request::new(Caller::Anonymous, keyspace, body)
 }
 
-/// An anonymous cluster-level request.
+/// Builds an anonymous cluster-level request.
 pub(crate) const fn of_cluster(body: Body) -> Request {
     request(KeyspaceId::DEFAULT, body)
 }
 
-/// A workload's own keyspace of one shard, which an operator creates at the beginning and may enlarge at the end.
+/// A single-shard keyspace that belongs to one workload. An operator creates it at the start of the
+/// run, and may raise its quota at the end.
 #[derive(Debug)]
 pub(crate) struct OwnKeyspace {
     name: &'static str,
     service: ServiceKind,
-    /// Its only shard, once it exists.
+    /// The keyspace's only shard, once it exists.
     pub(crate) group: Option<GroupId>,
-    /// It may be full, and the last requests need room: the operator has yet to raise its quota.
+    /// Whether the operator still has to raise the quota, because the keyspace may be too full for
+    /// the final requests.
     pub(crate) needs_quota: bool,
 }
 
@@ -42,14 +44,14 @@ impl OwnKeyspace {
         Self { name, service, group: None, needs_quota: false }
     }
 
-    /// The operator's next request, if something is left to do.
+    /// Returns the operator's next request, or `None` if there is nothing left to do.
     pub(crate) fn next_request(&self, prng: &mut Prng, world: &World) -> Option<Request> {
         if self.group.is_some() {
             let keyspace = KeyspaceId::named(self.name);
             let change = KeyspaceChange::SetQuota { keyspace, quota: Some(u64::MAX) };
             return self.needs_quota.then(|| of_cluster(Body::ChangeKeyspaces(change)));
         }
-        // It may exist already, if a response was lost.
+        // The keyspace may already exist if a response was lost.
         if prng.chance(1, 3) {
             return Some(of_cluster(Body::Read(StateQuery::Keyspaces)));
         }
@@ -65,7 +67,8 @@ impl OwnKeyspace {
         }))))
     }
 
-    /// Takes the response to [`Self::next_request`]. Returns whether it is the first that shows the keyspace.
+    /// Handles the response to [`Self::next_request`]. Returns true the first time that the
+    /// keyspace is listed.
     pub(crate) fn on_listed(&mut self, all: &[Keyspace]) -> bool {
         let Some(own) = all.iter().find(|it| it.name == self.name) else { return false };
         if self.group.is_some() {
@@ -77,21 +80,21 @@ impl OwnKeyspace {
     }
 }
 
-/// A read of all numeric keys, across all shards.
+/// Builds a read of all numeric keys, across all shards.
 pub(crate) fn keys_of(keyspace: KeyspaceId) -> Request {
     let query =
         RangeQuery { keys_only: true, ..RangeQuery::of(KeyRange::From(Bytes::from_static(b"0"))) };
     request(keyspace, Body::Read(Query::Range(query).into()))
 }
 
-/// Parses the numeric keys of a reply.
+/// Parses the numeric keys in a range result.
 pub(crate) fn numbers(found: &RangeResult) -> Vec<u64> {
     let number = |key: &Bytes| core::str::from_utf8(key).ok()?.parse().ok();
     found.kvs.iter().filter_map(|kv| number(&kv.key)).collect()
 }
 
-/// A random write. `value` is unique, so a read identifies its writer. Some keys are attached to one of the `leases`,
-/// which may have expired.
+/// Generates a random write. `value` is unique, so that a read can identify the write it observed.
+/// Some keys are attached to one of the `leases`, which may have expired.
 pub(crate) fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -> Command {
     let one = key(prng, keys);
     match prng.below(10) {
@@ -105,7 +108,7 @@ pub(crate) fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -
     }
 }
 
-/// Sometimes makes a put keep the existing value or lease, or attaches a lease.
+/// Sometimes makes a put keep the existing value or lease, or attaches a lease to it.
 fn vary(prng: &mut Prng, put: Put, leases: &[i64]) -> Put {
     match prng.below(16) {
         0 => Put { value: None, ..put },
@@ -115,9 +118,9 @@ fn vary(prng: &mut Prng, put: Put, leases: &[i64]) -> Put {
     }
 }
 
-/// A random range query, sometimes at an old revision.
+/// Generates a random range query, sometimes at an old revision.
 pub(crate) fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
-    // A separate random stream keeps existing seeds unchanged.
+    // Use a separate random stream, so that existing seeds are not affected.
     let mut beside = prng.clone().fork();
     let revision = prng.chance(1, 5).then(|| Revision(prng.between(1, known.0.max(1))));
     let query = RangeQuery {
@@ -134,7 +137,8 @@ pub(crate) fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
     in_order(query)
 }
 
-/// Defaults to ascending order if there are revision bounds: etcd then sorts before it applies the limit.
+/// Defaults to ascending order if the query has revision filters, because etcd then sorts before it
+/// applies the limit.
 fn in_order(query: RangeQuery) -> RangeQuery {
     let bounded = query.modified != (0, 0) || query.create != (0, 0);
     let sort = query.sort.map(|(target, sort)| {
@@ -143,7 +147,7 @@ fn in_order(query: RangeQuery) -> RangeQuery {
     RangeQuery { sort, ..query }
 }
 
-/// A random sort target, usually with a direction.
+/// Generates a random sort target, usually with a direction.
 fn sort(prng: &mut Prng) -> (SortTarget, Option<Sort>) {
     let target = match prng.below(5) {
         0 => SortTarget::Key,
@@ -156,7 +160,7 @@ fn sort(prng: &mut Prng) -> (SortTarget, Option<Sort>) {
     (target, prng.chance(3, 4).then_some(Sort { target, descending }))
 }
 
-/// Bounds of a revision; most often none.
+/// Generates a minimum and maximum revision filter. Usually there is none.
 fn bounds(prng: &mut Prng, known: Revision) -> (u64, u64) {
     let bound = |prng: &mut Prng| {
         let newest = prng.between(known.0.saturating_sub(10), known.0 + 1);
@@ -165,7 +169,7 @@ fn bounds(prng: &mut Prng, known: Revision) -> (u64, u64) {
     (bound(prng), bound(prng))
 }
 
-/// A random range query or read-only transaction.
+/// Generates a random range query or read-only transaction.
 pub(crate) fn query(prng: &mut Prng, keys: u64, known: Revision) -> Query {
     if prng.chance(1, 8) {
         let ranges = |prng: &mut Prng| vec![TxnOp::Range(RangeQuery::of(key_range(prng, keys)))];
@@ -176,7 +180,7 @@ pub(crate) fn query(prng: &mut Prng, keys: u64, known: Revision) -> Query {
     Query::Range(range(prng, keys, known))
 }
 
-/// One key, a stretch of keys or all of them.
+/// Generates a single key, a span of keys, or the range of all keys.
 pub(crate) fn key_range(prng: &mut Prng, keys: u64) -> KeyRange {
     match prng.below(6) {
         0 => everything(),
@@ -189,8 +193,8 @@ fn key(prng: &mut Prng, keys: u64) -> Bytes {
     format!("k{}", prng.below(keys)).into()
 }
 
-/// A write of one key. Some values are long, so that records cross sectors and
-/// segments fill.
+/// Generates a put of one key. Some values are long, so that log records cross sector boundaries
+/// and segments fill up.
 pub(crate) fn put(prng: &mut Prng, key: Bytes, value: &str) -> Put {
     let filler = if prng.chance(1, 4) { prng.below(3_000) } else { 0 };
     let value = format!("{value}{}", ".".repeat(filler as usize));
@@ -201,7 +205,7 @@ fn delete(prng: &mut Prng, keys: u64) -> DeleteRange {
     DeleteRange { range: key_range(prng, keys), want_previous: prng.chance(1, 4) }
 }
 
-/// Compare and set, in the ways in which recipes use it.
+/// Generates a compare-and-swap transaction, in the forms that common client recipes use.
 fn txn(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     let one = key(prng, keys);
     let two = key(prng, keys);
@@ -224,8 +228,8 @@ fn txn(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     Txn { compare, success, failure }
 }
 
-/// Sometimes swaps a transaction's branches, so that only the failure branch needs space. Uses a separate random
-/// stream, and is called only under a tight quota.
+/// Sometimes swaps a transaction's branches, so that only the failure branch needs space. It uses a
+/// separate random stream, and is only called when the quota is small.
 pub(crate) fn maybe_swap_branches(prng: &Prng, command: Command) -> Command {
     match command {
         Command::Txn(txn) if prng.clone().fork().chance(1, 8) => {
@@ -235,7 +239,8 @@ pub(crate) fn maybe_swap_branches(prng: &Prng, command: Command) -> Command {
     }
 }
 
-/// A nested transaction. Its compares see the state before the outermost transaction.
+/// Generates a nested transaction. Its compares see the state from before the outermost
+/// transaction.
 fn nested(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     let one = key(prng, keys);
     let inner = txn(prng, keys, value);
@@ -248,8 +253,8 @@ fn nested(prng: &mut Prng, keys: u64, value: &str) -> Txn {
     Txn { compare: inner.compare, success: vec![TxnOp::Txn(deeper)], failure: inner.failure }
 }
 
-/// Sometimes adds hundreds of ranges to a transaction. Either their response is too large to be built on replicas where
-/// nobody waits for it, or they are more than a transaction may read.
+/// Sometimes adds hundreds of ranges to a transaction. This either makes the response too large to
+/// build on replicas where no client is waiting for it, or exceeds the transaction's read limit.
 fn maybe_amplify(prng: &mut Prng, mut txn: Txn) -> Txn {
     if !prng.chance(1, 6) {
         return txn;

@@ -1,17 +1,19 @@
-//! A workload that replaces members: it removes a node, waits for it to stop, and adds a new one on the same machine
-//! with an empty disk and a new id.
+//! A workload that replaces members. It removes a node, waits for it to stop, and adds a new member
+//! on the same machine, with an empty disk and a new ID.
 //!
 //! ```text
-//!   all are members --> one is to go --> it was told, and stopped --> its machine is empty
-//!          ^                                                                |
-//!          +---------------- another one starts there <-- it is let in -----+
+//!   stable --> removal requested --> node notified and stopped --> machine wiped
+//!      ^                                                                |
+//!      +--------- new member started <-- new member added <-------------+
 //! ```
 //!
-//! A third of the members leave and are succeeded by changes of the list of servers, as ZooKeeper's `reconfig` makes them.
-//! The machine of a member that the cluster has removed by itself gets a new member in the same way.
+//! A third of the members are removed and replaced by changing the server list, as ZooKeeper's
+//! `reconfig` command does. If the cluster removes a member automatically, its machine gets a new
+//! member in the same way.
 //!
-//! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
-//! response was lost may have succeeded; the member list then shows the new id.
+//! Each step is retried through all faults, and a replacement in progress is completed after the
+//! faults end. A request whose response was lost may still have succeeded, in which case the member
+//! list shows the new ID.
 
 use super::{Driver, Workload};
 use crate::hardware::host::peer_url;
@@ -26,23 +28,24 @@ use model::Consistency;
 use model::servers::{Leaving, Reconfiguration, Server};
 use node::event::{Body, Member, MemberChange, MemberError, Request, Response, StateQuery};
 
-/// Within so many election timeouts the last change must be over when all is healed.
+/// The number of election timeouts within which the last change must finish after the faults end.
 const ELECTIONS_MAX: u32 = 200;
 
-/// What is being done.
+/// The stage of the current replacement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ReplacementStage {
-    /// Each machine has its member.
+    /// Every machine has a member.
     Idle,
     /// This node is being removed.
     Removing { node: usize, id: NodeId },
-    /// The removal was rejected, possibly by a node that does not know yet that it already happened.
+    /// The removal was rejected, possibly by a node that does not know yet that an earlier attempt
+    /// succeeded.
     RemovalRejected { node: usize, id: NodeId },
-    /// This machine is empty.
+    /// This machine has been wiped and needs a new member.
     Empty { node: usize },
 }
 
-/// The timer of the next request.
+/// The timer for the next request.
 struct StepDue;
 
 /// The member replacement workload.
@@ -51,9 +54,10 @@ pub(crate) struct MembershipWorkload {
     prng: Prng,
     stopped: bool,
     stage: ReplacementStage,
-    /// What was asked last, of which node.
+    /// The pending request, and the node that it was sent to.
     waiting: Option<(RequestId, usize)>,
-    /// The machines whose members the cluster has removed by itself, and those beyond the initial cluster.
+    /// The machines that need a member: those whose members were removed automatically, and those
+    /// beyond the initial cluster.
     emptied: Vec<usize>,
 }
 
@@ -80,7 +84,8 @@ impl Workload for MembershipWorkload {
         self.stopped = true;
     }
 
-    /// Completes a replacement in progress, so that each machine has a member, and awaits those of lost disks.
+    /// Completes any replacement in progress, so that every machine has a member. Also waits for
+    /// members that lost their disk to rejoin.
     fn drain(&mut self, driver: &mut Driver) {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         let is_done = |it: &Self, world: &World| {
@@ -92,7 +97,8 @@ impl Workload for MembershipWorkload {
             if !driver.run_until(self, end, is_done) {
                 return driver.world.violations.push(self.late(&driver.world));
             }
-            // A step that the cluster has decided before the healing may still be on its way.
+            // A repair step that the cluster decided on during the fault phase may still be in
+            // progress.
             let repairs = driver.world.params.repair.replace_after.is_some();
             let calm = driver.world.now() + driver.world.params.election_budget() * 4;
             if !repairs || !driver.run_until(self, calm, |it, world| !is_done(it, world)) {
@@ -116,20 +122,24 @@ impl MembershipWorkload {
         members
     }
 
-    /// Reports the step that is unfinished at the deadline.
+    /// Returns a violation that describes the step that did not finish in time.
     fn late(&self, world: &World) -> Violation {
         let what = match self.stage {
             ReplacementStage::Idle => match world.unreplaced() {
-                Some(node) => format!("{} has lost its disk, and does not vote again", name(node)),
-                None => "the members have not found their roles".to_owned(),
+                Some(node) => {
+                    format!("{} lost its disk and did not become a voter again", name(node))
+                }
+                None => "the membership did not stabilize".to_owned(),
             },
             ReplacementStage::RemovalRejected { node, .. } => {
-                format!("it is unknown whether {} is being removed", name(node))
+                format!("the removal of {} was neither confirmed nor ruled out", name(node))
             }
             ReplacementStage::Removing { node, id } => {
                 format!("{} ({id}) was not notified of its removal", name(node))
             }
-            ReplacementStage::Empty { node } => format!("no member can be added on {}", name(node)),
+            ReplacementStage::Empty { node } => {
+                format!("no new member could be added on {}", name(node))
+            }
         };
         let there = world.hosts.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{there}");
@@ -186,7 +196,7 @@ impl MembershipWorkload {
         }
         match (self.stage, answer) {
             (ReplacementStage::Removing { node, .. }, Response::Servers(list)) => {
-                // It is missing once it is leaving.
+                // The server is no longer listed once its removal has started.
                 if let Some(server) = list.servers.iter().find(|it| it.peer_url == peer_url(node)) {
                     let leaving = Leaving::These(vec![server.number]);
                     let change = Reconfiguration {
@@ -198,7 +208,7 @@ impl MembershipWorkload {
                     return self.send(Some(generate::of_cluster(body)), world);
                 }
             }
-            // It stays: the others could not do without it.
+            // The member stays, because the cluster cannot tolerate its removal.
             (
                 ReplacementStage::Removing { node, id },
                 Response::Unchanged(
@@ -208,7 +218,7 @@ impl MembershipWorkload {
                 self.stage = ReplacementStage::RemovalRejected { node, id };
             }
             (ReplacementStage::RemovalRejected { node, id }, Response::Members(members)) => {
-                // The list shows a removed member until its groups have dropped it.
+                // A removed member stays in the list until all its groups have dropped it.
                 let is_removed = world.hosts.metadata().is_none_or(|it| !it.members().has(id));
                 let stays = !is_removed && members.iter().any(|member| member.id == id);
                 self.stage = if stays {
@@ -240,7 +250,7 @@ impl MembershipWorkload {
         world.join(node, id, members);
     }
 
-    /// A node heard that it is no member any more, and stopped: its machine is empty.
+    /// Handles a node that stopped because it was removed. Its machine has been wiped.
     fn on_removed(&mut self, at: usize, world: &mut World) {
         let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
         if !goes(self.stage) && world.params.repair.remove_after.is_some() {
@@ -248,7 +258,10 @@ impl MembershipWorkload {
             return world.set_timer(world.params.election, StepDue);
         }
         if !goes(self.stage) {
-            let what = format!("{} stopped like one that was removed", name(at));
+            let what = format!(
+                "{} stopped as if it had been removed, but its removal was not requested",
+                name(at)
+            );
             world.violations.push(Violation::new("members", what));
         }
         self.stage = ReplacementStage::Empty { node: at };
@@ -271,13 +284,13 @@ fn uses_list(member: NodeId) -> bool {
     member.0 % 3 == 1
 }
 
-/// Adds a member on the machine on which `previous` has run.
+/// Returns a change that adds a member on the machine where `previous` used to run.
 fn addition(node: usize, previous: NodeId) -> MemberChange {
     let peer_url = peer_url(node);
     if !uses_list(previous) {
         return MemberChange::Add { peer_urls: vec![peer_url], learner: false };
     }
-    // No member without a listing has such a number.
+    // Use a server ID that cannot collide with the default ID of any member.
     let number = 10_000 + node as u64;
     let joining = vec![Server { number, peer_url, is_observer: false, details: String::new() }];
     MemberChange::Reconfigure(Reconfiguration {

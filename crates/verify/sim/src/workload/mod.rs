@@ -1,5 +1,5 @@
-//! Workloads: everything that acts on a simulated cluster, each with its clients and its checkers. `run/workloads`
-//! lists them. Uses `world` and the folders below it.
+//! The workloads, which act on a simulated cluster. Each has its own clients and checkers, and is
+//! registered in `run/workloads`. Uses `world` and the folders below it.
 
 pub(crate) mod consistency;
 pub(crate) mod consul;
@@ -21,57 +21,62 @@ use crate::world::{Message, Observed, World};
 use base::{Revision, Time};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// Clients, or a source of faults, with the checkers for them. Violations go to `World::violations`.
+/// A set of clients or a source of faults, together with its checkers. Violations are added to
+/// `World::violations`.
 ///
-/// Every workload receives every message and observation, and ignores those of others. The methods from `stop` on
-/// are called once, in their order here; while one of them steps the [`Driver`], all workloads keep running.
+/// Every workload receives every message and observation, and ignores those that belong to other
+/// workloads. The methods from `stop` onward are the final phases of a run, and are called once
+/// each, in the order listed here. While one workload steps the [`Driver`], all the others keep
+/// running.
 pub(crate) trait Workload {
     /// Handles a timer or a signal.
     fn on_message(&mut self, _message: &Message, _world: &mut World) {}
 
-    /// Handles something that happened in the cluster.
+    /// Handles an event in the cluster.
     fn on_observed(&mut self, _observed: &Observed, _world: &mut World) {}
 
-    /// The fault phase is over: starts nothing new.
+    /// Called when the fault phase ends. The workload must not start any new operations.
     fn stop(&mut self, _world: &mut World) {}
 
-    /// The world is healed: completes what would keep the nodes from converging.
+    /// Called after all faults have been cleared. Completes any work that would prevent the nodes
+    /// from converging.
     fn drain(&mut self, _driver: &mut Driver) {}
 
-    /// The nodes have converged: requires that they serve again in time.
+    /// Called after the nodes have converged. Checks that they serve requests again in time.
     fn recover(&mut self, _driver: &mut Driver) {}
 
-    /// Sends the final requests and checks their responses. Skipped after a violation.
+    /// Sends the final requests and checks their responses. Skipped if a violation has been found.
     fn verify(&mut self, _driver: &mut Driver) {}
 
-    /// No workload writes any more: checks the recorded history. Skipped after a violation.
+    /// Checks the recorded history, after all workloads have stopped writing. Skipped if a
+    /// violation has been found.
     fn check_history(&mut self, _driver: &mut Driver) {}
 
-    /// Adds to the report, however the run has ended.
+    /// Adds the workload's findings to the report, regardless of how the run ended.
     fn report(&mut self, _driver: &mut Driver) {}
 }
 
-/// Stands in where no workload steps the driver.
+/// A placeholder for stepping the driver from outside any workload.
 impl Workload for () {}
 
-/// What one workload tells the others, through `World::signal`.
+/// A message from one workload to the others, sent with `World::signal`.
 #[derive(Clone, Debug)]
 pub(crate) enum Signal {
-    /// A script or scenario wants this request sent, or this operator action performed.
+    /// Sends a request or performs an operator action from a script or scenario.
     Perform(ScriptAction),
-    /// This node is to receive a burst of writes.
+    /// Sends a burst of writes to this node.
     WriteBurst(usize),
-    /// The logs are to grow, so that they drop old segments.
+    /// Writes enough data to make the logs drop their old segments.
     FillLogs,
-    /// A client of the default keyspace has seen a newer revision.
+    /// A client of the default keyspace has observed a newer revision.
     Revision(Revision),
     /// The progress checker has taken a sample.
     ProgressSampled,
-    /// The run lacks faults.
+    /// Injects an extra fault, because the run has had too few.
     InjectFault,
 }
 
-/// What workloads add to the report of a run.
+/// The results that workloads contribute to a run's report.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) recovery: RecoveryTimes,
@@ -80,11 +85,11 @@ pub(crate) struct Findings {
     pub(crate) session_calls: Vec<SessionCall>,
 }
 
-/// Steps a world and passes its events to the workloads.
+/// Steps a world, and dispatches its events to the workloads.
 pub(crate) struct Driver {
     pub(crate) world: World,
     pub(crate) findings: Findings,
-    /// The slot of the workload that steps the driver is empty meanwhile.
+    /// The workloads. A workload's slot is empty while that workload is stepping the driver.
     workloads: Vec<Option<Box<dyn Workload>>>,
 }
 
@@ -94,7 +99,8 @@ impl Driver {
         Self { world, findings: Findings::default(), workloads }
     }
 
-    /// Calls each workload in turn. One that panics is kept, so that it can still report.
+    /// Calls `call` for each workload. A workload that panics is kept, so that it can still
+    /// contribute to the report.
     pub(crate) fn for_each(&mut self, call: impl Fn(&mut dyn Workload, &mut Self)) {
         for index in 0..self.workloads.len() {
             let Some(mut workload) = self.workloads.get_mut(index).and_then(Option::take) else {
@@ -108,8 +114,8 @@ impl Driver {
         }
     }
 
-    /// Processes the next event, if there is one up to `end`, and returns whether there was. `caller` is the
-    /// workload that calls this.
+    /// Processes the next event, unless it is later than `end`. Returns true if an event was
+    /// processed. `caller` is the workload that is stepping the driver.
     pub(crate) fn step(&mut self, caller: &mut dyn Workload, end: Time) -> bool {
         if !self.world.step(end) {
             return false;
@@ -122,7 +128,8 @@ impl Driver {
         true
     }
 
-    /// Steps until `is_done` or a violation. Returns `false` if `end` comes first.
+    /// Steps until `is_done` returns true or a violation is found. Returns `false` if `end` is
+    /// reached first.
     pub(crate) fn run_until<W: Workload>(
         &mut self,
         caller: &mut W,
@@ -137,7 +144,7 @@ impl Driver {
         true
     }
 
-    /// Delivers the pending signals, and those that they cause.
+    /// Delivers all pending signals, including any that they trigger.
     pub(crate) fn deliver_signals(&mut self, caller: &mut dyn Workload) {
         while let Some(message) = self.world.signals.pop_front() {
             self.broadcast(caller, |workload, world| workload.on_message(&message, world));

@@ -1,4 +1,5 @@
-//! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
+//! Simulates an operator who transfers leadership, stops nodes gracefully and takes backups during
+//! the run.
 
 use super::{Signal, Workload};
 use crate::check::etcd::backup::{self, SavedBackup};
@@ -13,21 +14,21 @@ use core::time::Duration;
 use node::event::{Body, Event, Request, Response, StateQuery};
 use std::collections::BTreeMap;
 
-/// The timer of the next action.
+/// The timer for the next action.
 struct ActionDue;
 
-/// The operator.
+/// The operator workload.
 #[derive(Debug)]
 pub(crate) struct Operator {
     prng: Prng,
     stopped: bool,
-    /// The node that most recently reported itself leader.
+    /// The node that most recently reported that it is the leader.
     leader: Option<usize>,
     /// The newest revision in any client response.
     newest: Revision,
-    /// What was asked: which node, and the newest revision at that moment.
+    /// The pending requests, each with its node and the newest revision at the time it was sent.
     waiting: BTreeMap<RequestId, (usize, Revision)>,
-    /// The backups that wait for large values, and their nodes.
+    /// The backups that are waiting for large values, each with its node.
     backups: BTreeMap<RequestId, (usize, SavedBackup)>,
 }
 
@@ -61,7 +62,8 @@ impl Workload for Operator {
 }
 
 impl Operator {
-    /// Creates the operator and schedules its first action. A `scripted` one acts only as signals say.
+    /// Creates the operator and schedules its first action. A `scripted` operator only acts on
+    /// signals.
     pub(crate) fn new(prng: Prng, scripted: bool, world: &mut World) -> Self {
         let leader = None;
         let newest = Revision::ZERO;
@@ -151,7 +153,7 @@ impl Operator {
         }
     }
 
-    /// Stops a node gracefully, if enough others are up.
+    /// Stops a node gracefully, provided that enough other nodes are up.
     fn ask_to_leave(&mut self, world: &mut World) {
         let up = world.up();
         if let Some(node) = self.prng.pick(&up).filter(|_| up.len() * 2 > world.size() + 1) {

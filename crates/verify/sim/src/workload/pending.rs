@@ -1,11 +1,11 @@
-//! Tracks the requests of actors that send one at a time.
+//! Tracks the in-flight requests of actors that send one request at a time.
 
 use crate::world::World;
 use base::{RequestId, Time};
 use node::event::Request;
 use std::collections::BTreeMap;
 
-/// A request in flight. `kind` is what its workload needs to check the response.
+/// A request in flight. `kind` holds the data that its workload needs to check the response.
 #[derive(Debug)]
 pub(super) struct Sent<T> {
     pub(super) node: usize,
@@ -14,7 +14,7 @@ pub(super) struct Sent<T> {
     pub(super) kind: T,
 }
 
-/// The requests in flight of one workload.
+/// A workload's in-flight requests.
 #[derive(Debug)]
 pub(super) struct Pending<T>(BTreeMap<RequestId, Sent<T>>);
 
@@ -29,12 +29,12 @@ impl<T> Pending<T> {
         self.0.is_empty()
     }
 
-    /// Whether this actor waits for a response.
+    /// Returns true if this actor is waiting for a response.
     pub(super) fn has(&self, actor: usize) -> bool {
         self.0.values().any(|sent| sent.actor == actor)
     }
 
-    /// Sends a request and returns whether the node is up.
+    /// Sends a request. Returns false if the node is down.
     pub(super) fn send(
         &mut self,
         actor: usize,
@@ -48,12 +48,12 @@ impl<T> Pending<T> {
         true
     }
 
-    /// Removes the request that a response is for, if it is one of these.
+    /// Removes and returns the request with this ID, if it belongs to this workload.
     pub(super) fn take(&mut self, id: RequestId) -> Option<Sent<T>> {
         self.0.remove(&id)
     }
 
-    /// Removes the requests to a node that went down. Their outcomes stay unknown.
+    /// Removes and returns the requests to a node that went down. Their outcomes remain unknown.
     pub(super) fn take_lost(&mut self, node: usize) -> Vec<Sent<T>> {
         let (lost, rest): (BTreeMap<_, _>, _) =
             core::mem::take(&mut self.0).into_iter().partition(|(_, sent)| sent.node == node);

@@ -1,20 +1,23 @@
 //! A workload that repeatedly grants and revokes a user's permission during faults.
 //!
-//! An administrator creates a keyspace and a user, grants the user a role with access to it, deletes the role, and
-//! grants a new one. The user sends requests all the time, permitted or not. It is the keyspace's only writer, so the
-//! expected state is simple ([`ExpectedPermission`]). After healing, each node must serve the user again.
+//! An administrator creates a keyspace and a user, grants the user a role with access to the
+//! keyspace, deletes the role, and grants a new one. The user keeps sending requests, whether or
+//! not they are permitted. Since the user is the keyspace's only writer, the expected state is
+//! simple to compute ([`ExpectedPermission`]). After the faults end, every node must serve the user
+//! again.
 //!
 //! ```text
-//!   a new role --> it permits the keyspace --> the user has it --> it is deleted --> the keyspace is read
-//!       ^                                                                            again and again |
-//!       +--------------------------------------------------------------------------------------------+
+//!   create role --> grant permission --> grant role to user --> delete role
+//!        ^                                                           |
+//!        +------------- read the keyspace several times <------------+
 //! ```
 //!
-//! An unanswered attempt may take effect late. Role names are therefore never reused, so a late change to a deleted
-//! role has no effect.
+//! A request without a response may take effect much later. Role names are therefore never reused,
+//! so that a late change to a deleted role has no effect.
 //!
-//! Once authentication is enabled, an intruder without a user sends requests of all kinds, also to nodes that have
-//! just started. The administrator and the user give their writes the same numbers.
+//! Once authentication is enabled, an anonymous intruder sends all kinds of requests, including to
+//! nodes that have just started. The administrator and the user deliberately use the same sequence
+//! numbers for their writes.
 
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload};
@@ -22,6 +25,7 @@ use crate::check::etcd::retries;
 use crate::check::permissions;
 use crate::check::permissions::ExpectedPermission;
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::name;
 use crate::workload::generate;
@@ -29,6 +33,7 @@ use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId, Time};
 use bytes::Bytes;
+use core::fmt;
 use core::time::Duration;
 use etcd::{Command, KeyRange, OpResult, Put, Query, RangeQuery, Txn, TxnOp};
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
@@ -37,21 +42,21 @@ use model::{Consistency, Forbidden, RequestError};
 use node::event::{Body, Caller, MemberChange, Request, Response, StateQuery};
 use std::collections::BTreeMap;
 
-/// What the keyspace and its user are called.
+/// The name of both the keyspace and its user.
 pub(super) const NAME: &str = "ann";
 
-/// The administrator, those who ask as the user, and the intruder.
+/// The number of actors: the administrator, the clients that act as the user, and the intruder.
 const ACTORS: usize = 5;
 const INTRUDER: usize = ACTORS - 1;
 
-/// The deadline of the final checks, in election timeouts.
+/// The deadline for the final checks, in election timeouts.
 const ELECTIONS_MAX: u32 = 200;
 
-/// What the administrator does, in this order and from `Role` on again and again.
+/// The administrator's steps, in order. The steps from `Role` onward repeat in a loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AdminStep {
-    /// From now on authentication is enabled. A node that has not applied this serves weak reads to everybody,
-    /// so the keyspace comes after it.
+    /// Enables authentication. This comes before creating the keyspace, because a node that has not
+    /// applied it yet serves weak reads to anyone.
     Begin,
     Keyspace,
     User,
@@ -59,44 +64,45 @@ enum AdminStep {
     GrantPermission,
     GrantRole,
     DeleteRole,
-    /// The keyspace is read so many times more.
+    /// Reads the keyspace this many more times.
     Read(u64),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum PermissionRequest {
-    /// By the administrator.
+    /// A step performed by the administrator.
     Step(AdminStep),
-    /// By the user: something that it may do if it has the right.
+    /// A user request that requires the permission.
     Use { weak: bool },
-    /// By the user: a numbered put, which it may do if it has the right.
+    /// An idempotent put by the user, which requires the permission.
     NumberedPut,
-    /// By the user: something that it may never do.
+    /// A user request that is never permitted.
     Forbidden,
-    /// By the administrator: a transaction that changes nothing, under the number of one of the user's puts.
+    /// A no-op transaction by the administrator, with the same sequence number as one of the user's
+    /// puts.
     SameNumber,
 }
 
-/// The timer of an actor's next request.
+/// The timer for an actor's next request.
 struct ActorDue(usize);
 
-/// The administrator and the user.
+/// The permission workload.
 #[derive(Debug)]
 pub(crate) struct PermissionWorkload {
     prng: Prng,
     stage: AdminStep,
-    /// The number of the role that is given or taken.
+    /// The number of the role that is currently being granted or revoked.
     role: u64,
     permission: ExpectedPermission,
-    /// Since when authentication is enabled.
+    /// The time since which authentication has been enabled.
     secured: Option<Time>,
-    /// Grows with every key.
+    /// A counter for generating unique keys.
     last: u64,
     pending: Pending<PermissionRequest>,
-    /// The node of each pending request of the intruder.
+    /// The target node of each of the intruder's pending requests.
     intrusions: BTreeMap<RequestId, usize>,
     stopped: bool,
-    /// In the end: how many nodes have served the user.
+    /// During the final check, the number of nodes that have served the user.
     served: Option<usize>,
 }
 
@@ -124,7 +130,7 @@ impl Workload for PermissionWorkload {
         self.stopped = true;
     }
 
-    /// Requires every node to serve the user once more.
+    /// Checks that every node serves the user once more.
     fn verify(&mut self, driver: &mut Driver) {
         self.stopped = false;
         self.served = Some(0);
@@ -167,19 +173,20 @@ impl PermissionWorkload {
         }
         let Some(Sent { node, actor, at, kind }) = self.pending.take(id) else { return };
         if let Some(found) = self.check_response(node, at, kind, response, world) {
-            let what = format!("{}, asked for {kind:?}: {}", name(node), found.what);
+            let what = format!("{}, responding to {kind}: {}", name(node), found.what);
             world.violations.push(Violation::new("permissions", what));
         }
         self.schedule_next(actor, world);
     }
 
-    /// Reports the node that has not served the user by the deadline.
+    /// Returns a violation for the node that did not serve the user in time.
     fn late(&self, world: &World) -> Option<Violation> {
         let node = self.served.filter(|node| *node < world.size())?;
         let node = name(node);
         let stage = self.stage;
         let what = format!(
-            "{node} does not serve a user within {ELECTIONS_MAX} election timeouts, at {stage:?}{}",
+            "{node} did not serve the user within {ELECTIONS_MAX} election timeouts (the \
+             administrator's current step: {stage}){}",
             world.hosts.shards()
         );
         Some(Violation::new("permissions", what))
@@ -211,7 +218,7 @@ impl PermissionWorkload {
     fn schedule_next(&mut self, actor: usize, world: &mut World) {
         let long = actor == 0 && self.stage == AdminStep::DeleteRole;
         let most = if long { world.params.election * 4 } else { world.params.election / 4 };
-        // Sometimes keep the permission revoked until even serializable reads must fail.
+        // Sometimes keep the permission revoked for so long that even serializable reads must fail.
         let looks = matches!(self.stage, AdminStep::Read(_)) && actor == 0;
         let rest = if looks && self.prng.chance(1, 32) { Duration::from_secs(6) } else { most };
         let wait = self.prng.span(Duration::ZERO, rest);
@@ -222,7 +229,7 @@ impl PermissionWorkload {
         format!("role-{}", self.role).into()
     }
 
-    /// What the administrator asks now.
+    /// Returns the administrator's next request.
     fn administrate(&mut self, world: &World) -> (PermissionRequest, Request) {
         let change = |change| generate::of_cluster(Body::ChangeUsers(change));
         let request = match self.stage {
@@ -266,8 +273,8 @@ impl PermissionWorkload {
         (PermissionRequest::Step(self.stage), request)
     }
 
-    /// Sends a request without a user. The intruder does not wait for responses: a node that cannot answer now is
-    /// the one that may know least.
+    /// Sends an anonymous request. The intruder does not wait for responses, because a node that
+    /// cannot respond right now is the most likely to have outdated auth state.
     fn intrude(&mut self, node: usize, world: &mut World) {
         let read = |query| generate::of_cluster(Body::Read(query));
         let change = |change| generate::of_cluster(Body::ChangeUsers(change));
@@ -298,7 +305,8 @@ impl PermissionWorkload {
         }
     }
 
-    /// A write that changes nothing, with the key and the number of one of the user's last or next puts.
+    /// Builds a no-op write with the same key and sequence number as a recent or upcoming put by
+    /// the user.
     fn same_number(&mut self) -> Request {
         let number = self.prng.between(self.last.saturating_sub(4), self.last + 4);
         let read = TxnOp::Range(RangeQuery::of(KeyRange::One(format!("{number:08}").into())));
@@ -307,7 +315,7 @@ impl PermissionWorkload {
         Request { sequence: Some((number, 1)), ..request }
     }
 
-    /// What the user asks next.
+    /// Returns the user's next request.
     fn next(&mut self) -> (PermissionRequest, Request) {
         let caller = Caller::User { name: NAME.into(), since: u64::MAX };
         self.last += 1;
@@ -333,7 +341,7 @@ impl PermissionWorkload {
                 (PermissionRequest::Use { weak: true }, read)
             }
             _ => {
-                // Which branch is taken is not known when the caller's rights are looked at.
+                // Permissions are checked before it is known which branch will be taken.
                 let own = vec![TxnOp::Put(own)];
                 let other = vec![TxnOp::Put(put("other".into()))];
                 let txn = Txn { compare: Vec::new(), success: own, failure: other };
@@ -369,19 +377,19 @@ impl PermissionWorkload {
             (PermissionRequest::SameNumber, _) => retries::check_own_reply(false, done?),
             (PermissionRequest::Forbidden, _) => done
                 .filter(|_| self.secured.is_some_and(|secured| at > secured))
-                .and_then(|_| wrong("one branch is not permitted".into())),
+                .and_then(|_| wrong("a transaction with a forbidden branch succeeded".into())),
             (PermissionRequest::Step(_), Response::Error(RequestError::Forbidden(Forbidden::Denied) | RequestError::Forbidden(Forbidden::Unauthenticated))) => {
-                wrong("an administrator may do everything".into())
+                wrong("the administrator was denied permission".into())
             }
-            // It may still be done.
+            // The request may still take effect.
             (_, Response::Error(_) | Response::RevocationPending(_)) => None,
             (PermissionRequest::Step(AdminStep::Read(left)), _) => {
-                let Some(OpResult::Range(found)) = done else { return wrong(format!("{answer:?}")) };
+                let Some(OpResult::Range(found)) = done else { return wrong(describe::unexpected(answer)) };
                 self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Read);
                 self.permission.on_read(at, &generate::numbers(found))
             }
             (PermissionRequest::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
-            // An earlier attempt did it.
+            // An earlier attempt succeeded.
             | (PermissionRequest::Step(stage @ AdminStep::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
             | (PermissionRequest::Step(stage @ AdminStep::User), Response::Users(Err(UsersError::UserExists)))
             | (PermissionRequest::Step(stage @ AdminStep::DeleteRole), Response::Users(Err(UsersError::RoleUnknown))) => {
@@ -389,11 +397,11 @@ impl PermissionWorkload {
                 None
             }
             (PermissionRequest::Step(AdminStep::Keyspace), Response::KeyspaceUnchanged(_)) => None,
-            (PermissionRequest::Step(_), other) => wrong(format!("{other:?}")),
+            (PermissionRequest::Step(_), other) => wrong(describe::unexpected(other)),
         }
     }
 
-    /// The administrator has done this.
+    /// Advances to the next step after the administrator has completed `done`.
     fn on_step(&mut self, done: AdminStep, world: &mut World) {
         self.stage = match done {
             AdminStep::Keyspace => AdminStep::User,
@@ -404,7 +412,7 @@ impl PermissionWorkload {
             AdminStep::User => AdminStep::Role,
             AdminStep::Role => AdminStep::GrantPermission,
             AdminStep::GrantPermission => AdminStep::GrantRole,
-            // In the end the user keeps its right.
+            // During the final check, the user keeps the permission.
             AdminStep::GrantRole if self.served.is_some() => AdminStep::GrantRole,
             AdminStep::GrantRole => AdminStep::DeleteRole,
             AdminStep::DeleteRole => {
@@ -419,4 +427,32 @@ impl PermissionWorkload {
 
 fn keyspace() -> KeyspaceId {
     KeyspaceId::named(NAME)
+}
+
+impl fmt::Display for AdminStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Begin => "enable authentication",
+            Self::Keyspace => "create the keyspace",
+            Self::User => "add the user",
+            Self::Role => "add a role",
+            Self::GrantPermission => "grant the permission",
+            Self::GrantRole => "grant the role",
+            Self::DeleteRole => "delete the role",
+            Self::Read(_) => "read the keyspace",
+        })
+    }
+}
+
+impl fmt::Display for PermissionRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Step(step) => write!(f, "the administrator's request to {step}"),
+            Self::Use { weak: true } => f.write_str("a serializable read by the user"),
+            Self::Use { weak: false } => f.write_str("a request by the user"),
+            Self::NumberedPut => f.write_str("an idempotent put by the user"),
+            Self::Forbidden => f.write_str("a forbidden request by the user"),
+            Self::SameNumber => f.write_str("a write with another user's sequence number"),
+        }
+    }
 }

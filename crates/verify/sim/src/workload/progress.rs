@@ -14,13 +14,14 @@ use node::lane::Lane;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A segment of the log takes so many syncs, one after the other: its file, its head, and its records.
+/// The number of sequential syncs needed to write a log segment: one each for the file, its header
+/// and its records.
 const SEGMENT_SYNCS: u32 = 3;
 
-/// The timer of the next sample.
+/// The timer for the next sample.
 struct SampleDue;
 
-/// Feeds the progress checker until the faults end.
+/// Feeds samples to the progress checker until the faults end.
 pub(crate) struct ProgressMonitor(Option<ProgressChecker>);
 
 impl ProgressMonitor {
@@ -73,7 +74,7 @@ fn sample(world: &World) -> ClusterSample {
     }
 }
 
-/// How long links and disks need until all nodes have caught up.
+/// Returns the time that the links and disks need for all nodes to catch up.
 fn catch_up_time(world: &World) -> Duration {
     if is_behind_a_log(world) {
         return world.transfer_time();
@@ -83,7 +84,7 @@ fn catch_up_time(world: &World) -> Duration {
     let least = ends.min().map_or(usize::MAX, |last| usize::try_from(last.0).unwrap_or(usize::MAX));
     let missing = world.invariants.logs.of(GroupId::DEFAULT).iter().skip(least);
     let bytes: u64 = missing.map(|it| it.entry.body.len() as u64).sum();
-    // What has arrived may still wait for the disk.
+    // Entries that have arrived may still be waiting for the disk.
     let pending =
         world.hosts.iter().filter_map(|host| Some(host.lane.as_ref()?.pending_bytes())).max();
     let segments =
@@ -94,8 +95,8 @@ fn catch_up_time(world: &World) -> Duration {
         + sync * SEGMENT_SYNCS * segments
 }
 
-/// How long a bulk connection that a firewall dropped can go undetected, while heartbeats still arrive over their
-/// own connection.
+/// Returns how long a bulk connection that a firewall has dropped can go undetected, while
+/// heartbeats still arrive on their own connection.
 fn silence(world: &World) -> Duration {
     let Some(tcp) = &world.network.tcp else { return Duration::ZERO };
     let dead = tcp.dead();
@@ -105,7 +106,8 @@ fn silence(world: &World) -> Duration {
     dead.iter().find(half).map_or(Duration::ZERO, |_| tcp.timeout())
 }
 
-/// Whether a node of the keyspace needs something that another one has only in a checkpoint.
+/// Returns true if a replica of the keyspace needs entries that another node only has in a
+/// checkpoint.
 fn is_behind_a_log(world: &World) -> bool {
     let lanes = || world.hosts.iter().filter_map(|host| host.lane.as_ref());
     let status = |lane: &Lane| lane.protocol_status(GroupId::DEFAULT);

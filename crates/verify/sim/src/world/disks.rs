@@ -1,4 +1,4 @@
-//! Runs the disk operations of logs and background jobs.
+//! Runs the disk operations issued by the log and by background jobs.
 
 use super::hosts::Hosts;
 use super::recorder::Recorder;
@@ -14,10 +14,10 @@ use journal::disk::{DiskDone, DiskOp};
 use node::event::Event;
 use node::job::Job;
 
-/// How soon an operation on a disk that hung is done when the disk is back.
+/// How often an operation on a hung disk checks whether the disk has recovered.
 const HUNG_POLL: Duration = Duration::from_millis(10);
 
-/// The disks of all machines.
+/// A view of the world that drives the disks of all machines.
 pub(super) struct Disks<'a> {
     pub(super) scheduler: &'a mut Scheduler,
     pub(super) hosts: &'a mut Hosts,
@@ -35,7 +35,8 @@ impl Disks<'_> {
         }
     }
 
-    /// Begins the next operation of the first job; a job that wants none is done.
+    /// Starts the next disk operation of the first job in the queue. Jobs with no operations left
+    /// are completed.
     fn work(&mut self, node: usize, process: u64) {
         while let Some(mut job) = self.hosts.at_mut(node).jobs.pop_front() {
             if let Some(op) = job.next_op() {
@@ -95,7 +96,8 @@ impl Disks<'_> {
         if self.hosts.at(node).disk.hangs(self.scheduler.now()) {
             return self.scheduler.queue(HUNG_POLL, WorldEvent::Disk(event));
         }
-        // A slow operation that began before healing must not fail after it.
+        // A slow operation that started during the fault phase must not fail after that phase has
+        // ended.
         let disk_outcome =
             if self.scheduler.healed_at.is_some() && disk_outcome == DiskOutcome::Failed {
                 DiskOutcome::Completed
@@ -139,9 +141,9 @@ impl Disks<'_> {
         let now = self.scheduler.now();
         if issuer == DiskIssuer::Log {
             let content = match disk_outcome {
-                DiskOutcome::Completed => "the log is on disk",
-                DiskOutcome::Lie => "the disk acknowledges a sync that it has not done",
-                DiskOutcome::Failed => "the disk fails",
+                DiskOutcome::Completed => "log synced to disk",
+                DiskOutcome::Lie => "sync acknowledged before the data is durable",
+                DiskOutcome::Failed => "disk operation failed",
             };
             self.recorder.timeline.add(|| TimelineEvent {
                 end: Some(now),

@@ -1,9 +1,11 @@
-//! The machines of the cluster: their inboxes and wake-ups, and what their nodes know.
+//! The machines of the cluster: delivers their events, schedules their turns and inspects their
+//! state.
 
 use super::scheduler::{Scheduler, WorldEvent};
 use crate::check::live::States;
 use crate::hardware::host::{Host, to_world_time};
 use crate::params::Params;
+use crate::record::describe;
 use crate::record::name;
 use base::limits::VOTERS_MAX;
 use base::prng::Prng;
@@ -16,11 +18,11 @@ use metadata::state::Metadata;
 use node::event::Event;
 use std::collections::BTreeMap;
 
-/// All machines, up or down. The number of a node is its place here.
+/// All machines, whether up or down. The simulator identifies a node by its index in this list.
 #[derive(Debug)]
 pub(crate) struct Hosts {
     all: Vec<Host>,
-    /// The numbers of the nodes that have started, by their ids.
+    /// Maps the ID of each started node to its index.
     pub(super) nodes: BTreeMap<NodeId, usize>,
     /// The longest delay before a turn.
     turn: Duration,
@@ -67,7 +69,7 @@ impl Hosts {
         }
     }
 
-    /// Schedules the node's next deadline, unless a pending turn will do so.
+    /// Schedules the node's next deadline, unless a pending turn will do that.
     pub(super) fn arm(&mut self, scheduler: &mut Scheduler, node: usize) {
         let now = scheduler.now();
         let host = self.at_mut(node);
@@ -84,18 +86,19 @@ impl Hosts {
         }
     }
 
-    /// The node whose replica of `default` stands for that of `node`: a voter's, if `node` is a standby.
+    /// Returns the host whose replica of `default` represents `node`. That is the node itself, or
+    /// another member if `node` is a standby.
     fn holder_for(&self, node: usize) -> &Host {
         let own = self.at(node);
         self.iter().find(|it| own.is_standby() && !it.is_standby()).unwrap_or(own)
     }
 
-    /// How far each node has applied the entries of `default`.
+    /// Returns each node's applied index in `default`.
     pub(crate) fn applied_indexes(&self) -> impl Iterator<Item = Index> {
         (0..self.len()).map(|node| self.holder_for(node).applied(GroupId::DEFAULT))
     }
 
-    /// A node's states of the metadata and of `default`.
+    /// Returns a node's applied index and state hash for the metadata group and for `default`.
     pub(crate) fn states(&self, node: usize) -> States {
         let state = |host: &Host, group| {
             (group, host.lane.as_ref().and_then(|lane| lane.state_hash(group)))
@@ -106,14 +109,15 @@ impl Hosts {
         ]
     }
 
-    /// Checks the invariants of all replicas and connections of the nodes that are up. A violation is a panic.
+    /// Checks the invariants of all replicas and connections on the running nodes. Panics on a
+    /// violation.
     pub(crate) fn validate(&self) {
         self.iter().filter_map(|host| host.lane.as_ref()).for_each(|lane| lane.validate());
         self.iter().for_each(Host::check_encryption);
     }
 
-    /// Whether every machine runs a member that is up, as many vote as may, and all of them have that in the metadata
-    /// and in their groups.
+    /// Returns true if the membership is stable: every machine runs a live member, the cluster has
+    /// as many voters as it should, and every node's metadata and groups agree on those voters.
     pub(crate) fn is_whole(&self, params: &Params) -> bool {
         self.iter().all(|host| {
             let Some((lane, metadata)) =
@@ -137,17 +141,17 @@ impl Hosts {
         })
     }
 
-    /// The newest metadata of any node.
+    /// Returns the most recent metadata on any node.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
         self.iter().filter_map(|host| host.lane.as_ref()?.metadata()).max_by_key(|it| it.applied())
     }
 
-    /// The named keyspaces there.
+    /// Returns the named keyspaces in the most recent metadata.
     pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
         self.metadata().into_iter().flat_map(|it| it.keyspaces().all())
     }
 
-    /// Describes the groups and members that each node knows, for diagnostics.
+    /// Describes each node's view of its groups and of the membership, for failure reports.
     pub(crate) fn shards(&self) -> String {
         let mut text = String::new();
         for (node, host) in self.iter().enumerate() {
@@ -155,14 +159,17 @@ impl Hosts {
             for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
             {
                 let members = lane.members(group).map(ToString::to_string).unwrap_or_default();
-                let how = lane
-                    .protocol_status(group)
-                    .map(|it| (it.ballot, it.leader, it.commit, it.last));
-                text += &format!("\n  {} {group}: {members}; {how:?}", name(node));
+                text += &format!("\n  {} {group}: {members}", name(node));
+                if let Some(it) = lane.protocol_status(group) {
+                    let leader = describe::optional(it.leader);
+                    text += &format!("; ballot {}, leader {leader}", it.ballot);
+                    text += &format!(", commit index {}, last index {}", it.commit.0, it.last.0);
+                }
             }
             for it in lane.metadata().into_iter().flat_map(|it| it.members().all()) {
-                let facts = (it.role, it.presence, it.has_started());
-                text += &format!("\n  {} knows {}: {facts:?}", name(node), it.id);
+                let state = format!("{:?}, {:?}", it.role, it.presence).to_lowercase();
+                let started = if it.has_started() { "" } else { ", not started" };
+                text += &format!("\n  {} lists member {}: {state}{started}", name(node), it.id);
             }
         }
         text

@@ -1,4 +1,5 @@
-//! Runs the checkers that need no client: they compare what the nodes apply and report, turn by turn.
+//! Runs the checkers that do not depend on clients. After every turn, they compare what the nodes
+//! have applied and reported.
 
 use crate::check::online::agree::AgreementChecker;
 use crate::check::online::replicas::{ReplicaCountChecker, VoterCountChecker};
@@ -16,24 +17,26 @@ use metadata::state::Metadata;
 use node::event::{Note, RepairStep};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The checkers that run in every world, whatever its workloads.
+/// The checkers that are active in every run, regardless of its workloads.
 #[derive(Debug)]
 pub(crate) struct Invariants {
     pub(crate) logs: AppliedLogs,
     pub(crate) agreement: AgreementChecker,
-    /// Enabled in high-latency runs.
+    /// Only enabled in high-latency runs.
     pub(crate) retransmission: Option<RetransmissionChecker>,
     /// Checks the replica counts of shards whose replication factor is fixed.
     pub(crate) replicas: ReplicaCountChecker,
     pub(crate) voters: VoterCountChecker,
     voters_wanted: usize,
-    /// Whether all groups change their members, and not only shards that move.
+    /// Whether the run changes the cluster membership. Otherwise only shard moves change a group's
+    /// members.
     changes_members: bool,
-    /// Whether they do so because a disk was lost.
+    /// Whether the membership has changed because a disk was lost.
     has_replacements: bool,
-    /// Whether `default` has begun with a restored state.
+    /// Whether `default` started from a restored state.
     is_restored: bool,
-    /// The changes of roles after which a surplus vote was removed. A repeated proposal counts once.
+    /// The metadata indexes of the role changes after which a surplus vote was removed. The set
+    /// ensures that a repeated proposal counts only once.
     surplus_votes: BTreeSet<base::Index>,
 }
 
@@ -46,7 +49,7 @@ impl Invariants {
             replicas: ReplicaCountChecker::default(),
             voters: VoterCountChecker::default(),
             voters_wanted: match params.repair.voters.map_or(usize::MAX, usize::from) {
-                // Of four votes, one of three zones would have half.
+                // With four voters in three zones, one zone would hold half of the votes.
                 4 if params.zones == 3 => 3,
                 wanted => wanted,
             },
@@ -57,7 +60,7 @@ impl Invariants {
         }
     }
 
-    /// A member has lost its disk, so the cluster will retire its id.
+    /// Records that a member has lost its disk, so the cluster will retire its ID.
     pub(super) fn on_disk_lost(&mut self, node: NodeId) {
         self.has_replacements = true;
         self.replicas.on_given_up(node);
@@ -77,7 +80,8 @@ impl Invariants {
             has_new_metadata |= group == base::GroupId::METADATA;
             found.extend(self.logs.record(node, group, entry, at));
         });
-        // Moves and transitions have ended by the time that the whole lane is validated.
+        // Validate only the control state here. The whole lane is validated later, when no move or
+        // transition is in progress.
         if let Some(lane) = &host.lane {
             lane.validate_control();
             if has_new_metadata && let Some(metadata) = lane.metadata() {
@@ -90,7 +94,8 @@ impl Invariants {
         found
     }
 
-    /// Whether a shard was created after the host's process started, so that the host cannot have lost any of its data.
+    /// Returns true if a shard was created after the host's process started, in which case the host
+    /// cannot have lost any of its data.
     fn is_newer_than_process(&self, group: GroupId, host: &Host) -> bool {
         let metadata = host.lane.as_ref().and_then(|lane| lane.metadata());
         let Some(shard) = metadata.and_then(|it| it.keyspaces().shard(group)) else { return false };
@@ -100,7 +105,8 @@ impl Invariants {
             .is_some_and(|it| it.at.time > host.started_at)
     }
 
-    /// The zones may allow fewer voters once members are dead or drained. Each such step may cost one vote.
+    /// Allows the removal of a surplus vote. When members die or are drained, the zone constraints
+    /// may allow fewer voters, and each such change may remove one vote.
     fn on_surplus_vote(&mut self, metadata: &Metadata) {
         let voters = metadata.members().with_role(Role::Voter).count();
         if (3..metadata.members().voters_limit()).contains(&metadata.members().voters_max())
@@ -111,7 +117,7 @@ impl Invariants {
         }
     }
 
-    /// Checks a node's note. `nodes` maps ids to nodes.
+    /// Checks a note emitted by a node. `nodes` maps node IDs to node indexes.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of note")]
     pub(super) fn on_note(
         &mut self,
@@ -128,16 +134,18 @@ impl Invariants {
                     && host.checkpoints.lost_data
                     && !self.is_newer_than_process(*group, host) =>
             {
-                wrong("repair", format!("leads {group} before its log is repaired"))
+                wrong("repair", format!("became leader of {group} before its log was repaired"))
             }
             Note::Lead { group, term, leader: Some(leader) } => {
-                // Two proposers that know different members may have ballots of one round.
+                // In Multi-Paxos, two proposers with different views of the membership may use
+                // ballots with the same round.
                 let moves =
                     self.changes_members || self.has_replacements || *group > GroupId::DEFAULT;
                 let shared = moves && lane.protocol(*group) == Some(ProtocolKind::Paxos);
                 self.agreement.leader(node, *group, *term, *nodes.get(leader).filter(|_| !shared)?)
             }
-            // A restore records no members, unlike the checkpoint that a node then writes of the same state.
+            // A restored checkpoint has no membership, so it differs from the checkpoint that a
+            // node later writes for the same state.
             Note::Installed { group: GroupId::DEFAULT, index: base::Index(1), .. }
                 if self.is_restored =>
             {
@@ -155,12 +163,15 @@ impl Invariants {
                 if host.lost_as == Some(host.id) {
                     wrong(
                         "replacement",
-                        "is ready under the id of the disk that it has lost".into(),
+                        "reported ready under the same ID after losing its disk".into(),
                     )
                 } else if host.is_standby() || votes(GroupId::METADATA) && votes(GroupId::DEFAULT) {
                     None
                 } else {
-                    wrong("replacement", "is ready after a lost disk, but does not vote".into())
+                    wrong(
+                        "replacement",
+                        "reported ready after losing its disk, but is not a voter".into(),
+                    )
                 }
             }
             Note::Assigned { group, .. } => {
@@ -179,7 +190,8 @@ impl Invariants {
                 None
             }
             Note::Members { group, members } if self.changes_members && lane.leads(*group) => {
-                // A new leader may report a membership that is older than one which was never committed.
+                // A new leader may report a membership that is older than an uncommitted one, so
+                // only count its voters once its whole log is committed.
                 let is_current = lane
                     .protocol_status(*group)
                     .is_some_and(|it| it.serves && it.commit == it.last);
@@ -188,19 +200,20 @@ impl Invariants {
                 voters.flatten().or(self.replicas.on_members(*group, members))
             }
             Note::RolledBack { group, why } if !host.checkpoints.may_be_older(*group) => {
-                wrong("corruption", format!("reports a rollback that did not happen: {why}"))
+                wrong("corruption", format!("reported a disk rollback that did not happen: {why}"))
             }
-            Note::Contradicted { group, index, .. } => {
-                wrong("agree", format!("finds that {group} has diverged at {index}"))
-            }
+            Note::Contradicted { group, index, .. } => wrong(
+                "agree",
+                format!("detected that the replicas of {group} diverged at entry {index}"),
+            ),
             Note::Unreadable { group, why } => {
-                wrong("checkpoint", format!("cannot read a checkpoint of {group}: {why}"))
+                wrong("checkpoint", format!("failed to read a checkpoint of {group}: {why}"))
             }
             _ => None,
         }
     }
 
-    /// Sets the counts of what was compared.
+    /// Stores the number of comparisons in `counts`.
     pub(crate) fn count(&self, counts: &mut Counts) {
         counts.elections = self.agreement.elections() as u64;
         counts.states = self.agreement.states() as u64;

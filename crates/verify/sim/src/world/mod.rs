@@ -1,6 +1,9 @@
-//! The simulated cluster. `scheduler` advances time from event to event, and the [`World`] passes each event to its
-//! component: `hosts`, `network` or `disks`. It runs the `processes` of nodes and their `turns` itself. Workloads send
-//! requests and set timers here, and use `faults`. Uses `record`, `params`, `hardware` and `check`.
+//! The simulated cluster and its environment.
+//!
+//! The `scheduler` advances time from one event to the next, and the [`World`] passes each event to
+//! the responsible component: `hosts`, `network` or `disks`. The `processes` module starts and
+//! stops nodes, and `turns` runs their event loops. Workloads use the world to send requests, set
+//! timers and inject `faults`. Uses `record`, `params`, `hardware` and `check`.
 
 mod disks;
 mod faults;
@@ -50,7 +53,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
     /// A reusable buffer for the actions of a turn.
     actions: Vec<Action>,
-    /// The observations and signals that the workloads have not received yet.
+    /// Observations that have not been delivered to the workloads yet.
     pub(crate) observed: Vec<Observed>,
     pub(crate) signals: VecDeque<Message>,
     pub(crate) invariants: Invariants,
@@ -61,10 +64,10 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// The time at which every run begins.
+    /// The time at which every run starts.
     pub(crate) const START: Time = Time(1);
 
-    /// A world where all nodes are off.
+    /// Creates a world in which no node is running yet.
     pub(crate) fn new(params: &Params, mut prng: Prng, capture: Capture) -> Self {
         Self {
             params: params.clone(),
@@ -82,12 +85,12 @@ impl World {
         }
     }
 
-    /// The time.
+    /// Returns the current simulated time.
     pub(crate) const fn now(&self) -> Time {
         self.scheduler.now()
     }
 
-    /// A number that is unique in the run.
+    /// Returns a number that is unique within the run.
     pub(crate) const fn number(&mut self) -> u64 {
         self.scheduler.number()
     }
@@ -97,12 +100,12 @@ impl World {
         Timestamp { time: self.now(), order: self.number() }
     }
 
-    /// How many nodes there are, up or down.
+    /// Returns the number of nodes, whether up or down.
     pub(crate) fn size(&self) -> usize {
         self.hosts.len()
     }
 
-    /// The nodes that are up.
+    /// Returns the nodes that are running.
     pub(crate) fn up(&self) -> Vec<usize> {
         (0..self.size()).filter(|node| self.hosts.at(*node).lane.is_some()).collect()
     }
@@ -112,7 +115,8 @@ impl World {
         self.hosts.deliver(&mut self.scheduler, node, event);
     }
 
-    /// The caller of requests and watches that name none: the administrator, if the run has users.
+    /// Returns the caller for requests and watches that do not specify one. This is the
+    /// administrator if authentication is enabled.
     pub(crate) fn default_caller(&self) -> Caller {
         if self.params.has_users() {
             Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
@@ -121,7 +125,7 @@ impl World {
         }
     }
 
-    /// Sends a request to a node; `None` if it is down.
+    /// Sends a request to a node. Returns `None` if the node is down.
     pub(crate) fn request(&mut self, node: usize, mut request: Request) -> Option<RequestId> {
         if request.caller == Caller::Anonymous {
             request.caller = self.default_caller();
@@ -129,21 +133,23 @@ impl World {
         self.request_unchanged(node, request)
     }
 
-    /// Like [`World::request`], but an anonymous request stays anonymous in a world with users.
+    /// Like [`World::request`], but leaves an anonymous request anonymous even if authentication is
+    /// enabled.
     pub(crate) fn request_unchanged(&mut self, node: usize, request: Request) -> Option<RequestId> {
         self.hosts.at(node).lane.as_ref()?;
         let id = RequestId(self.number());
         self.trace(Traced::Request, &[node as u64, id.0], || {
-            format!("ask   {} {id} {request:?}", name(node))
+            format!("request {} {id} {request:?}", name(node))
         });
         self.deliver(node, Event::Request { id, request: request.into() });
         Some(id)
     }
 
-    /// Passes an input of an ordered connection to a node. It is lost if the node is down.
+    /// Delivers input from an ordered client connection to a node. The input is lost if the node is
+    /// down.
     pub(crate) fn client_input(&mut self, node: usize, id: ConnectionId, input: ClientInput) {
         self.trace(Traced::ClientInput, &[node as u64, id.0], || {
-            format!("ask   {} {id:?} {input:?}", name(node))
+            format!("input {} {id:?} {input:?}", name(node))
         });
         self.deliver(node, Event::Client { id, input });
     }
@@ -153,17 +159,19 @@ impl World {
         self.scheduler.queue(after, WorldEvent::Timer(Message::new(message)));
     }
 
-    /// Sends a message to the workloads at `at`, after all other events of that time.
+    /// Sends a message to the workloads at time `at`, after all other events scheduled for that
+    /// time.
     pub(crate) fn set_timer_at(&mut self, at: Time, message: impl Any) {
         self.scheduler.queue_last_at(at, WorldEvent::Timer(Message::new(message)));
     }
 
-    /// Sends a message to the workloads before anything else happens.
+    /// Sends a message to the workloads before the next event is processed.
     pub(crate) fn signal(&mut self, message: impl Any) {
         self.signals.push_back(Message::new(message));
     }
 
-    /// Processes the next event, if there is one up to `end`. Returns whether there was.
+    /// Processes the next event, unless it is later than `end`. Returns true if an event was
+    /// processed.
     pub(crate) fn step(&mut self, end: Time) -> bool {
         let Some(world_event) = self.scheduler.advance(end) else { return false };
         match world_event {
@@ -181,7 +189,7 @@ impl World {
                 None => self.links().on_frame(route, frame, frame_events),
             },
             WorldEvent::TcpEvent(event) => {
-                self.connections().expect("the run has TCP").on_event(event)
+                self.connections().expect("TCP events only occur in runs with TCP").on_event(event)
             }
             WorldEvent::Link { node, peer, up } => {
                 let peer = self.hosts.at(peer).id;
@@ -213,8 +221,8 @@ impl World {
         true
     }
 
-    /// How long a link and then a disk need for all that the fullest disk holds. No node lacks more
-    /// than that, and each file that it gets is synced by itself.
+    /// Returns the time needed to send the contents of the fullest disk over a link and sync each
+    /// file separately. This is an upper bound for catching up any node.
     pub(crate) fn transfer_time(&self) -> Duration {
         let sizes = self.hosts.iter().map(|host| host.disk.size());
         let (files, bytes) = sizes.fold((0, 0), |one, it| (one.0.max(it.0), one.1.max(it.1)));
@@ -222,23 +230,24 @@ impl World {
         self.network.tcp.as_ref().map_or(Duration::ZERO, |tcp| tcp.takes(bytes)) + sync * files
     }
 
-    /// How many entries of the default keyspace any node has applied.
+    /// Returns the number of entries in the default keyspace that any node has applied.
     pub(crate) fn applied(&self) -> usize {
         self.invariants.logs.of(GroupId::DEFAULT).len()
     }
 
-    /// Whether every node has applied all of them.
+    /// Returns true if every node has applied all known entries of the default keyspace.
     pub(crate) fn all_caught_up(&self) -> bool {
         let last = self.invariants.logs.last(GroupId::DEFAULT);
         self.hosts.applied_indexes().all(|applied| applied == last)
     }
 
-    /// A node that has lost a disk and is not ready yet.
+    /// Returns a node that has lost its disk and is not ready again yet, if there is one.
     pub(crate) fn unreplaced(&self) -> Option<usize> {
         self.hosts.iter().position(|host| host.lost_as.is_some())
     }
 
-    /// Checks that the shards of one keyspace have kept to the quota, if that is small.
+    /// Checks that the shards of a keyspace stayed within the quota. Does nothing unless the run
+    /// has a small quota.
     pub(crate) fn check_quota<M: DataModel>(&mut self, groups: &[GroupId]) {
         let Some(quota) = self.params.quota else { return };
         for group in groups {
@@ -252,7 +261,8 @@ impl World {
         }
     }
 
-    /// Records an action for replay in a script. Requests count after the healing too: they change what follows.
+    /// Records an action for later replay. Requests are recorded even after the faults have ended,
+    /// because they affect the rest of the run.
     pub(crate) fn record_step(&mut self, act: impl FnOnce() -> ScriptAction) {
         let Some(steps) = &mut self.recorder.script else { return };
         let act = act();
@@ -261,7 +271,7 @@ impl World {
         }
     }
 
-    /// Records an event at a node for diagrams.
+    /// Adds an event at a node to the timeline.
     fn record_event(&mut self, kind: EventKind, node: usize, content: impl FnOnce() -> String) {
         let now = self.now();
         self.recorder.timeline.add(|| TimelineEvent::new(kind, now, Some(node), content()));
@@ -288,7 +298,7 @@ impl World {
         LossyLinks { net, late_arrivals, notice, scheduler, hosts, recorder, counts }
     }
 
-    /// `None` unless the run simulates TCP.
+    /// Returns the TCP connections, or `None` if the run does not simulate TCP.
     fn connections(&mut self) -> Option<TcpConnections<'_>> {
         Some(TcpConnections {
             tcp: self.network.tcp.as_mut()?,

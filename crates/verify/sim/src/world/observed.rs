@@ -1,44 +1,47 @@
-//! What the world passes to the workloads: its observations, and their own messages.
+//! The inputs that the world delivers to workloads: observations of the cluster, and timers and
+//! signals.
 
 use base::{GroupId, RequestId, Time, WatchKey};
 use core::any::Any;
 use node::event::{Action, ClientOutput, ConnectionId, Response, Served, WatchEvent};
 
-/// Something that happened in the cluster.
+/// An event in the cluster that workloads can react to.
 #[derive(Debug)]
 pub(crate) enum Observed {
-    /// A node has responded to a request. Since `recovered_at`, it has known everything that its earlier processes served.
+    /// A node responded to a request. `recovered_at` is the time since which the node has known
+    /// everything that it served before its last restart.
     Response {
         id: RequestId,
         served: Option<Served>,
         response: Response,
         recovered_at: Option<Time>,
     },
-    /// A node has sent a watch event.
+    /// A node sent a watch event.
     Watch { key: WatchKey, event: WatchEvent },
-    /// A node has sent something on an ordered connection.
+    /// A node sent output on an ordered client connection.
     Client { id: ConnectionId, output: ClientOutput },
-    /// A node reports that it leads the default group.
+    /// A node reported that it is the leader of the default group.
     Leads { node: usize },
-    /// A node has replaced its state of the default group with a checkpoint.
+    /// A node replaced its state of the default group with a checkpoint from a peer.
     Installed { node: usize },
-    /// A node begins to fetch a checkpoint.
+    /// A node started to fetch a checkpoint.
     Behind { node: usize },
-    /// A node has discarded its replica of a group for lack of space.
+    /// A node discarded its replica of a group to free disk space.
     Discarded { node: usize, group: GroupId },
-    /// A node reports that it is ready, as it does to systemd.
+    /// A node reported that it is ready, as it would to systemd.
     Ready { node: usize },
-    /// A node that was asked to leave may be stopped.
+    /// A node has finished preparing for a graceful shutdown, and can be stopped.
     Left { node: usize },
-    /// A node's process has ended, with all its connections.
+    /// A node's process exited, which closed all its connections.
     Down { node: usize },
-    /// A node stopped because it is no member any more, and its machine is empty.
+    /// A node stopped because it was removed from the cluster, and its disk was wiped.
     Removed { node: usize },
-    /// Only in the theme `startup`: a turn has ended, and the script must perform these of its actions.
+    /// A turn ended with actions that the script must perform. Only used in the `startup` theme.
     Turn { node: usize, actions: Vec<Action> },
 }
 
-/// The value of a timer or signal. Workloads define the types, so the world needs no list of them.
+/// The payload of a timer or signal. It is type-erased so that workloads can define their own
+/// message types.
 #[derive(Debug)]
 pub(crate) struct Message(Box<dyn Any>);
 
@@ -47,12 +50,12 @@ impl Message {
         Self(Box::new(value))
     }
 
-    /// The value, if it has this type.
+    /// Returns the payload if it has type `T`.
     pub(crate) fn get<T: Any>(&self) -> Option<&T> {
         self.0.downcast_ref()
     }
 
-    /// Like [`Self::get`], for a message with one receiver.
+    /// Like [`Self::get`], but consumes the message. Use it when there is only one receiver.
     pub(crate) fn take<T: Any>(self) -> Option<T> {
         self.0.downcast().ok().map(|it| *it)
     }

@@ -1,4 +1,4 @@
-//! Starts and ends the processes of nodes.
+//! Starts and stops node processes.
 
 use super::{Observed, World};
 use crate::hardware::disk::Crash;
@@ -11,8 +11,8 @@ use journal::memory::CrashLosses;
 use node::event::Member;
 
 impl World {
-    /// A node starts on what its disk holds. With a limit it crashes again
-    /// after so many disk operations, if it needs as many.
+    /// Starts a node from the contents of its disk. If `limit` is set, the node crashes again if
+    /// startup takes that many disk operations.
     pub(crate) fn start(&mut self, node: usize, limit: Option<u64>) {
         let now = self.now();
         let seed = self.scheduler.prng.next();
@@ -63,36 +63,38 @@ impl World {
                 let mut prng = self.scheduler.prng.fork();
                 self.hosts.at_mut(node).crash(crash, &mut prng);
                 self.record_event(EventKind::Crash, node, || {
-                    "crashes while it reads its log".into()
+                    "crashes while reading its log".into()
                 });
                 self.trace(Traced::CrashInRecovery, &[node as u64], || {
                     format!("crash {} in recovery", name(node))
                 });
             }
-            // A later restart can read the disk.
+            // The read error is transient, so a later restart can succeed.
             StartError::Misread(why) => {
                 self.counts.misreads += 1;
-                self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
+                self.record_event(EventKind::Disk, node, || format!("fails to start: {why}"));
                 self.trace(Traced::ReadErrorAtStart, &[node as u64], || {
-                    format!("start {node} not: {why}")
+                    format!("start {} failed: {why}", name(node))
                 });
             }
             // A later restart succeeds once there is free space.
             StartError::NoSpace(why) => {
                 self.counts.no_start += 1;
-                self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
+                self.record_event(EventKind::Disk, node, || format!("fails to start: {why}"));
                 self.trace(Traced::NoSpaceAtStart, &[node as u64], || {
-                    format!("start {node} not: {why}")
+                    format!("start {} failed: {why}", name(node))
                 });
             }
             StartError::Error(why) => {
-                self.violations
-                    .push(Violation::new("start", format!("{} does not start: {why}", name(node))));
+                self.violations.push(Violation::new(
+                    "start",
+                    format!("{} failed to start: {why}", name(node)),
+                ));
             }
         }
     }
 
-    /// A new node starts on an empty machine, let in under this id.
+    /// Starts a new member with the given ID on an empty machine.
     pub(crate) fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
         let now = self.now();
         let cluster = self.hosts.at(0).cluster;
@@ -101,30 +103,34 @@ impl World {
         self.start(node, None);
     }
 
-    /// Gives a founder that has not started yet a restored state of `default`, which stands at index 1.
+    /// Writes a restored state of `default`, at index 1, to the disk of an initial member that has
+    /// not started yet.
     pub(crate) fn restore(&mut self, node: usize, state: etcd::Machine) {
         let incarnation = self.scheduler.prng.next();
-        self.hosts.at_mut(node).restore(state, incarnation).expect("an empty disk takes a restore");
+        self.hosts
+            .at_mut(node)
+            .restore(state, incarnation)
+            .expect("restoring to an empty disk cannot fail");
         self.invariants.logs.on_restored(GroupId::DEFAULT, Index(1));
     }
 
-    /// Stops a node and empties its disk, whether or not the cluster can do without it.
+    /// Stops a node and wipes its disk, even if the cluster cannot tolerate the loss.
     pub(crate) fn empty(&mut self, node: usize) {
         self.invariants.on_disk_lost(self.hosts.at(node).id);
         self.counts.losses += 1;
         self.crash_now(node, Crash::Kill);
         self.hosts.at_mut(node).lose_disk();
-        self.trace(Traced::LoseDisk, &[node as u64], || format!("empty {}", name(node)));
+        self.trace(Traced::LoseDisk, &[node as u64], || format!("wipe  {}", name(node)));
     }
 
-    /// A process is killed, and another one starts at once.
+    /// Kills a node's process and immediately starts a new one.
     pub(crate) fn restart(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         self.start(node, None);
     }
 
-    /// Kills a process whose lane has halted. After healing, also restarts it, because the fault injector no longer
-    /// does.
+    /// Kills a process whose lane has halted. After the fault phase it also restarts the process,
+    /// because the fault injector no longer does that.
     pub(super) fn replace(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         if self.scheduler.healed_at.is_some() {
@@ -132,7 +138,7 @@ impl World {
         }
     }
 
-    /// Wipes the machine of a removed member. It stays off until a new member joins there.
+    /// Wipes the machine of a removed member. The machine stays off until a new member joins on it.
     pub(crate) fn wipe(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         let id = self.hosts.at(node).id;
@@ -142,7 +148,7 @@ impl World {
         host.wiped = true;
         self.counts.removals += 1;
         self.record_event(EventKind::Note, node, || {
-            "is no member any more: its machine is wiped".into()
+            "was removed from the cluster, and its disk is wiped".into()
         });
         self.trace(Traced::Wipe, &[node as u64], || format!("wipe  {}", name(node)));
         self.observed.push(Observed::Removed { node });
@@ -160,8 +166,10 @@ impl World {
             Crash::Power => self.counts.power_losses += 1,
         }
         let (kind, content) = match crash {
-            Crash::Kill => (EventKind::Crash, "is killed: the disk keeps what was written"),
-            Crash::Power => (EventKind::Power, "loses its power: what was not synced may be gone"),
+            Crash::Kill => {
+                (EventKind::Crash, "is killed; unsynced writes survive in the page cache")
+            }
+            Crash::Power => (EventKind::Power, "loses power; unsynced writes may be lost"),
         };
         self.record_event(kind, node, || content.into());
         self.trace(Traced::Crash, &[node as u64], || format!("crash {} {crash:?}", name(node)));

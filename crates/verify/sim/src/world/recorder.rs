@@ -1,24 +1,24 @@
-//! What a run records of its events.
+//! Holds the recordings of a run.
 
 use super::script::Step;
 use crate::record::timeline::Timeline;
 use crate::record::trace::Trace;
 use consensus::kind::ProtocolKind;
 
-/// What is kept of a run beside its counts.
+/// Selects which details of a run are recorded in addition to its counters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capture {
-    /// Every line of what happens.
+    /// Record a line of text for every event.
     pub trace: bool,
-    /// What a picture needs.
+    /// Record the timeline that diagrams need.
     pub timeline: bool,
-    /// The faults and requests, for replay.
+    /// Record the faults and requests, so that they can be replayed.
     pub steps: bool,
-    /// The input of the checkers.
+    /// Keep the input to the checkers.
     pub evidence: bool,
 }
 
-/// The records of a run. They have no effect on it.
+/// The recordings of a run. Recording never affects the run itself.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     /// The faults and requests, if they are captured.

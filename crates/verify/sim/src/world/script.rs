@@ -1,4 +1,4 @@
-//! Represents faults and requests as data: recorded from a run, hand-written, or produced by shrinking.
+//! Represents faults and requests as data, so that a run can be recorded, replayed and shrunk.
 
 use crate::hardware::corruption::Corruption;
 use crate::hardware::disk::{Crash, DiskFault, Moment};
@@ -18,76 +18,77 @@ pub enum Intervention {
     /// A node crashes.
     Crash {
         node: usize,
-        /// What is left of what it wrote.
+        /// The kind of crash, which determines whether unsynced writes survive.
         crash: Crash,
         moment: Moment,
     },
-    /// A node starts; with a limit it crashes again after so many disk operations.
+    /// A node starts.
     Start {
         node: usize,
-        /// After how many operations.
+        /// If set, the node crashes again after this many disk operations during startup.
         limit: Option<u64>,
     },
-    /// A process stops for a while.
+    /// A process is paused for `span`.
     Pause { node: usize, span: Duration },
-    /// A clock jumps ahead.
+    /// A node's clock jumps forward by `span`.
     Jump { node: usize, span: Duration },
-    /// A disk is slow or hangs for a while.
+    /// A disk is slow or hangs for `span`.
     DegradeDisk { node: usize, disk_fault: DiskFault, span: Duration },
-    /// A read fails when a node starts the next time.
+    /// A disk read fails during the node's next startup.
     Misread {
         node: usize,
-        /// After how many successful reads.
+        /// The number of reads that succeed before the failure.
         after: u64,
     },
-    /// The network is cut.
+    /// A network fault starts. `name` identifies it.
     Cut {
         name: u64,
-        /// What does not come through.
+        /// The affected links.
         cut: Cut,
     },
-    /// A cut ends.
+    /// The network fault identified by `name` ends.
     Mend { name: u64 },
-    /// Connections between two nodes end.
+    /// The connections between two nodes break.
     HangUp {
         one: usize,
         other: usize,
-        /// Those of one class, or all.
+        /// The traffic class whose connections break, or `None` for all classes.
         class: Option<Class>,
-        /// Which ends are notified.
+        /// The ends that notice the break.
         notified: NotifiedEnds,
     },
-    /// A disk is full, up to so many bytes.
+    /// A disk fills up.
     Fill {
         node: usize,
-        /// How many bytes are left.
+        /// The number of bytes that remain free.
         rest: u64,
     },
     /// A disk has free space again.
     Free { node: usize },
-    /// A disk is gone, and all that it held.
+    /// A disk is lost with all its data.
     Lose { node: usize },
-    /// A disk is copied.
+    /// A snapshot of a disk is taken, for a later rollback.
     CopyDisk { node: usize },
-    /// A node is killed, and its disk goes back to that copy.
+    /// A node is killed, and its disk is rolled back to the snapshot.
     RollBack { node: usize },
-    /// A checkpoint goes bad on the disk of a node that is down.
+    /// Data is corrupted on the disk of a node that is down.
     Corruption {
         node: usize,
-        /// Which checkpoint.
+        /// The data to corrupt.
         corruption: Corruption,
     },
     /// A node shuts down gracefully.
     Leave { node: usize },
-    /// A node is asked to hand leadership to another one.
+    /// A leadership transfer is requested.
     Move {
-        /// Which node is asked.
+        /// The node that receives the request.
         node: usize,
-        /// The new leader.
+        /// The transferee.
         to: usize,
     },
-    /// Ends the fault phase. A run heals at the last event before its time is over. That may be a client's timer,
-    /// and those differ under a script.
+    /// The fault phase ends. This is recorded as a step because the phase ends at the last event
+    /// before its deadline. That event may be a client timer, and client timers differ during
+    /// replay.
     Heal,
     /// A backup is taken.
     Backup { node: usize },
@@ -96,35 +97,36 @@ pub enum Intervention {
 /// An intervention or a client request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScriptAction {
-    /// An intervention.
+    /// A fault or an operator action.
     Intervention(Intervention),
-    /// A request.
+    /// A client request.
     Call {
-        /// Which client.
+        /// The client that sends the request.
         client: usize,
-        /// At which node.
+        /// The node that receives the request.
         node: usize,
-        /// What is asked.
+        /// The requested operation.
         what: Operation,
     },
-    /// The write with which the next node is probed after the healing.
+    /// The write used to probe the next node after the faults have ended.
     Probe(Operation),
 }
 
-/// An action and its time.
+/// An action and the time at which it happens.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the names are self-explanatory")]
 pub struct Step {
     pub at: Time,
-    /// Its position in the script, which orders simultaneous steps.
+    /// The step's position in the script, which orders simultaneous steps.
     pub place: usize,
     pub act: ScriptAction,
 }
 
-/// Steps that belong together, like a cut and its end.
+/// Steps that the shrinker keeps or removes together, such as the start and end of a partition.
 pub type Unit = Vec<Step>;
 
-/// Pairs each crash, cut and full disk with the step that ends it.
+/// Groups steps into units by pairing each crash, partition and full disk with the step that ends
+/// it.
 #[must_use]
 pub fn units(steps: Vec<Step>) -> Vec<Unit> {
     let mut units: Vec<Unit> = Vec::new();
@@ -140,7 +142,7 @@ pub fn units(steps: Vec<Step>) -> Vec<Unit> {
     units
 }
 
-/// Whether the second act ends what the first began.
+/// Returns true if `second` ends the fault that `first` started.
 fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
     let (ScriptAction::Intervention(first), ScriptAction::Intervention(second)) = (first, second)
     else {
@@ -159,7 +161,7 @@ fn ends(first: &ScriptAction, second: &ScriptAction) -> bool {
     }
 }
 
-/// All steps of the units, in their order.
+/// Returns the steps of all units in their original order.
 #[must_use]
 pub fn steps<'a>(units: impl IntoIterator<Item = &'a Unit>) -> Vec<Step> {
     let mut steps: Vec<Step> = units.into_iter().flatten().cloned().collect();
@@ -173,65 +175,62 @@ impl fmt::Display for Intervention {
             Self::Crash { node, crash, moment } => {
                 let how = match crash {
                     Crash::Kill => "is killed",
-                    Crash::Power => "loses its power",
+                    Crash::Power => "loses power",
                 };
                 let when = match moment {
                     Moment::Now => "",
                     Moment::InTurn => " in the middle of its next turn",
                     Moment::InSync => " during its next disk operation",
-                    Moment::InCheckpointSwitch => " as its next checkpoint becomes current",
+                    Moment::InCheckpointSwitch => {
+                        " right after its next checkpoint becomes current"
+                    }
                 };
                 write!(f, "{} {how}{when}", name(*node))
             }
             Self::Start { node, limit: None } => write!(f, "{} starts", name(*node)),
             Self::Start { node, limit: Some(_) } => {
-                write!(f, "{} starts, and may crash while it reads its log", name(*node))
+                write!(f, "{} starts, and may crash while reading its log", name(*node))
             }
             Self::Pause { node, span } => write!(f, "{} is paused for {span:.1?}", name(*node)),
             Self::Jump { node, span } => {
-                write!(f, "the clock of {} jumps ahead by {span:.1?}", name(*node))
+                write!(f, "{}'s clock jumps forward by {span:.1?}", name(*node))
             }
             Self::DegradeDisk { node, disk_fault: DiskFault::Slow, span } => {
-                write!(f, "the disk of {} is slow for {span:.1?}", name(*node))
+                write!(f, "{}'s disk is slow for {span:.1?}", name(*node))
             }
             Self::DegradeDisk { node, disk_fault: DiskFault::Hung, span } => {
-                write!(f, "the disk of {} hangs for {span:.1?}", name(*node))
+                write!(f, "{}'s disk hangs for {span:.1?}", name(*node))
             }
             Self::Misread { node, .. } => {
-                write!(f, "a read fails when {} starts the next time", name(*node))
+                write!(f, "a disk read will fail during {}'s next startup", name(*node))
             }
             Self::Cut { cut, .. } => cut.fmt(f),
-            Self::Heal => f.write_str("the faults end"),
-            Self::Mend { .. } => f.write_str("a cut is mended"),
+            Self::Heal => f.write_str("all faults end"),
+            Self::Mend { .. } => f.write_str("a network fault ends"),
             Self::HangUp { one, other, class, notified } => {
-                let which = class.map_or("all".into(), |class| format!("{class:?}"));
+                let which = match class {
+                    None => "all",
+                    Some(Class::Urgent) => "the urgent",
+                    Some(Class::Bulk) => "the bulk",
+                    Some(Class::Checkpoints) => "the checkpoint",
+                };
                 let one = name(*one);
                 let other = name(*other);
-                write!(f, "connections of {one} and {other} end ({which}), noticed by {notified:?}")
+                write!(f, "{which} connections between {one} and {other} break, and {notified}")
             }
-            Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),
-            Self::Free { node } => write!(f, "the disk of {} has free space again", name(*node)),
-            Self::Lose { node } => write!(f, "the disk of {} is lost", name(*node)),
-            Self::CopyDisk { node } => write!(f, "the disk of {} is copied", name(*node)),
+            Self::Fill { node, .. } => write!(f, "{}'s disk fills up", name(*node)),
+            Self::Free { node } => write!(f, "{}'s disk has free space again", name(*node)),
+            Self::Lose { node } => write!(f, "{}'s disk is lost", name(*node)),
+            Self::CopyDisk { node } => write!(f, "a snapshot of {}'s disk is taken", name(*node)),
             Self::RollBack { node } => {
-                write!(f, "the disk of {} goes back to its copy", name(*node))
+                write!(f, "{}'s disk is rolled back to the snapshot", name(*node))
             }
             Self::Corruption { node, corruption } => {
-                let which = match corruption {
-                    Corruption::Newest => "the newest checkpoint",
-                    Corruption::Older => "the older checkpoint",
-                    Corruption::Both => "both checkpoints",
-                    Corruption::WithoutFallback => "a checkpoint without a fallback",
-                    Corruption::ShardsMissing => "some shards, whose checkpoint files vanish,",
-                    Corruption::Shards => "all checkpoints of some shards",
-                    Corruption::Log => "some of the log",
-                    Corruption::Tail => "the last records of the log",
-                };
-                write!(f, "corruption hits {which} on the disk of {}", name(*node))
+                write!(f, "on {}'s disk, {corruption}", name(*node))
             }
             Self::Leave { node } => write!(f, "{} shuts down gracefully", name(*node)),
             Self::Move { node, to } => {
-                write!(f, "{} is asked to let {} lead", name(*node), name(*to))
+                write!(f, "{} is asked to transfer leadership to {}", name(*node), name(*to))
             }
             Self::Backup { node } => write!(f, "a backup is taken at {}", name(*node)),
         }
@@ -241,22 +240,32 @@ impl fmt::Display for Intervention {
 impl fmt::Display for Cut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Isolate(node) => write!(f, "{} is cut off", name(node)),
+            Self::Isolate(node) => write!(f, "{} is isolated", name(node)),
             Self::OneWay(from, to) => {
-                write!(f, "nothing gets from {} to {}", name(from), name(to))
+                write!(f, "messages from {} to {} are dropped", name(from), name(to))
             }
             Self::Links(links) => {
                 let text: Vec<String> = links
                     .all()
                     .map(|(from, to)| format!("{} to {}", name(from), name(to)))
                     .collect();
-                write!(f, "nothing gets from {}", text.join(", "))
+                write!(f, "messages are dropped from {}", text.join(", "))
             }
             Self::Flap(one, other, turn) => {
-                write!(f, "the link of {} and {} flaps every {turn:.1?}", name(one), name(other))
+                write!(
+                    f,
+                    "the link between {} and {} flaps every {turn:.1?}",
+                    name(one),
+                    name(other)
+                )
             }
             Self::Slow(one, other, late) => {
-                write!(f, "the link of {} and {} is late by {late:.1?}", name(one), name(other))
+                write!(
+                    f,
+                    "the link between {} and {} is delayed by up to {late:.1?}",
+                    name(one),
+                    name(other)
+                )
             }
         }
     }
@@ -266,13 +275,13 @@ impl fmt::Display for ScriptAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Intervention(intervention) => intervention.fmt(f),
-            Self::Probe(what) => write!(f, "a node is probed after the healing: {what}"),
+            Self::Probe(what) => write!(f, "a node is probed after the faults end: {what}"),
             Self::Call { client, node, what } => {
                 let who = match *client {
                     usize::MAX => "a probe".into(),
                     client => format!("client {}", client + 1),
                 };
-                write!(f, "{who} asks {}: {what}", name(*node))
+                write!(f, "{who} sends to {}: {what}", name(*node))
             }
         }
     }
@@ -310,8 +319,9 @@ mod tests {
         assert_eq!(times, [vec![1, 3], vec![2, 5], vec![4, 6]]);
         assert_eq!(steps(&units), all);
     }
-    /// A read that was to fail in a start failed in the next one, because its own unit
-    /// began later than that of the start: what was recorded did not fail again.
+    /// Regression test: a read failure and a start at the same time were swapped, because the start
+    /// belonged to an earlier unit. The read then failed during the wrong startup, and the replay
+    /// did not reproduce the violation.
     #[test]
     fn simultaneous_steps_keep_their_order() {
         let crash = Intervention::Crash { node: 0, crash: Crash::Kill, moment: Moment::Now };

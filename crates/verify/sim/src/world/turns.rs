@@ -1,9 +1,11 @@
-//! Runs the turns of simulated nodes: delivers events to lanes and performs their actions.
+//! Runs the turns of simulated nodes. A turn is one iteration of a node's event loop: the lane
+//! processes all pending events, and the world performs the resulting actions.
 
 use super::scheduler::{DiskIssuer, WorldEvent};
 use super::{Observed, World};
 use crate::hardware::disk::Moment;
 use crate::hardware::host::local;
+use crate::record::describe;
 use crate::record::timeline::{EventKind, TimelineEvent};
 use crate::record::trace::Traced;
 use crate::record::{Link, Violation, name};
@@ -11,7 +13,7 @@ use base::{GroupId, Index};
 use core::time::Duration;
 use node::event::{Action, Event, Halt, Note};
 
-/// How often an encrypted node rotates its keys while there are faults, on average.
+/// The average number of turns between key rotations on an encrypted node during the fault phase.
 const TURNS_PER_ROTATION: u64 = 1_000;
 
 impl World {
@@ -68,8 +70,9 @@ impl World {
         }
     }
 
-    /// Performs only the actions for the disk and for clients. The world's network and checkers assume one cluster, and one
-    /// process for each member.
+    /// Performs only the disk and client actions, and passes the rest to the `startup` script. The
+    /// world's own network and checkers cannot be used there, because they assume a single cluster
+    /// with one process per member.
     pub(crate) fn pass_to_script(&mut self, node: usize, mut actions: Vec<Action>) {
         let process = self.hosts.at(node).process;
         let is_local = |it: &mut Action| {
@@ -85,7 +88,8 @@ impl World {
         match action {
             Action::Disk(op) => self.disks().begin(node, process, op, DiskIssuer::Log),
             Action::Job(job) if job.is_query() => {
-                // A thread of low priority is sometimes very late, and entries overtake its read.
+                // Queries run on a low-priority thread, which is sometimes so late that new entries
+                // are applied before the read finishes.
                 let longest_ms = if self.scheduler.prng.chance(1, 8) { 100 } else { 2 };
                 let wait =
                     self.scheduler.prng.span(Duration::ZERO, Duration::from_millis(longest_ms));
@@ -114,7 +118,7 @@ impl World {
                 self.observed.push(Observed::Watch { key, event });
             }
             Action::Client { id, output } => {
-                let content = || format!("tell  {} {id:?} {output:?}", name(node));
+                let content = || format!("output {} {id:?} {output:?}", name(node));
                 self.trace(Traced::ClientOutput, &[node as u64, id.0], content);
                 self.observed.push(Observed::Client { id, output });
             }
@@ -132,10 +136,12 @@ impl World {
         }
     }
 
-    /// Handles a halted lane. Halting after a disk failure is correct, and the process is restarted after a delay.
+    /// Handles a halted lane. Halting after an injected disk failure is correct, and the process is
+    /// restarted after a delay. An unexpected halt is a violation.
     fn on_halt(&mut self, node: usize, process: u64, why: &Halt) {
-        self.record_event(EventKind::Disk, node, || format!("stops for good: {why:?}"));
-        self.trace(Traced::Halt, &[node as u64], || format!("halt  {} {why:?}", name(node)));
+        let reason = describe::halt(why);
+        self.record_event(EventKind::Disk, node, || format!("halts: {reason}"));
+        self.trace(Traced::Halt, &[node as u64], || format!("halt  {} {reason}", name(node)));
         if *why == Halt::Removed {
             let wait = self.scheduler.prng.span(Duration::ZERO, Duration::from_millis(50));
             self.scheduler.queue(wait, WorldEvent::Wipe { node, process });
@@ -151,13 +157,15 @@ impl World {
             let wait = self.scheduler.prng.span(Duration::ZERO, Duration::from_millis(500));
             self.scheduler.queue(wait, WorldEvent::Replace { node, process });
         } else {
-            self.violations
-                .push(Violation::new("halt", format!("{} stopped: {why:?}", name(node))));
+            self.violations.push(Violation::new(
+                "halt",
+                format!("{} halted unexpectedly: {reason}", name(node)),
+            ));
         }
     }
 
-    /// Acts as the operator of a node that stopped because a shard's checkpoints are missing. Returns whether that was the
-    /// reason and the files had really been moved away.
+    /// Restores a shard's missing checkpoint files, as an operator would. Returns true if the node
+    /// halted because of those files and the simulator had really moved them away.
     fn put_back_checkpoints(&mut self, node: usize, why: &Halt) -> bool {
         let Halt::LostReplica(group) = why else { return false };
         let host = self.hosts.at_mut(node);
@@ -244,7 +252,7 @@ impl World {
 
 fn committed(before: Index, applied: Index) -> String {
     match applied.0 - before.0 {
-        1 => format!("entry {} is committed and applied", applied.0),
-        _ => format!("entries {} to {} are committed and applied", before.0 + 1, applied.0),
+        1 => format!("applied entry {}", applied.0),
+        _ => format!("applied entries {} to {}", before.0 + 1, applied.0),
     }
 }

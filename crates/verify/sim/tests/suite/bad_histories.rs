@@ -236,7 +236,9 @@ fn the_good_history_passes() {
 
 #[test]
 fn lost_write_is_detected() {
-    assert!(says(|it| lose(it, WROTE_B)).contains("linear: it is not in the log"));
+    assert!(
+        says(|it| lose(it, WROTE_B)).contains("linear: an acknowledged write is not in the log")
+    );
     let seen = says(|it| lose(it, 8));
     assert!(seen.contains("watch: "), "its fate is unknown, and a watch told of it: {seen}");
     let unseen = says(|it| {
@@ -249,7 +251,10 @@ fn lost_write_is_detected() {
 
 #[test]
 fn write_missing_on_one_node_is_detected() {
-    assert!(says(|it| it.applied_indexes[1] = Index(3)).contains("durable: n2 holds i3"));
+    assert!(
+        says(|it| it.applied_indexes[1] = Index(3))
+            .contains("durable: n2 applied entries up to i3")
+    );
 }
 
 #[test]
@@ -266,9 +271,9 @@ fn stale_read_is_detected() {
 #[test]
 fn dirty_read_is_detected() {
     let dirty = says(|it| pairs(it, READ_B)[0].value = "never".into());
-    assert!(dirty.contains("no state gives this answer"), "{dirty}");
+    assert!(dirty.contains("does not match any state"), "{dirty}");
     let early = says(|it| it.history.ops[READ_B].applied_then = 1);
-    assert!(early.contains("no state gives this answer"), "nobody had applied it: {early}");
+    assert!(early.contains("does not match any state"), "nobody had applied it: {early}");
 }
 
 #[test]
@@ -284,9 +289,12 @@ fn write_applied_twice_is_detected() {
 #[test]
 fn retry_with_a_different_response_is_detected() {
     let twice = says(|it| answer(it, RETRY).revision = Revision(6));
-    assert!(twice.contains("retries:") && twice.contains("was done before"), "{twice}");
+    assert!(
+        twice.contains("retries:") && twice.contains("did not get the original response"),
+        "{twice}"
+    );
     let other = says(|it| answer(it, FIRST_TRY).result = Err(KvError::NoSpace));
-    assert!(other.contains("retries:") && other.contains("was answered twice"), "{other}");
+    assert!(other.contains("retries:") && other.contains("got different responses"), "{other}");
 }
 
 #[test]
@@ -324,19 +332,19 @@ fn decreasing_revision_is_detected() {
     });
     assert!(back.contains("linear") && back.contains("stale"), "a member told more before: {back}");
     let zero = says(|it| answer(it, WROTE_B).revision = Revision(2));
-    assert!(zero.contains("should have been answered"), "{zero}");
+    assert!(zero.contains("wrong response"), "{zero}");
 }
 
 #[test]
 fn two_lock_holders_are_detected() {
     let two = says(|it| answer(it, LOCKED_OUT).result = answer(it, LOCKED).result.clone());
-    assert!(two.contains("linear") && two.contains("should have been answered"), "{two}");
+    assert!(two.contains("linear") && two.contains("wrong response"), "{two}");
 }
 
 #[test]
 fn partially_visible_transaction_is_detected() {
     let read = says(|it| pairs(it, READ_ALL).retain(|kv| kv.key != "owner"));
-    assert!(read.contains("no state gives this answer"), "{read}");
+    assert!(read.contains("does not match any state"), "{read}");
     let watched = says(|it| drop(it.history.watch_histories[0].batches[2].1.pop()));
     assert!(watched.contains("watch"), "{watched}");
 }
@@ -344,7 +352,7 @@ fn partially_visible_transaction_is_detected() {
 #[test]
 fn wrong_historical_read_is_detected() {
     let wrong = says(|it| pairs(it, READ_OLD)[0].value = "b".into());
-    assert!(wrong.contains("no state gives this answer"), "{wrong}");
+    assert!(wrong.contains("does not match any state"), "{wrong}");
 }
 
 #[test]
@@ -352,7 +360,7 @@ fn retained_revision_reported_as_compacted_is_detected() {
     let taken = |it: &mut Evidence| {
         answer(it, READ_KEPT).result = Err(KvError::Compacted { oldest: Revision(4) });
     };
-    assert!(says(taken).contains("no state gives this answer"));
+    assert!(says(taken).contains("does not match any state"));
     let broken = |oldest| {
         says(move |it| {
             let watch_history = &mut it.history.watch_histories[0];
@@ -362,7 +370,7 @@ fn retained_revision_reported_as_compacted_is_detected() {
         })
     };
     assert_eq!(broken(3), "", "a watch of what is gone is told so");
-    assert!(broken(4).contains("watch") && broken(4).contains("reported as compacted"));
+    assert!(broken(4).contains("watch") && broken(4).contains("cancelled as compacted"));
 }
 
 type Damage = fn(&mut WatchHistory);
@@ -423,9 +431,9 @@ fn wrong_create_revision_or_version_in_a_watch_event_is_detected() {
 #[test]
 fn premature_progress_notification_is_detected() {
     let early = says(|it| it.history.watch_histories[0].progress[0] = (Revision(5), 3));
-    assert!(early.contains("watch: ") && early.contains("progress at"), "{early}");
+    assert!(early.contains("watch: ") && early.contains("early progress notification"), "{early}");
     let future = says(|it| it.history.watch_histories[1].progress = vec![(Revision(99), 1)]);
-    assert!(future.contains("progress at"), "{future}");
+    assert!(future.contains("early progress notification"), "{future}");
 }
 
 #[test]
@@ -436,7 +444,7 @@ fn early_lease_expiry_is_detected() {
         line.entry.log_time = millis;
     };
     assert_eq!(says(|it| last(it, 1_500)), "");
-    assert!(says(|it| last(it, 1_499)).contains("lease: it ended at"));
+    assert!(says(|it| last(it, 1_499)).contains("but had to last until"));
     let perhaps = says(|it| {
         it.history.ops[RENEWED].outcome = Outcome::Unknown;
         it.expiry.quiet = at(510).time;
@@ -447,13 +455,13 @@ fn early_lease_expiry_is_detected() {
 #[test]
 fn late_or_missing_lease_expiry_is_detected() {
     let left = says(|it| lose(it, 9));
-    assert!(left.contains("lease: never ended"), "{left}");
+    assert!(left.contains("lease: these leases never expired"), "{left}");
     let late = says(|it| {
         let line = it.log.last_mut().expect("the end of the lease");
         line.at = at(1_620);
         line.entry.log_time = 1_620;
     });
-    assert!(late.contains("later than"), "{late}");
+    assert!(late.contains("but had to expire by"), "{late}");
 }
 
 #[test]
@@ -471,7 +479,10 @@ fn renewal_of_an_expired_lease_is_detected() {
         it.history.ops.extend([seen, late]);
     });
     assert!(renewed.contains("linear: "), "{renewed}");
-    assert!(renewed.contains("unversioned: Lease(7)"), "without the log too: {renewed}");
+    assert!(
+        renewed.contains("unversioned: the responses about lease 7"),
+        "without the log too: {renewed}"
+    );
 }
 
 #[test]
@@ -488,5 +499,8 @@ fn unjustified_rejection_is_detected() {
         op.complete = Some(at(700));
         it.history.ops.push(op);
     });
-    assert!(refused.contains("rejections: there was no reason"), "{refused}");
+    assert!(
+        refused.contains("rejections: a request was rejected for no valid reason"),
+        "{refused}"
+    );
 }

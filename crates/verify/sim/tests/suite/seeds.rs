@@ -115,7 +115,7 @@ fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
         let refused = it.checker == "start" && it.what.contains("is damaged");
         refused
             || it.checker == "start" && it.what.contains("damaged checkpoints")
-            || it.checker == "members" && it.what.contains("does not vote again")
+            || it.checker == "members" && it.what.contains("did not become a voter again")
             || it.checker == "live"
     };
     for report in &caught {
@@ -123,7 +123,7 @@ fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
     }
     let halts = caught.iter().flat_map(|report| &report.violations);
     assert!(
-        halts.filter(|it| it.what.contains("has not repaired its log")).count() > 0,
+        halts.filter(|it| it.what.contains("did not repair its log")).count() > 0,
         "none was halted"
     );
 }

@@ -102,7 +102,7 @@ fn both_known_bad_runs_are_detected() {
     let self_test = SelfTest::run_both();
     assert!(self_test.caught(), "{self_test}");
     let blind = SelfTest { history: None, ..self_test };
-    assert!(!blind.caught() && blind.to_string().contains("WAS NOT NOTICED"));
+    assert!(!blind.caught() && blind.to_string().contains("NOT DETECTED"));
 }
 
 /// With these seeds a keyspace applies one entry and serves one read in a turn.

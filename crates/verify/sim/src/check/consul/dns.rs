@@ -2,13 +2,14 @@
 
 use super::history::History;
 use super::log::Log;
+use crate::record::describe;
 
 const NOERROR: u8 = 0;
 const SERVFAIL: u8 = 2;
 const NXDOMAIN: u8 = 3;
 
-/// An answer has the healthy instances of the state that its node has read, and is NXDOMAIN only if that has none. A
-/// node that could not read answers SERVFAIL.
+/// Checks that each answer lists the healthy instances at the revision that its node read, and is
+/// NXDOMAIN only if there are none. If the read failed, the answer must be SERVFAIL.
 pub(super) fn check_answers(history: &History, log: &Log) -> Result<(), String> {
     for answer in &history.answers {
         let at = |revision| log.healthy.range(..=revision).next_back().map(|(_, it)| it.clone());
@@ -19,7 +20,13 @@ pub(super) fn check_answers(history: &History, log: &Log) -> Result<(), String> 
             Some(_) => NOERROR,
         };
         if answer.code != code || answer.addresses != healthy {
-            return Err(format!("{answer:?} should have the code {code} and {healthy:?}"));
+            return Err(format!(
+                "a DNS answer had code {} and addresses [{}], but expected code {code} and \
+                 addresses [{}]",
+                answer.code,
+                describe::list(&answer.addresses),
+                describe::list(&healthy)
+            ));
         }
     }
     Ok(())

@@ -1,28 +1,31 @@
-//! What Consul's callers have received and believed, and what their blocking queries have waited for.
+//! The history of the Consul clients: their responses, the locks that they believed they held, and
+//! their blocking queries.
 
 use base::{Revision, Time};
+use core::fmt;
 use core::net::Ipv4Addr;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The history of all callers.
+/// The history of all Consul clients.
 #[derive(Clone, Default, Debug)]
 pub struct History {
     /// The acknowledged renewals and heartbeats.
     pub renewals: Vec<Renewal>,
-    /// Whenever a caller believed that it held a lock.
+    /// The periods during which a client believed that it held a lock.
     pub holds: Vec<LockHold>,
-    /// The queries that got a result, in the order of their replies.
+    /// The queries that returned a result, in response order.
     pub polls: Vec<Poll>,
-    /// The waits that a change has ended, and those that still go on.
+    /// The blocking query waits that were ended by a change, and those that are still in progress.
     pub waits: Vec<Wait>,
-    /// The answers to DNS questions for the service.
+    /// The answers to DNS queries for the service.
     pub answers: Vec<DnsAnswer>,
-    /// The tokens whose creation was acknowledged, by their numbers.
+    /// The tokens whose creation was acknowledged, keyed by token number.
     pub tokens: BTreeMap<u64, TokenLife>,
-    /// The writes with those tokens that succeeded or were refused.
+    /// The writes with those tokens that succeeded or were rejected.
     pub token_uses: Vec<TokenUse>,
-    /// The boot of its host in which each session was requested, by the session's name. Boots are numbered in order.
+    /// For each session name, the boot of the host during which the session was requested. Boots
+    /// are numbered in order.
     pub session_boots: BTreeMap<String, u128>,
     /// The heartbeats that were accepted after their agent had stopped.
     pub late_heartbeats: Vec<LateHeartbeat>,
@@ -31,18 +34,18 @@ pub struct History {
 /// A heartbeat that was accepted after its agent had stopped.
 #[derive(Clone, Debug)]
 pub struct LateHeartbeat {
-    /// The name of its node.
+    /// The name of the agent's node.
     pub node: String,
-    /// When its agent stopped.
+    /// The time when the agent stopped.
     pub agent_stopped: Time,
-    /// The revision of its response.
+    /// The revision in the heartbeat's response.
     pub revision: Revision,
 }
 
-/// The answer to a question for the addresses of the service.
+/// The answer to a DNS query for the service's addresses.
 #[derive(Clone, Debug)]
 pub struct DnsAnswer {
-    /// The revision of the state that the node has read; `None` if the read failed.
+    /// The revision that the node read, or `None` if the read failed.
     pub revision: Option<Revision>,
     /// The response code (RFC 1035, section 4.1.1).
     pub code: u8,
@@ -50,92 +53,121 @@ pub struct DnsAnswer {
     pub addresses: BTreeSet<Ipv4Addr>,
 }
 
-/// What the creator of a token knows of its end.
+/// The lifetime of a token, as known to the client that created it.
 #[derive(Clone, Copy, Debug)]
 pub struct TokenLife {
-    /// Its expiry, by the wall clock of the node that made it.
+    /// The expiry time in milliseconds, on the wall clock of the node that created the token.
     pub expires_ms: u64,
-    /// The state has it before this: the start of its creation plus its TTL on the fastest clock, or that of a deletion.
+    /// The token is guaranteed to exist until this time. It is the start of the create request plus
+    /// the TTL on the fastest clock, or the start of a delete request.
     pub stored_until: Time,
-    /// When its deletion was first acknowledged.
+    /// The time when a deletion of the token was first acknowledged.
     pub deleted: Option<Time>,
 }
 
-/// A write with a token.
+/// A write that used a token.
 #[derive(Clone, Copy, Debug)]
 pub struct TokenUse {
     /// The number of the token.
     pub token: u64,
-    /// When the write was sent.
+    /// The time when the write was sent.
     pub sent: Time,
-    /// When its reply came.
+    /// The time when the response arrived.
     pub answered: Time,
-    /// The wall clock of its node when it was sent.
+    /// The wall clock of the receiving node when the write was sent, in milliseconds.
     pub wall_ms: u64,
-    /// The node had not applied the bootstrap of ACLs yet, and so left the token to the state alone.
+    /// Whether the node had not applied the ACL bootstrap yet, so that only the state machine
+    /// checked the token.
     pub is_unchecked: bool,
-    /// Whether it got status 403.
+    /// Whether the write was rejected with status 403.
     pub is_refused: bool,
 }
 
-/// An acknowledged request that has started or restarted the TTL of a session or a check.
+/// An acknowledged request that started or reset the TTL of a session or check.
 #[derive(Clone, Debug)]
 pub struct Renewal {
-    /// The id of the session or the check.
+    /// The ID of the session or check.
     pub id: String,
-    /// Earlier expiries do not count: a heartbeat revives a check. It is zero for a session.
+    /// Expiries before this time are ignored, because a heartbeat revives an expired check. It is
+    /// zero for a session.
     pub from: Time,
-    /// The start of the request plus the lifetime, on the fastest clock.
+    /// The earliest allowed expiry: the start of the request plus the lifetime, measured on the
+    /// fastest clock.
     pub until: Time,
 }
 
-/// A time in which a caller believed that it held a lock.
+/// A period during which a client believed that it held a lock.
 #[derive(Clone, Debug)]
 pub struct LockHold {
     /// The number of the lock.
     pub lock: usize,
-    /// When the caller learned that it had the lock.
+    /// The time when the client learned that it had acquired the lock.
     pub from: Time,
-    /// When it began to give up the lock, or stopped trusting its session.
+    /// The time when the client started to release the lock, or stopped trusting its session.
     pub until: Time,
-    /// The session's lock delay on the fastest clock; zero if the caller released the lock.
+    /// The session's lock delay, measured on the fastest clock. It is zero if the client released
+    /// the lock.
     pub delay: Duration,
 }
 
-/// A query with its result.
+/// A query and its result.
 #[derive(Clone, Debug)]
 pub struct Poll {
-    /// The place of its path in [`super::Log::versions`].
+    /// The index of the queried path in [`super::Log::versions`].
     pub resource: usize,
-    /// The index that it carried; zero if it did not block.
+    /// The `index` parameter of the query, or zero for a non-blocking query.
     pub known: Revision,
-    /// Whether it allowed a stale result.
+    /// Whether the query allowed a stale result.
     pub is_stale: bool,
-    /// When it was sent.
+    /// The time when the query was sent.
     pub sent: Time,
-    /// How long it was to be held.
+    /// The maximum time that the query was allowed to block.
     pub wait: Duration,
-    /// When its reply came.
+    /// The time when the response arrived.
     pub answered: Time,
-    /// `X-Consul-Index`.
+    /// The `X-Consul-Index` header of the response.
     pub index: Revision,
-    /// See [`super::content_of`].
+    /// The hash of the result. See [`super::content_of`].
     pub content: u64,
-    /// Its node had read the caller's result, and so could compare later ones with it.
+    /// Whether the node had read the client's previous result, and could therefore compare later
+    /// results with it.
     pub could_compare: bool,
-    /// It has the outputs of checks, and differs from the result that its node compared it with.
+    /// Whether the result includes check outputs, and differs from the result that the node
+    /// compared it with.
     pub may_have_new_output: bool,
 }
 
-/// One wait of a blocking query for a change.
+/// A period during which a blocking query waited for a change.
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
-    /// As in [`Poll`].
+    /// See [`Poll::resource`].
     pub resource: usize,
-    /// As in [`Poll`].
+    /// See [`Poll::known`].
     pub known: Revision,
-    /// The revision of the state that did not end the query.
+    /// The last revision that the query read before it started to wait.
     pub after: Revision,
-    /// The first change that its watch reported; `None` if it still waits at the end of the run.
+    /// The revision of the first change that its watch reported, or `None` if the query was still
+    /// waiting at the end of the run.
     pub woken_by: Option<Revision>,
+}
+
+impl fmt::Display for Poll {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { resource, known, sent, answered, index, .. } = self;
+        let mode = if self.is_stale { "stale" } else { "consistent" };
+        write!(f, "a {mode} query for resource {resource} with index {}, sent at {sent}", known.0)?;
+        write!(f, ", returned index {} at {answered}", index.0)
+    }
+}
+
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { resource, known, after, woken_by } = self;
+        write!(f, "a query for resource {resource} with index {}", known.0)?;
+        write!(f, " blocked at revision {}", after.0)?;
+        match woken_by {
+            Some(revision) => write!(f, " until revision {}", revision.0),
+            None => f.write_str(" and never woke up"),
+        }
+    }
 }

@@ -1,6 +1,8 @@
-//! Replays the log of a keyspace, to find out when sessions and checks expired and when results changed.
+//! Replays the log of a Consul keyspace to determine when sessions and checks expired and when
+//! query results changed.
 //!
-//! The replay uses the reference model. It compares rows, and relies on no index of a query.
+//! The replay uses the reference model. It detects changes by comparing rows, so it does not rely
+//! on the query indexes under test.
 
 use crate::record::applied_log::AppliedEntry;
 use crate::reference::consul::ConsulModel;
@@ -15,27 +17,29 @@ use std::sync::Arc;
 
 type Rows = Vec<Arc<Row>>;
 
-/// The service that callers register.
+/// The service that the clients register.
 const SERVICE: &str = "web";
 
-/// What a keyspace's log has done.
+/// The effects of a keyspace's log.
 #[derive(Clone, Default, Debug)]
 pub struct Log {
-    /// For each resource, its results in order, beginning with that of the empty keyspace.
+    /// For each resource, its successive results, starting with the result for the empty keyspace.
     pub versions: Vec<Vec<Version>>,
-    /// The checks that turned critical, the agents that failed, and the sessions that ended although nobody destroyed them and no check failed.
+    /// The checks that became critical, the agents that failed, and the sessions that ended without
+    /// being destroyed and without a failed check.
     pub expiries: Vec<Expiry>,
-    /// The addresses of the healthy instances of `SERVICE`, from each revision on at which they changed.
+    /// The addresses of the healthy instances of `SERVICE`, keyed by the revision at which they
+    /// changed.
     pub healthy: BTreeMap<Revision, BTreeSet<Ipv4Addr>>,
     /// The last revision.
     pub revision: Revision,
-    /// The sessions that a heartbeat ended. They are not among the `expiries`.
+    /// The sessions that were ended by a heartbeat. They are not included in `expiries`.
     pub ended_by_reboot: Vec<EndedByReboot>,
     /// The `force-leave` commands that deleted a node.
     pub forced_leaves: Vec<ForcedLeave>,
 }
 
-/// A session that a heartbeat ended.
+/// A session that was ended by a heartbeat after a reboot.
 #[derive(Clone, Debug)]
 pub struct EndedByReboot {
     /// The name of the session.
@@ -51,49 +55,50 @@ pub struct ForcedLeave {
     pub node: String,
     /// The revision of the deletion.
     pub revision: Revision,
-    /// When the first node applied it.
+    /// The time when the command was first applied.
     pub at: Time,
 }
 
-/// A result that differs from the one before.
+/// A query result that differs from the previous one.
 #[derive(Clone, Copy, Debug)]
 pub struct Version {
-    /// The first revision that has it.
+    /// The first revision with this result.
     pub revision: Revision,
-    /// When the first node applied that.
+    /// The time when that revision was first applied.
     pub at: Time,
-    /// See [`content_of`].
+    /// The hash of the result. See [`content_of`].
     pub content: u64,
 }
 
 /// The expiry of a session or a check.
 #[derive(Clone, Debug)]
 pub struct Expiry {
-    /// The id of the session or the check.
+    /// The ID of the session or check.
     pub id: String,
-    /// When the first node applied it.
+    /// The time when the expiry was first applied.
     pub at: Time,
 }
 
-/// A hash of the status and the body of a reply, without the outputs of checks: those change without a new index.
+/// Hashes the status and body of a reply. Check outputs are excluded, because they can change
+/// without a new index.
 #[must_use]
 pub fn content_of(reply: &Reply) -> u64 {
     let body = String::from_utf8_lossy(&reply.body);
     let mut parts = body.split(r#""Output":""#);
     let first = parts.next().unwrap_or_default();
-    // No output of a simulated check has a quotation mark.
+    // The output of a simulated check never contains a quotation mark.
     let others = parts.map(|it| it.split_once('"').map_or(it, |(_, rest)| rest));
     let kept: String = [first].into_iter().chain(others).collect();
     hash64(kept.as_bytes()).wrapping_add(reply.status.into())
 }
 
-/// The id under which renewals and expiries name the agent of a node.
+/// Returns the ID that represents a node's agent in renewals and expiries.
 #[must_use]
 pub fn agent_of(node: &str) -> String {
     format!("agent:{node}")
 }
 
-/// The sessions, checks and agents of one state.
+/// The sessions, checks and agents in one state of the keyspace.
 #[derive(Default)]
 struct Living {
     sessions: Rows,
@@ -115,7 +120,8 @@ impl Living {
         self.checks.iter().filter_map(|row| row.check())
     }
 
-    /// The ids of what has expired since `before`, which `action` has turned into this state.
+    /// Returns the IDs of the sessions, checks and agents that expired when `action` turned
+    /// `before` into this state.
     fn expired_since(&self, before: &Self, action: &Action) -> Vec<String> {
         let passes = |state: &Self, node: &str, id: &str| {
             state.checks().any(|it| it.node == node && it.id == id && it.status != Health::Critical)
@@ -138,7 +144,8 @@ impl Living {
 }
 
 impl Log {
-    /// Replays a log, and follows the results of these resources. Fails if an entry cannot be decoded.
+    /// Replays a log, and tracks the results of the given resources. Fails if an entry cannot be
+    /// decoded.
     pub fn replay(entries: &[AppliedEntry], resources: &[(Query, Render)]) -> Result<Self, String> {
         let mut log = Self { versions: vec![Vec::new(); resources.len()], ..Self::default() };
         let mut model = ConsulModel::default();
@@ -180,7 +187,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Records the results that have changed. `last`: the rows of each resource, which spare rendering them again.
+    /// Records the results that have changed. `last` caches the previous rows of each resource, to
+    /// avoid rendering unchanged results.
     fn add_versions(
         &mut self,
         model: &ConsulModel,
@@ -208,7 +216,7 @@ impl Log {
         let rows = model.query(&Read::Instances(SERVICE.into()).into()).rows;
         let is_critical =
             |row: &Arc<Row>| row.check().is_some_and(|it| it.status == Health::Critical);
-        // Each instance begins with its node, whose address it has.
+        // The rows of each instance start with its node, which provides the address.
         let instances = rows.chunk_by(|_, next| next.node().is_none());
         let healthy = instances.filter(|rows| !rows.iter().any(is_critical));
         let addresses =
@@ -218,12 +226,12 @@ impl Log {
         }
     }
 
-    /// The results of a resource.
+    /// Returns the successive results of a resource.
     pub(super) fn of(&self, resource: usize) -> &[Version] {
         self.versions.get(resource).map_or(&[], Vec::as_slice)
     }
 
-    /// The result of a resource at a revision; `None` if there never was that revision.
+    /// Returns the result of a resource at a revision, or `None` if that revision does not exist.
     pub(super) fn content_at(&self, resource: usize, revision: Revision) -> Option<u64> {
         let version = self.of(resource).iter().rfind(|it| it.revision <= revision);
         version.filter(|_| revision <= self.revision).map(|it| it.content)
@@ -235,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_output_of_a_check_is_left_out_of_its_content() {
+    fn content_hash_ignores_only_the_check_output() {
         let content = |status: &str, output: &str, index: u64| {
             let body =
                 format!(r#"{{"Status":"{status}","Output":"{output}","ModifyIndex":{index}}}"#);

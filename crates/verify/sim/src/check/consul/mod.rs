@@ -1,4 +1,5 @@
-//! The checkers of Consul's API. They compare what callers saw and believed (`history`) with the keyspace's `log`.
+//! The checkers for the Consul API. They compare what the clients observed (`history`) with the
+//! keyspace's `log`.
 
 mod dns;
 mod history;
@@ -15,7 +16,7 @@ pub use history::{
 pub use log::{EndedByReboot, Expiry, ForcedLeave, Log, Version, agent_of, content_of};
 pub(crate) use queries::check_missed;
 
-/// A checker describes the first violation that it finds.
+/// A checker, which returns a description of the first violation that it finds.
 type Checker = fn(&History, &Log) -> Result<(), String>;
 
 const CHECKERS: [(&str, Checker); 11] = [

@@ -1,4 +1,4 @@
-//! Checks the results and indexes of queries, and when blocking queries end.
+//! Checks the results and indexes of queries, and the times at which blocking queries return.
 
 use super::history::{History, Poll, Wait};
 use super::log::Log;
@@ -8,24 +8,25 @@ fn refuse_polls(
     what: &str,
     is_wrong: impl Fn(&Poll) -> bool,
 ) -> Result<(), String> {
-    history.polls.iter().find(|it| is_wrong(it)).map_or(Ok(()), |it| Err(format!("{what}: {it:?}")))
+    history.polls.iter().find(|it| is_wrong(it)).map_or(Ok(()), |it| Err(format!("{what}: {it}")))
 }
 
-/// A reply shows the state at its index. Unless it may be stale, it has every change from before its request.
+/// Checks that each result matches the state at its index. Unless the query allowed stale results,
+/// it must also include every change applied before the query was sent.
 pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
-    refuse_polls(history, "not the result at its index", |poll| {
+    refuse_polls(history, "a result does not match the state at its index", |poll| {
         log.content_at(poll.resource, poll.index) != Some(poll.content)
     })?;
-    refuse_polls(history, "an old result", |poll| {
+    refuse_polls(history, "a consistent query returned a stale result", |poll| {
         let newest = log.of(poll.resource).iter().rfind(|it| it.at < poll.sent);
         !poll.is_stale && newest.is_some_and(|it| poll.index < it.revision)
     })
 }
 
-/// No index is below the one that its query carried, except that of a stale replica without a leader. That of a
-/// linearizable query is below none that anybody had received before.
+/// Checks that a response's index is never lower than the index in its query. A linearizable query
+/// must also not return a lower index than any client received before it was sent.
 pub(super) fn check_indexes(history: &History, _: &Log) -> Result<(), String> {
-    refuse_polls(history, "the index fell", |poll| {
+    refuse_polls(history, "the query index decreased", |poll| {
         if poll.is_stale {
             return poll.index < poll.known;
         }
@@ -35,24 +36,31 @@ pub(super) fn check_indexes(history: &History, _: &Log) -> Result<(), String> {
     })
 }
 
-/// A query waits only while its caller has the current result, and the next change of that result wakes it.
+/// Checks that a query blocks only while its client has the current result, and that the next
+/// change to that result wakes it.
 pub(crate) fn check_missed(history: &History, log: &Log) -> Result<(), String> {
     for wait @ &Wait { resource, known, after, woken_by } in &history.waits {
         if log.content_at(resource, after.max(known)) != log.content_at(resource, known) {
-            return Err(format!("a query waits although its result has changed: {wait:?}"));
+            return Err(format!("a query blocked although its result had already changed: {wait}"));
         }
         let next = log.of(resource).iter().find(|it| it.revision > after);
         if let Some(next) = next.filter(|next| woken_by.is_none_or(|it| next.revision < it)) {
-            return Err(format!("{next:?} did not end {wait:?}"));
+            return Err(format!(
+                "the change at revision {} did not wake a blocking query: {wait}",
+                next.revision.0
+            ));
         }
     }
     Ok(())
 }
 
-/// A query ends before its time only with a higher index and, if its node can tell, another result. A new output of a
-/// check wakes no query and raises no index, but ends one that something else has woken.
+/// Checks that a query returns early only with a higher index and, if the node can compare results,
+/// with a different result.
+///
+/// A new check output does not wake a query or raise the index. However, it does end a query that
+/// was woken by another change.
 pub(super) fn check_woken(history: &History, log: &Log) -> Result<(), String> {
-    refuse_polls(history, "it ended without a change", |poll| {
+    refuse_polls(history, "a blocking query returned early without a change", |poll| {
         let is_same = log.content_at(poll.resource, poll.known) == Some(poll.content);
         let is_early = poll.answered < poll.sent + poll.wait;
         let shows_new_output = is_same && poll.may_have_new_output;

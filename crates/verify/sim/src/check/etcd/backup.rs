@@ -6,14 +6,16 @@ use model::machine::snapshot::Restore;
 use model::value::ValueNeeds;
 use node::request::snapshot::Snapshot;
 
-/// Checks that a backup not marked as partial contains every write acknowledged before it was requested.
+/// Checks that a backup contains every write that was acknowledged before the backup was requested.
+/// Backups that are marked as partial are exempt.
 #[must_use]
 pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
     let revision = snapshot.revision();
     let lacks = !snapshot.is_partial && revision < acknowledged;
     lacks.then(|| {
         let what = format!(
-            "ends at {revision:?}, and {acknowledged:?} was acknowledged before it was requested"
+            "the backup ends at revision {revision}, but revision {acknowledged} was \
+             acknowledged before it was requested"
         );
         Violation::new("backup", what)
     })
@@ -31,20 +33,21 @@ fn wrong(what: String) -> Violation {
 }
 
 impl SavedBackup {
-    /// Begins to restore it.
+    /// Starts restoring a snapshot.
     #[must_use]
     pub const fn new(snapshot: Snapshot, keyspace: KeyspaceId) -> Self {
         Self { snapshot, restore: Restore::new(keyspace) }
     }
 
-    /// Restores chunks to the end, or until one needs large values that its node must read first.
+    /// Restores chunks until the snapshot ends, or until a chunk needs large values that the node
+    /// must first read from disk. Returns those values.
     pub fn advance(&mut self) -> Option<ValueNeeds> {
         loop {
             let needs = self.snapshot.needs();
             if !needs.is_met() {
                 return Some(needs);
             }
-            // The end reports an error.
+            // If this fails, `finish` reports the error.
             self.restore.add(&self.snapshot.next_chunk()?).ok()?;
         }
     }
@@ -59,6 +62,6 @@ pub fn finish(SavedBackup { snapshot, restore }: SavedBackup) -> Result<(Index, 
     if got == place {
         Ok((got, machine.hash()))
     } else {
-        Err(wrong(format!("a backup of {place} holds the state of {got}")))
+        Err(wrong(format!("a backup taken at entry {place} contains the state at entry {got}")))
     }
 }

@@ -4,8 +4,8 @@ use super::replay::Replay;
 use crate::record::Violation;
 use base::Time;
 
-/// Checks the log time of every entry. `fast` is the highest clock rate, in thousandths of simulated time, which
-/// starts at zero.
+/// Checks the log time of every entry. `fast` is the highest clock rate, in thousandths of the rate
+/// of simulated time. Simulated time starts at zero.
 #[must_use]
 pub fn check(replay: &Replay, fast: u64) -> Option<Violation> {
     let mut before = 0;
@@ -13,7 +13,8 @@ pub fn check(replay: &Replay, fast: u64) -> Option<Violation> {
         let passed = step.at.time.since(Time::ZERO).as_millis() * u128::from(fast) / 1_000;
         if step.log_time < before || u128::from(step.log_time) > passed + 1 {
             let what = format!(
-                "log time {} at {place}, after {before}, when {passed} ms had passed",
+                "entry {place} has log time {} ms, but expected a time between {before} ms and \
+                 {passed} ms",
                 step.log_time
             );
             return Some(Violation::new("clock", what));
@@ -37,7 +38,7 @@ mod tests {
     #[test]
     fn log_time_that_decreases_or_outruns_the_fastest_clock_is_detected() {
         assert!(good([100, 200], 1_000));
-        assert!(good([7, 7], 1_000), "it may stand still");
+        assert!(good([7, 7], 1_000), "log time may stay the same");
         assert!(!good([50, 49], 1_000));
         assert!(!good([100, 219], 1_000));
         assert!(good([100, 219], 1_100));

@@ -10,24 +10,24 @@ use crate::record::applied_log::AppliedEntry;
 use crate::record::history::History;
 use base::Index;
 
-/// The input of the end-of-run checkers.
+/// The input to the end-of-run checkers.
 #[derive(Clone, Debug)]
 pub struct Evidence {
     /// The client requests, responses and watch events.
     pub history: History,
-    /// What the nodes applied.
+    /// The log entries that the nodes applied.
     pub log: Vec<AppliedEntry>,
-    /// How far each node applied it in the end.
+    /// Each node's final applied index.
     pub applied_indexes: Vec<Index>,
     /// Indexes of the watch histories that must be complete up to the last revision.
     pub complete_watches: Vec<usize>,
-    /// What nodes may do by themselves.
+    /// The commands that nodes may propose without a client request.
     pub housekeeping: Housekeeping,
-    /// The fastest clock, in thousandths of the world's.
+    /// The highest clock rate, in thousandths of the rate of simulated time.
     pub clock_rate_max: u64,
-    /// When leases must be over.
+    /// The bounds on how late a lease may expire.
     pub expiry: ExpiryBounds,
-    /// Whether a disk was full at some time.
+    /// Whether any disk was full during the run.
     pub disk_was_full: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Builds small logs and histories for the checkers' tests.
+//! Builds small logs and histories for testing the checkers.
 
 use super::replay::{Replay, tag};
 use crate::record::applied_log::AppliedEntry;
@@ -9,12 +9,12 @@ use etcd::{Command, Put};
 use model::Envelope;
 use node::event::Response;
 
-/// The moment of this number of milliseconds.
+/// Returns the timestamp at `millis` milliseconds.
 pub(crate) fn at(millis: u64) -> Timestamp {
     Timestamp { time: Time(millis * 1_000_000), order: millis }
 }
 
-/// A log entry for the request at the given history index.
+/// Builds a log entry for the request at the given history index.
 pub(crate) fn line(
     asked: Option<usize>,
     number: SequenceNumber,
@@ -31,20 +31,20 @@ pub(crate) fn line(
         index: Index(1),
         ballot: Ballot::new(1, NodeId(1)),
         kind: EntryKind::Command,
-        // Far ahead of the world's, so that a lease that a test wants to see end too
-        // early has had its time by the log's clock.
+        // Log time runs far ahead of simulated time, so that the model accepts an expiry that a
+        // test places too early in simulated time.
         log_time: millis * 1_000,
         body: ::model::machine::entry::encode::<etcd::Data>(&envelope, command),
     };
     AppliedEntry { entry, at: at(millis) }
 }
 
-/// A log that can be read.
+/// Replays a log that is known to be valid.
 pub(crate) fn replay(lines: &[AppliedEntry]) -> Replay {
     Replay::new(lines).expect("commands")
 }
 
-/// A request that was asked and answered then.
+/// Builds a request that was sent at `from` and completed at `to`.
 pub(crate) fn op(what: Operation, from: u64, to: u64, answer: Response) -> Op {
     let complete = Some(at(to));
     let outcome = Outcome::Ok(answer);
@@ -53,14 +53,14 @@ pub(crate) fn op(what: Operation, from: u64, to: u64, answer: Response) -> Op {
     Op { client: 0, node: 0, process: None, what, invoke, complete, applied_then, outcome }
 }
 
-/// A request with an unknown outcome.
+/// Builds a request with an unknown outcome.
 pub(crate) fn unknown(what: Operation, from: u64) -> Op {
     let invoke = at(from);
     let outcome = Outcome::Unknown;
     Op { client: 0, node: 0, process: None, what, invoke, complete: None, applied_then: 0, outcome }
 }
 
-/// A put of the key `k`.
+/// Builds a put of the key `k`.
 pub(crate) fn put(value: &'static str) -> Command {
     let value = Some(value.into());
     Command::Put(Put { key: "k".into(), value, lease: Some(0), want_previous: false })

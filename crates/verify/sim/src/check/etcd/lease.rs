@@ -1,28 +1,32 @@
 //! Checks that leases expire neither too early nor too late.
 //!
-//! The TTL counts from when the holder sent the grant or its last acknowledged renewal. A leader with a fast clock
-//! may expire the lease earlier in simulated time, but only in proportion to its clock rate.
+//! The TTL starts when the client sends the grant or its last acknowledged renewal. A leader with a
+//! fast clock may expire the lease earlier in simulated time, but only in proportion to its clock
+//! rate.
 
 use super::replay::{AppliedCommand, Replay};
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Timestamp};
 use base::Time;
+use core::fmt;
 use core::time::Duration;
 use etcd::{Command, OpResult};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A lease from its grant to its end.
+/// The lifetime of a lease, from its grant to its end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct LeaseTerm {
     id: i64,
     ttl_s: u64,
-    /// Whether the grant had a sequence number. A duplicate then returns the same lease and resets its TTL.
+    /// Whether the grant had a sequence number. A duplicate then returns the same lease and resets
+    /// its TTL.
     numbered: bool,
-    /// When the grant was requested.
+    /// The time when the grant was requested.
     asked: Timestamp,
     granted: Timestamp,
-    /// When it ended, and whether by expiry.
+    /// The time when the lease ended, and whether it expired rather than being revoked.
     end: Option<(Timestamp, bool)>,
 }
 
@@ -33,7 +37,7 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
     let terms = terms(ops, replay);
     let early = |term: &LeaseTerm| {
         let (end, _) = term.end.filter(|(_, expired)| *expired)?;
-        // A response that arrives after the id was granted again may refer to the new lease.
+        // A response that arrives after the same ID was granted again may refer to the new lease.
         let anew = terms.iter().filter(|it| it.id == term.id && it.granted >= end);
         let anew = anew.map(|it| it.granted).min();
         let ours = |(asked, answered): &&(Timestamp, Timestamp)| {
@@ -43,7 +47,7 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
         let own = renewals.filter(ours).map(|(asked, _)| *asked);
         let last = own.max().unwrap_or(term.asked).max(term.asked);
         let promised = last.time + least(term.ttl_s, fast);
-        let what = || format!("it ended at {}, not before {promised}: {term:?}", end.time);
+        let what = || format!("{term} expired at {}, but had to last until {promised}", end.time);
         (end.time < promised).then(|| Violation::new("lease", what()))
     };
     terms.iter().filter_map(early).collect()
@@ -52,22 +56,22 @@ pub fn check(ops: &[Op], replay: &Replay, fast: u64) -> Vec<Violation> {
 /// Bounds on how late an unrenewed lease may expire.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpiryBounds {
-    /// After this time there were no faults, renewals or leader changes.
+    /// The time after which there were no faults, renewals or leader changes.
     pub quiet: Time,
-    /// Arrival times of messages that were sent before healing and delivered after it. A partition may delay the
-    /// first attempt of a retried renewal, which then legitimately renews the lease again. So does a numbered grant,
-    /// whose response reports a new lease.
+    /// The arrival times of messages that were sent during the fault phase and delivered after it.
+    /// A partition may delay the first attempt of a retried renewal, which then legitimately renews
+    /// the lease again. The same applies to a retried idempotent grant, whose response reports a
+    /// new lease.
     pub late_arrivals: Vec<Time>,
-    /// The slowest clock, in thousandths of the world's.
+    /// The lowest clock rate, in thousandths of the rate of simulated time.
     pub slow: u64,
-    /// How much later than by its time a lease may end.
+    /// How long a lease may outlive its TTL.
     pub slack: Duration,
     /// The allowed delay per leader change before `quiet`, if there were no other faults.
     pub failover: Option<Duration>,
 }
 
-/// How many election timeouts after its time a lease may end at the latest, once
-/// the cluster is quiet.
+/// The number of election timeouts by which a lease may outlive its TTL once the cluster is stable.
 pub const LATE_ELECTIONS_MAX: u32 = 2;
 
 /// Checks that no lease expired too late.
@@ -88,14 +92,14 @@ pub fn late(ops: &[Op], replay: &Replay, late: &ExpiryBounds) -> Vec<Violation> 
         let last = last.max(late_arrival).unwrap_or(term.granted.time);
         let last = last.max(term.granted.time).max(late.quiet);
         let until = last + least(term.ttl_s, late.slow) + late.slack;
-        let what = || format!("it ended at {}, later than {until}: {term:?}", end.time);
+        let what = || format!("{term} ended at {}, but had to expire by {until}", end.time);
         (end.time > until).then(|| Violation::new("lease", what()))
     };
     terms(ops, replay).iter().filter_map(too_long).collect()
 }
 
-/// Checks expiry under leader changes. An unrenewed lease may end one TTL late, plus a sixteenth of the TTL, plus
-/// `cost` per leader.
+/// Checks that leases expire despite leader changes. An unrenewed lease may be late by one TTL,
+/// plus a sixteenth of the TTL, plus `cost` per leader.
 #[must_use]
 pub fn late_under_new_leaders(
     ops: &[Op],
@@ -117,17 +121,22 @@ pub fn late_under_new_leaders(
         let leaders = since.filter(|step| step.at < end).count();
         let ttl = least(term.ttl_s, slow);
         let until = last + ttl * 2 + ttl / 16 + cost * (u32::try_from(leaders).unwrap_or(0) + 1);
-        let what = || format!("it ended at {}, later than {until}: {term:?}", end.time);
+        let what = || format!("{term} ended at {}, but had to expire by {until}", end.time);
         (end.time > until).then(|| Violation::new("lease", what()))
     };
     terms(ops, replay).iter().filter_map(too_long).collect()
 }
 
-/// Checks that no lease remains at the end, long enough after renewals have stopped.
+/// Checks that no lease remains at the end of the run, long after all renewals have stopped.
 #[must_use]
 pub fn all_gone(replay: &Replay) -> Option<Violation> {
     let left: Vec<i64> = replay.end().leases.keys().copied().collect();
-    (!left.is_empty()).then(|| Violation::new("lease", format!("never ended: {left:?}")))
+    (!left.is_empty()).then(|| {
+        Violation::new(
+            "lease",
+            format!("these leases never expired: {}", describe::lease_ids(&left)),
+        )
+    })
 }
 
 /// Converts a TTL measured by a clock of rate `fast` to simulated time.
@@ -136,7 +145,7 @@ pub fn least(ttl_s: u64, fast: u64) -> Duration {
     Duration::from_nanos(ttl_s * 1_000_000_000_000 / fast)
 }
 
-/// When acknowledged renewals were asked for, and answered.
+/// Returns the start and completion times of the acknowledged renewals of each lease.
 fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(Timestamp, Timestamp)>> {
     let mut renewals: BTreeMap<i64, Vec<(Timestamp, Timestamp)>> = BTreeMap::new();
     for op in ops {
@@ -153,7 +162,7 @@ fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(Timestamp, Timestamp)>> {
     renewals
 }
 
-/// The leases with at least one renewal attempt, whatever its outcome.
+/// Returns the leases with at least one renewal attempt, regardless of its outcome.
 fn wanted(ops: &[Op]) -> BTreeSet<i64> {
     let renews = |op: &Op| match &op.what {
         Operation::Lease(ask) if ask.renew => Some(ask.id),
@@ -191,6 +200,12 @@ fn terms(ops: &[Op], replay: &Replay) -> Vec<LeaseTerm> {
     terms
 }
 
+impl fmt::Display for LeaseTerm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "lease {:x} (TTL {}s, granted at {})", self.id, self.ttl_s, self.granted.time)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::fixtures::{line, op, replay, unknown};
@@ -202,7 +217,8 @@ mod tests {
 
     const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 
-    /// Asked for at 10, granted at 20, ended by its time at `end`.
+    /// Builds a log in which a lease is granted at 20 ms and expires at `end`. The tests request it
+    /// at 10 ms.
     fn lines(end: u64) -> Vec<AppliedEntry> {
         let expire = Command::LeaseExpire { ids: vec![7] };
         vec![line(Some(0), None, 20, &GRANT), line(None, None, end, &expire)]
@@ -234,17 +250,20 @@ mod tests {
     fn lease_must_last_its_ttl_from_the_grant_request() {
         assert!(good(1_010, &[], 1_000));
         assert!(!good(1_009, &[], 1_000));
-        assert!(good(920, &[], 1_100), "the clock of a leader may be fast");
-        assert!(!good(919, &[], 1_100), "but not that fast");
+        assert!(good(920, &[], 1_100), "the leader's clock may be fast");
+        assert!(!good(919, &[], 1_100), "no clock is that fast");
     }
 
     #[test]
     fn only_an_acknowledged_renewal_extends_the_required_lifetime() {
         assert!(good(1_500, &[renewal(500, 1)], 1_000));
         assert!(!good(1_499, &[renewal(500, 1)], 1_000));
-        assert!(good(1_499, &[renewal(500, 0)], 1_000), "it was told that there is none");
+        assert!(
+            good(1_499, &[renewal(500, 0)], 1_000),
+            "the renewal reported that the lease was gone"
+        );
         let lost = unknown(Operation::Lease(LeaseQuery { id: 7, renew: true }), 500);
-        assert!(good(1_499, &[lost], 1_000), "nobody was promised anything");
+        assert!(good(1_499, &[lost], 1_000), "the renewal was not acknowledged");
     }
 
     #[test]
@@ -280,14 +299,15 @@ mod tests {
         let late = |end, quiet, renewals: &[Op]| granted(None, end, quiet, renewals);
         assert_eq!(late(1_120, 0, &[]), 0, "granted at 20");
         assert_eq!(late(1_121, 0, &[]), 1);
-        assert_eq!(late(1_600, 500, &[]), 0, "before that anything could be");
+        assert_eq!(late(1_600, 500, &[]), 0, "the TTL counts from the end of the faults");
         assert_eq!(late(1_601, 500, &[]), 1);
-        // Whoever renewed may have asked twice, and a message came late, at 800.
+        // The renewal may have been sent twice, and a delayed message arrived at 800 ms.
         assert_eq!(late(1_900, 0, &[renewal(500, 1)]), 0);
         assert_eq!(late(1_901, 0, &[renewal(500, 1)]), 1);
         assert_eq!(late(1_905, 0, &[renewal(800, 1)]), 0);
         assert_eq!(late(1_906, 0, &[renewal(800, 1)]), 1);
-        // So may whoever numbered the grant: a repeated answer says that it is new.
+        // The same applies to an idempotent grant, because the response to a duplicate reports a
+        // new lease.
         assert_eq!(granted(Some((1, 1)), 1_900, 0, &[]), 0);
         assert_eq!(granted(Some((1, 1)), 1_901, 0, &[]), 1);
     }
@@ -301,18 +321,19 @@ mod tests {
             leaders.iter().for_each(|at| lines.insert(lines.len() - 1, opening(*at)));
             late_under_new_leaders(&ops, &replay(&lines), 1_000, cost).len()
         };
-        // Granted at 20; twice its second, the sixteenth, and what a leader costs.
+        // The deadline is the grant at 20 ms, plus twice the TTL, plus a sixteenth of it, plus the
+        // cost of each leader.
         assert_eq!(late(2_182, &[], &[]), 0);
         assert_eq!(late(2_183, &[], &[]), 1);
         assert_eq!(late(2_382, &[500, 1_000], &[]), 0);
         assert_eq!(late(2_383, &[500, 1_000], &[]), 1);
-        // Renewed at 605, before the second of them.
+        // The lease is renewed at 605 ms, before the second leader change.
         assert_eq!(late(2_867, &[500, 1_000], &[renewal(600, 1)]), 0);
         assert_eq!(late(2_868, &[500, 1_000], &[renewal(600, 1)]), 1);
     }
 
     #[test]
     fn lease_that_never_expires_is_detected() {
-        assert!(all_gone(&replay(&lines(20)[..1])).unwrap().what.contains("[7]"));
+        assert!(all_gone(&replay(&lines(20)[..1])).unwrap().what.contains("never expired: 7"));
     }
 }

@@ -1,4 +1,5 @@
-//! The checkers of etcd's data model. They compare what clients saw with a replay of the log on a reference model.
+//! The checkers for the etcd data model. They compare what the clients observed with a replay of
+//! the log on a reference model.
 
 pub mod backup;
 pub mod clock;

@@ -1,4 +1,4 @@
-//! Checks that every rejection of a request had a real cause.
+//! Checks that no request was rejected without a valid reason.
 
 use crate::record::Violation;
 use crate::record::history::{Op, Operation, Outcome};
@@ -6,10 +6,10 @@ use etcd::{Command, Put};
 use model::{BadRequest, Unavailable};
 use node::event::RequestError;
 
-/// Values of this size and more are large.
+/// The size at or above which a value may be rejected as too large.
 const LARGE_BYTES: usize = 100_000;
 
-/// Checks the failed requests. `short` is whether quota or disk space was ever short.
+/// Checks the rejected requests. `short` is true if the run had a small quota or a full disk.
 #[must_use]
 pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
     let unjustified = |op: &&Op| match op.outcome {
@@ -20,7 +20,9 @@ pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
         Outcome::Failed(RequestError::Bad(BadRequest::NoSuchKeyspace)) => true,
         _ => false,
     };
-    let what = |op: &Op| Violation::new("rejections", format!("there was no reason to: {op:?}"));
+    let what = |op: &Op| {
+        Violation::new("rejections", format!("a request was rejected for no valid reason: {op}"))
+    };
     ops.iter().filter(unjustified).map(what).collect()
 }
 
@@ -53,7 +55,7 @@ mod tests {
         );
         assert!(good(RequestError::Unavailable(Unavailable::NoSpace), true));
         assert!(!good(RequestError::Unavailable(Unavailable::NoSpace), false), "no disk was full");
-        assert!(!good(RequestError::Bad(BadRequest::TooLarge), true), "it is small");
-        assert!(!good(RequestError::Bad(BadRequest::NoSuchKeyspace), true), "there is one");
+        assert!(!good(RequestError::Bad(BadRequest::TooLarge), true), "the value is small");
+        assert!(!good(RequestError::Bad(BadRequest::NoSuchKeyspace), true), "the keyspace exists");
     }
 }

@@ -1,8 +1,11 @@
-//! Replays the log on the reference model, to compute each entry's expected state and reply.
+//! Replays the log on the reference model, to compute the expected state and response for each
+//! entry.
+
+use core::fmt;
 
 use super::model::{EtcdModel, Unversioned};
 use crate::record::applied_log::AppliedEntry;
-use crate::record::history::{SequenceNumber, Timestamp};
+use crate::record::history::{SequenceNumber, Timestamp, command_words};
 use base::Revision;
 use consensus::entry::EntryKind;
 use etcd::Command;
@@ -10,45 +13,46 @@ use model::machine::entry::{Payload, decode};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// The keyspace after an entry.
+/// The state of the keyspace after one log entry.
 #[derive(Clone, Debug)]
 pub struct ReplayStep {
-    /// When the entry was first applied.
+    /// The time when the entry was first applied.
     pub at: Timestamp,
     /// The entry's log time, in milliseconds.
     pub log_time: u64,
-    /// The command and its expected reply; `None` if the entry is not a command, or is rejected for its rights or
-    /// its sequence number.
+    /// The command and its expected response. `None` if the entry is not a command, or was rejected
+    /// because of its permissions or sequence number.
     pub done: Option<AppliedCommand>,
-    /// Whether it is a leader's first entry.
+    /// Whether this is the first entry of a new leader.
     pub opens: bool,
-    /// The revision after it.
+    /// The revision after the entry.
     pub revision: Revision,
-    /// What the keyspace holds beside its pairs.
+    /// The leases, alarms and compaction revision after the entry.
     pub unversioned: Rc<Unversioned>,
 }
 
-/// A command of the log.
+/// A command in the log, and its expected response.
 #[derive(Clone, Debug)]
 pub struct AppliedCommand {
-    /// The history index of its request; `None` if a node proposed it on its own.
+    /// The history index of the request, or `None` if a node proposed the command without a client
+    /// request.
     pub asked: Option<usize>,
-    /// Its number.
+    /// The client ID and sequence number, if the write is idempotent.
     pub number: SequenceNumber,
-    /// The command.
+    /// The decoded command.
     pub command: Command,
-    /// The expected reply.
+    /// The expected response.
     pub reply: etcd::Response,
 }
 
 /// The result of replaying a log.
 #[derive(Clone, Debug)]
 pub struct Replay {
-    /// The keyspace in the end.
+    /// The final state of the keyspace.
     pub model: EtcdModel,
-    /// The state before the first entry, then the one after each.
+    /// The initial state, followed by the state after each entry.
     pub steps: Vec<ReplayStep>,
-    /// The sequence numbers that were used up by a refusal for lack of space.
+    /// The sequence numbers consumed by writes that were rejected for lack of space.
     pub refused: BTreeSet<(u64, u64)>,
 }
 
@@ -65,14 +69,19 @@ impl Replay {
             unversioned: model.unversioned(),
         };
         let mut steps = vec![first];
-        // The least revision of the users against which a caller must have been checked.
+        // Commands that were authorized against an auth revision below the fence are rejected.
         let mut fence = 0;
         let mut refused = BTreeSet::new();
         for AppliedEntry { entry, at } in lines {
             let done = match entry.kind {
                 EntryKind::Open | EntryKind::Members | EntryKind::NoOp => None,
                 EntryKind::Command => match decode::<etcd::Data>(entry.body.clone()) {
-                    Err(why) => return Err(format!("{} is no command: {why}", entry.index)),
+                    Err(why) => {
+                        return Err(format!(
+                            "cannot decode the command in entry {}: {why}",
+                            entry.index
+                        ));
+                    }
                     Ok((_, Payload::Fence(revision))) => {
                         fence = fence.max(revision);
                         None
@@ -111,8 +120,8 @@ impl Replay {
         Ok(Self { model, steps, refused })
     }
 
-    /// Every revision at which history was ever compacted, with how many
-    /// entries were applied then.
+    /// Returns every compaction as the number of entries applied at that point and the compaction
+    /// revision.
     pub fn compactions(&self) -> impl Iterator<Item = (usize, Revision)> + '_ {
         let pairs = self.steps.iter().zip(self.steps.iter().skip(1)).enumerate();
         pairs.filter_map(|(place, (before, after))| {
@@ -122,16 +131,18 @@ impl Replay {
         })
     }
 
-    /// The final unversioned state.
+    /// Returns the final unversioned state.
     #[must_use]
     pub fn end(&self) -> Rc<Unversioned> {
         self.model.unversioned()
     }
 }
 
-/// The tag that links a log entry to its request: the history index plus 1, used as the request's wall time. No
-/// other field of an entry is free to differ between equal commands, and it is a valid clock that ticks once per
-/// request. It is 0 in the nodes' own proposals.
+/// Returns the tag that links a log entry to its request, which is the history index plus 1.
+///
+/// The tag is sent as the request's wall-clock time, because that is the only field that may differ
+/// between otherwise equal commands. It acts as a valid clock that ticks once per request. Commands
+/// that nodes propose themselves have a tag of 0.
 #[must_use]
 pub const fn tag(place: usize) -> u64 {
     place as u64 + 1
@@ -139,4 +150,10 @@ pub const fn tag(place: usize) -> u64 {
 
 fn asked(tag: u64) -> Option<usize> {
     usize::try_from(tag).ok()?.checked_sub(1)
+}
+
+impl fmt::Display for AppliedCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        command_words(f, &self.command)
+    }
 }

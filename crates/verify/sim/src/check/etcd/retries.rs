@@ -1,13 +1,16 @@
-//! Checks that a retry with the same sequence number gets the original response, and that no other user does.
+//! Checks that a retry with the same sequence number gets the original response, and that other
+//! users never get that response.
 
 use super::replay::{AppliedCommand, Replay};
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::{Op, Operation};
 use etcd::OpResult;
 use node::event::{Response, ServiceResponse};
 use std::collections::BTreeMap;
 
-/// Checks that all attempts of a numbered write get the response of the one that took effect.
+/// Checks that every attempt of an idempotent write gets the response of the attempt that took
+/// effect.
 #[must_use]
 pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     let mut first: BTreeMap<(u64, u64), &Op> = BTreeMap::new();
@@ -28,21 +31,36 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
         if let Some(done) = done.get(number)
             && answered != Some(&Response::Service(ServiceResponse::Etcd(done.reply.clone())))
         {
-            found.push(Violation::new("retries", format!("{op:?} was done before: {done:?}")));
+            found.push(Violation::new(
+                "retries",
+                format!(
+                    "a retry did not get the original response, which was {}: {op}",
+                    describe::etcd_response(&done.reply)
+                ),
+            ));
         }
         let other = first.entry(*number).or_insert(op);
         if other.outcome != op.outcome {
-            let what = format!("{number:?} was answered twice: {other:?} and {op:?}");
+            let what = format!(
+                "two attempts of the same write got different responses:\n    {other}\n    {op}"
+            );
             found.push(Violation::new("retries", what));
         }
     }
     found
 }
 
-/// Checks the reply to a number that one user gives to a put, and another one to a transaction.
+/// Checks the response to a write when two users share a sequence number, one for a put and the
+/// other for a transaction.
 #[must_use]
 pub fn check_own_reply(sent_put: bool, reply: &OpResult) -> Option<Violation> {
-    let what = || format!("it got the reply to another user's write of that number: {reply:?}");
+    let what = || {
+        format!(
+            "a client received the response to another user's write with the same sequence number: \
+         {}",
+            describe::op_result(reply)
+        )
+    };
     (sent_put != matches!(reply, OpResult::Put { .. })).then(|| Violation::new("retries", what()))
 }
 

@@ -3,6 +3,7 @@
 use super::model::inside;
 use super::replay::Replay;
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::{Batch, WatchHistory};
 use base::Revision;
 use etcd::Change;
@@ -30,9 +31,9 @@ pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation>
         return wrong(
             watch_history,
             format!(
-                "batch {place}: {:?} instead of {:?}",
-                watch_history.batches.get(place),
-                wanted.get(place)
+                "batch {place} was {}, but expected {}",
+                describe_batch(watch_history.batches.get(place)),
+                describe_batch(wanted.get(place))
             ),
         );
     }
@@ -44,18 +45,22 @@ pub fn check(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation>
 pub fn whole(watch_history: &WatchHistory, replay: &Replay) -> Option<Violation> {
     let from = watch_history.from.filter(|_| watch_history.compacted.is_none())?;
     let count = wanted(watch_history, replay, from, replay.model.revision()).len();
-    let what = || format!("{} batches of {count}", watch_history.batches.len());
+    let what = || format!("received {} batches, but expected {count}", watch_history.batches.len());
     (count != watch_history.batches.len()).then(|| wrong(watch_history, what())).flatten()
 }
 
 fn wrong(watch_history: &WatchHistory, what: String) -> Option<Violation> {
     Some(Violation::new(
         "watch",
-        format!("watcher {} from {:?}: {what}", watch_history.watcher, watch_history.from),
+        format!(
+            "watcher {} (starting at revision {}): {what}",
+            watch_history.watcher,
+            describe::optional(watch_history.from.map(|it| it.0))
+        ),
     ))
 }
 
-/// The batches that the watcher must receive for revisions `from..=to`.
+/// Returns the batches that the watcher must receive for revisions `from..=to`.
 fn wanted(
     watch_history: &WatchHistory,
     replay: &Replay,
@@ -72,7 +77,8 @@ fn wanted(
         .collect()
 }
 
-/// Whether a received batch matches the expected one. Previous values may be missing at a compacted revision.
+/// Returns true if a received batch matches the expected one. Previous values may be missing at a
+/// compacted revision.
 fn batch_matches(wanted: &Batch, received: &Batch, compacted: bool) -> bool {
     let same = |(wanted, received): (&Change, &Change)| {
         let known =
@@ -84,17 +90,22 @@ fn batch_matches(wanted: &Batch, received: &Batch, compacted: bool) -> bool {
         && wanted.1.iter().zip(&received.1).all(same)
 }
 
-/// Checks that each progress notification follows all events up to its revision.
+/// Checks that each progress notification arrives after all events up to its revision.
 fn progress(watch_history: &WatchHistory, replay: &Replay, from: Revision) -> Option<Violation> {
     watch_history.progress.iter().find_map(|(revision, batches)| {
         let count = wanted(watch_history, replay, from, *revision).len();
         let exists = *revision <= replay.model.revision();
-        let what = || format!("progress at {revision} after {batches} batches of {count}");
+        let what = || {
+            format!(
+                "received an early progress notification for revision {revision}, after {batches} \
+             of {count} batches"
+            )
+        };
         (!exists || count > *batches).then(|| wrong(watch_history, what())).flatten()
     })
 }
 
-/// Checks that a watch was cancelled as compacted only if its next revision was compacted.
+/// Checks that a watch was cancelled as compacted only if its next revision really was compacted.
 fn check_compacted(
     watch_history: &WatchHistory,
     replay: &Replay,
@@ -103,7 +114,11 @@ fn check_compacted(
     let (oldest, applied_then) = watch_history.compacted?;
     let next = watch_history.resume().unwrap_or(from);
     let true_then = replay.compactions().any(|(place, at)| at == oldest && place <= applied_then);
-    let what = || format!("reported as compacted at {oldest}, wanted {next}");
+    let what = || {
+        format!(
+            "was wrongly cancelled as compacted at revision {oldest}; its next revision was {next}"
+        )
+    };
     (!true_then || next >= oldest).then(|| wrong(watch_history, what())).flatten()
 }
 
@@ -121,6 +136,13 @@ fn select(watch_history: &WatchHistory, (revision, changes): &Batch) -> Option<B
     (!selected.is_empty()).then_some((*revision, selected))
 }
 
+fn describe_batch(batch: Option<&Batch>) -> String {
+    describe::optional(batch.map(|(revision, changes)| {
+        let events: Vec<String> = changes.iter().map(describe::change).collect();
+        format!("revision {} [{}]", revision.0, events.join("; "))
+    }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::fixtures::{line, replay};
@@ -133,7 +155,7 @@ mod tests {
         TxnOp::Put(Put { key: key.into(), value, lease: Some(0), want_previous: false })
     }
 
-    /// Revisions 2 to 5, then a compaction at 3 if it is wanted.
+    /// Builds a log with revisions 2 to 5, optionally followed by a compaction at revision 3.
     fn history(compacted: bool) -> Replay {
         let revisions = [vec!["a"], vec!["a", "b"], vec!["b"], vec!["a"]];
         let txn = |keys: &Vec<&'static str>| {
@@ -243,9 +265,15 @@ mod tests {
         assert!(check(&watch_history, &history(true)).is_none());
         assert!(check(&watch_history, &history(false)).is_some());
         watch_history.compacted = Some((Revision(3), 4));
-        assert!(check(&watch_history, &history(true)).is_some(), "not yet");
+        assert!(
+            check(&watch_history, &history(true)).is_some(),
+            "the compaction had not happened yet"
+        );
         watch_history.compacted = Some((Revision(3), 5));
         watch_history.from = Some(Revision(3));
-        assert!(check(&watch_history, &history(true)).is_some(), "what it wanted is still there");
+        assert!(
+            check(&watch_history, &history(true)).is_some(),
+            "the next revision is still available"
+        );
     }
 }

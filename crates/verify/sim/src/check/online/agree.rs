@@ -1,5 +1,5 @@
-//! Checks agreement: replicas at the same index have the same state and identical checkpoints, and each term has at
-//! most one leader.
+//! Checks agreement between replicas. At the same index they must have the same state and identical
+//! checkpoints, and each term must have at most one leader.
 
 use crate::record::{Violation, name};
 use base::{GroupId, Index};
@@ -11,7 +11,7 @@ pub struct AgreementChecker {
     hashes: BTreeMap<(GroupId, Index), (u64, usize)>,
     checkpoints: BTreeMap<(GroupId, Index), (u64, usize)>,
     leaders: BTreeMap<(GroupId, u64), usize>,
-    /// How many checkpoints were compared with another node's.
+    /// The number of checkpoints that were compared with another node's.
     compared: u64,
 }
 
@@ -28,12 +28,16 @@ impl AgreementChecker {
         let what = || {
             let node = name(node);
             let other = name(other);
-            format!("{group} at {applied}: {node} holds {hash:x} and {other} held {other_hash:x}")
+            format!(
+                "the replicas of {group} diverged at entry {applied}: {node} has state hash \
+                 {hash:x}, but {other} had {other_hash:x}"
+            )
         };
         (other_hash != hash).then(|| Violation::new("agree", what()))
     }
 
-    /// Checks a checkpoint at an index. The hash covers the names of its chunks, which are content-addressed.
+    /// Checks a checkpoint at an index. The hash covers the names of its chunks, which are
+    /// content-addressed.
     pub fn checkpoint(
         &mut self,
         node: usize,
@@ -46,7 +50,7 @@ impl AgreementChecker {
         let what = || {
             let node = name(node);
             let other = name(other);
-            format!("{group}: the checkpoint of {index} at {node} is not that of {other}")
+            format!("the checkpoints of {group} at entry {index} differ between {node} and {other}")
         };
         (other_hash != hash).then(|| Violation::new("agree", what()))
     }
@@ -64,24 +68,27 @@ impl AgreementChecker {
             let known = name(known);
             let node = name(node);
             let leader = name(leader);
-            format!("{group} term {term}: {known} leads, and {node} says that {leader} does")
+            format!(
+                "two leaders in term {term} of {group}: {known} was elected, but {node} reports \
+                 {leader} as the leader"
+            )
         };
         (known != leader).then(|| Violation::new("agree", what()))
     }
 
-    /// Terms that had a leader.
+    /// Returns the number of terms in which a leader was elected.
     #[must_use]
     pub fn elections(&self) -> usize {
         self.leaders.len()
     }
 
-    /// How many checkpoints were compared between nodes.
+    /// Returns the number of checkpoints that were compared between nodes.
     #[must_use]
     pub const fn checkpoints(&self) -> u64 {
         self.compared
     }
 
-    /// States that were compared.
+    /// Returns the number of distinct states that were recorded for comparison.
     #[must_use]
     pub fn states(&self) -> usize {
         self.hashes.len()
@@ -110,8 +117,8 @@ mod tests {
         assert_eq!(agree.checkpoint(1, GROUP, Index(5), 7), None);
         assert_eq!(agree.checkpoint(2, GROUP, Index(5), 7), None);
         assert_eq!(agree.checkpoint(2, GROUP, Index(6), 8), None);
-        let found = agree.checkpoint(0, GROUP, Index(6), 9).expect("other bytes");
-        assert!(found.what.contains("i6 at n1 is not that of n3"));
+        let found = agree.checkpoint(0, GROUP, Index(6), 9).expect("the hashes differ");
+        assert!(found.what.contains("i6 differ between n1 and n3"));
         assert_eq!(agree.checkpoints(), 2);
     }
 

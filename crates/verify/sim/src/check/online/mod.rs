@@ -1,4 +1,4 @@
-//! The checkers that the world runs during a run, whatever its workloads are.
+//! The checkers that run continuously during every simulation, regardless of its workloads.
 
 pub mod agree;
 pub mod replicas;

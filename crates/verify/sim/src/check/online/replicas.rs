@@ -1,7 +1,9 @@
-//! Checks that a shard's replica count drops only when a member was declared dead or too few are left, and that the number of voters
-//! falls only when an operator asks for it.
+//! Checks that the cluster does not reduce its own redundancy. A shard may only lose a replica if a
+//! member was declared dead or too few members remain, and the number of voters may only drop when
+//! an operator requests it.
 
 use crate::record::Violation;
+use crate::record::describe;
 use base::{GroupId, NodeId};
 use consensus::members::Members;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaCountChecker {
     shards: BTreeMap<GroupId, ShardReplicas>,
-    /// The lowest automatic number of replicas for which each shard was assigned. It falls with the members.
+    /// The lowest automatic replica count with which each shard was assigned. That count drops when
+    /// members are removed.
     lowest_automatic: BTreeMap<GroupId, usize>,
     /// Members that were removed because they were dead.
     given_up: BTreeSet<NodeId>,
@@ -18,20 +21,20 @@ pub struct ReplicaCountChecker {
 
 #[derive(Clone, Debug)]
 struct ShardReplicas {
-    /// How many copies it began with.
+    /// The initial number of replicas.
     least: usize,
     /// The voters that the leader last reported.
     holders: Vec<NodeId>,
 }
 
 impl ReplicaCountChecker {
-    /// Records that a member was declared dead, and may be removed whatever it holds.
+    /// Records that a member was declared dead, so it may be removed even if it holds replicas.
     pub fn on_given_up(&mut self, node: NodeId) {
         self.given_up.insert(node);
     }
 
-    /// Records that a shard was assigned while its keyspace had this automatic number of replicas, or that the
-    /// operator has asked for this number.
+    /// Records a shard's target replica count, whether it was chosen automatically or requested by
+    /// the operator.
     pub fn on_automatic(&mut self, group: GroupId, replicas: usize) {
         let lowest = self.lowest_automatic.entry(group).or_insert(replicas);
         *lowest = replicas.min(*lowest);
@@ -43,7 +46,8 @@ impl ReplicaCountChecker {
             return None;
         }
         let holders = members.voters().to_vec();
-        // The shard may already be moving when first seen. Its initial replicas are those that joined together first.
+        // The shard may already be moving when it is first observed. Its initial replicas are the
+        // ones with the oldest incarnation.
         let oldest =
             holders.iter().map(|node| members.incarnation(*node)).min().unwrap_or_default();
         let founders = holders.iter().filter(|node| members.incarnation(**node) == oldest);
@@ -55,7 +59,9 @@ impl ReplicaCountChecker {
         let fewer = holders.len() < before.len().min(shard.least).min(automatic);
         let alive = lost.find(|node| !self.given_up.contains(node)).filter(|_| fewer)?;
         let what = format!(
-            "{group} was on {before:?} and is on {holders:?}: {alive} was never declared dead"
+            "shard {group} shrank from [{}] to [{}], although {alive} was never declared dead",
+            describe::list(&before),
+            describe::list(&holders)
         );
         Some(Violation::new("replicas", what))
     }
@@ -64,13 +70,14 @@ impl ReplicaCountChecker {
 /// Tracks the number of voters in the metadata group and in `default`.
 #[derive(Clone, Debug, Default)]
 pub struct VoterCountChecker {
-    /// The last number of each group, and how often it has fallen below the wanted one.
+    /// For each group, the last voter count and the total number of votes lost below the target.
     groups: BTreeMap<GroupId, (usize, usize)>,
     removals: usize,
 }
 
 impl VoterCountChecker {
-    /// An operator has asked to remove a member, which may cost one vote.
+    /// Records that an operator has requested a member removal, which may reduce the voter count by
+    /// one.
     pub const fn on_removal_requested(&mut self) {
         self.removals += 1;
     }
@@ -88,7 +95,11 @@ impl VoterCountChecker {
         let count = members.voters().len().min(wanted);
         let (last, falls) = self.groups.entry(group).or_insert((count, 0));
         *falls += core::mem::replace(last, count).saturating_sub(count);
-        let what = || format!("{group} has lost a vote by itself: its members are {members}");
+        let what = || {
+            format!(
+                "{group} lost a voter although no removal was requested; its members are {members}"
+            )
+        };
         (*falls > self.removals).then(|| Violation::new("voters", what()))
     }
 }
@@ -101,7 +112,8 @@ mod tests {
 
     const GROUP: GroupId = GroupId(2);
 
-    /// Whether a shard may have these holders one after the other, where 4 was dead.
+    /// Returns true if the checker accepts this sequence of replica sets, given that node 4 was
+    /// declared dead.
     fn allowed(history: &[&[u64]]) -> bool {
         let mut copies = ReplicaCountChecker::default();
         copies.on_given_up(NodeId(4));
@@ -127,7 +139,7 @@ mod tests {
     #[test]
     fn replica_dropped_before_its_replacement_exists_is_detected() {
         assert!(!allowed(&[&[1, 2, 3], &[1, 2]]));
-        assert!(!allowed(&[&[1, 2, 4], &[1, 2], &[1]]), "one was dead, and the other was not");
+        assert!(!allowed(&[&[1, 2, 4], &[1, 2], &[1]]), "node 4 was dead, but node 2 was not");
     }
 
     #[test]

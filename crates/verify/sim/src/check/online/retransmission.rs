@@ -1,5 +1,5 @@
-//! Checks for needless retransmission. A live connection delivers everything, so resending an entry wastes bandwidth
-//! and delays new entries on a slow link.
+//! Checks for unnecessary retransmissions. A live connection delivers every message, so resending
+//! an entry only wastes bandwidth and delays new entries on a slow link.
 
 use crate::record::{Link, Violation, name};
 use base::{GroupId, Index};
@@ -10,17 +10,18 @@ use node::event::Class;
 use node::peer::summary::{What, frame_summary};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Allowed retransmitted bytes, as a percentage of the bytes sent once.
+/// The allowed retransmitted bytes, as a percentage of the bytes sent for the first time.
 const AGAIN_PERCENT_MAX: u64 = 20;
-/// A fixed allowance for a first message that the follower rejects because its log diverges earlier.
+/// A fixed allowance for an initial message that the follower rejects because its log diverges at
+/// an earlier index.
 const AGAIN_BYTES_FREE: u64 = 64 << 10;
-/// The overhead per entry.
+/// The encoding overhead per entry, in bytes.
 const ENTRY_BYTES: u64 = 16;
 
 /// The group, whether the entries were pulled, and the term.
 type Purpose = (GroupId, bool, u64);
 
-/// What was sent from one node to another since the connections between them were new.
+/// The entries sent from one node to another since their connection last lost messages.
 #[derive(Debug, Default)]
 struct LinkTraffic {
     seen: BTreeSet<(Purpose, Index)>,
@@ -38,12 +39,13 @@ pub struct RetransmissionChecker {
 }
 
 impl RetransmissionChecker {
-    /// Resets the count after a reconnect or queue overflow, which may have lost messages.
+    /// Resets the counts after a reconnect or a queue overflow, either of which may have lost
+    /// messages.
     pub fn on_lost(&mut self, route: Link) {
         self.accounts.remove(&route);
     }
 
-    /// A frame is sent from one node to another.
+    /// Records the entries in an outgoing frame.
     pub fn on_sent(&mut self, route: Link, class: Class, frame: &Bytes) {
         if class != Class::Bulk || self.found.is_some() {
             return;
@@ -76,7 +78,8 @@ impl RetransmissionChecker {
             let from = name(route.from);
             let to = name(route.to);
             let what = format!(
-                "{from} sent {to} {again} bytes of entries again that were on their way or there, and {once} once"
+                "{from} sent {to} {again} bytes of entries that were already delivered or in \
+                 flight, compared to {once} bytes of new entries"
             );
             Violation::new("economy", what)
         })
@@ -132,8 +135,8 @@ mod tests {
     fn excess_retransmission_on_one_connection_is_detected() {
         let mut retransmission = RetransmissionChecker::default();
         assert_eq!(sent(&mut retransmission, 0..100), None);
-        assert_eq!(sent(&mut retransmission, 90..110), None, "a tenth is no waste");
-        let found = sent(&mut retransmission, 50..110).expect("half of it is");
+        assert_eq!(sent(&mut retransmission, 90..110), None, "a tenth is within the allowance");
+        let found = sent(&mut retransmission, 50..110).expect("half exceeds the allowance");
         assert!(found.what.contains("n1 sent n2"), "{found}");
         let mut retransmission = RetransmissionChecker::default();
         assert_eq!(sent(&mut retransmission, 0..100), None);

@@ -1,50 +1,52 @@
-//! What ZooKeeper's clients have sent, received and believed.
+//! The history of the ZooKeeper clients: their requests, responses and events, and when they
+//! believed that they held the lock.
 
 use base::{Revision, Time};
 use zookeeper::{Attachment, Change, Code, Event, Op, Outcome, Path, Read, Reply, WatchKind};
 
-/// The history of all clients.
+/// The history of all ZooKeeper clients.
 #[derive(Clone, Default, Debug)]
 pub struct History {
-    /// The connections of each client are in the order of their use.
+    /// All connections. Each client's connections are in chronological order.
     pub connections: Vec<ConnectionHistory>,
-    /// Whenever a client believed that it held the lock.
+    /// The periods during which a client believed that it held the lock.
     pub holds: Vec<LockHold>,
-    /// A disk was full, so a write without a response may have been refused.
+    /// Whether any disk was full. If so, a write without a response may have been rejected.
     pub disk_was_full: bool,
 }
 
-/// One connection, as its client saw it.
+/// The history of one connection, as seen by its client.
 #[derive(Clone, Default, Debug)]
 pub struct ConnectionHistory {
-    /// The client. It has one connection at a time.
+    /// The index of the client. A client has one connection at a time.
     pub client: usize,
-    /// The session that it got.
+    /// The session attached to the connection, or `None` if the handshake did not succeed.
     pub session: Option<Attachment>,
-    /// Its requests, in the order in which they were sent.
+    /// The requests, in the order in which they were sent.
     pub calls: Vec<Call>,
-    /// The events after the last response.
+    /// The watch events received after the last response.
     pub events: Vec<Change>,
-    /// Until when the client took the connection for proof that its session was alive.
+    /// The time until which the client assumed, based on this connection, that its session was
+    /// alive.
     pub trusted_until: Time,
 }
 
-/// A request.
+/// A ZooKeeper request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Asked {
-    /// To take up the session with this id, or to begin one if it is 0.
+    /// Resumes the session with this ID, or creates a new session if the ID is 0.
     Connect(i64),
-    /// To end the session.
+    /// Closes the session.
     Close,
-    /// One transaction.
+    /// Executes one transaction.
     Write(Vec<Op>),
-    /// Reads of one state.
+    /// Executes several reads against the same state.
     Read(Vec<Read>),
-    /// To catch up with the leader.
+    /// Waits for the server to catch up with the leader.
     Sync,
-    /// To add an identity.
+    /// Adds an authenticated identity to the connection.
     LogIn,
-    /// To set these watches of an earlier connection again.
+    /// Re-registers the watches from an earlier connection.
     SetWatches(Vec<Read>),
 }
 
@@ -53,40 +55,41 @@ pub enum Asked {
 pub struct Call {
     /// The request.
     pub asked: Asked,
-    /// When it was sent.
+    /// The time when the request was sent.
     pub sent: Time,
-    /// The highest zxid that any client had received by then.
+    /// The highest zxid that any client had received when the request was sent.
     pub newest: Revision,
-    /// The events between the previous response and its own.
+    /// The watch events received between the previous response and this one.
     pub events: Vec<Change>,
-    /// When its response came.
+    /// The time when the response arrived, or `None` if it never did.
     pub answered: Option<Time>,
-    /// The response, unless the node refused the request. It has the zxid at which it was served, even if its frame has none.
+    /// The response, or `None` if the node rejected the request or never responded. It includes the
+    /// zxid at which the request was served, even if the wire format omits it.
     pub reply: Option<Reply>,
 }
 
-/// A time in which a client believed that it held the lock.
+/// A period during which a client believed that it held the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LockHold {
-    /// The client's session.
+    /// The client's session ID.
     pub session: i64,
-    /// When it learned that it was first.
+    /// The time when the client learned that it was first in the queue.
     pub from: Time,
-    /// When it began to release the lock, or stopped trusting its connection.
+    /// The time when the client started to release the lock, or stopped trusting its connection.
     pub until: Time,
 }
 
-/// A watch that a client has set.
+/// A watch registered by a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watch {
-    /// The znode.
+    /// The path of the watched znode.
     pub path: Path,
-    /// What it waits for.
+    /// The kind of changes that trigger the watch.
     pub kind: WatchKind,
 }
 
 impl Call {
-    /// Each read with its outcome. There are none if the session was refused.
+    /// Returns each read with its outcome. Returns nothing if the session was rejected.
     pub fn reads(&self) -> impl Iterator<Item = (&Read, &Outcome)> {
         let reads = match &self.asked {
             Asked::Read(reads) | Asked::SetWatches(reads) => &reads[..],
@@ -96,20 +99,21 @@ impl Call {
         reads.iter().zip(served.flat_map(|it| &it.outcomes))
     }
 
-    /// Why the session was refused, if it was.
+    /// Returns the error code if the session was rejected.
     #[must_use]
     pub fn refusal(&self) -> Option<Code> {
         refusal(self.reply.as_ref()?)
     }
 
-    /// Whether a client may get this reply to the call before all its watches are set again.
+    /// Returns true if a client may receive this reply before all its watches have been
+    /// re-registered.
     #[must_use]
     pub fn precedes_watches(&self, reply: &Reply) -> bool {
         matches!(self.asked, Asked::Connect(_) | Asked::LogIn | Asked::SetWatches(_))
             || refusal(reply).is_some()
     }
 
-    /// Adds and removes the watches that the response has set and removed.
+    /// Updates `watches` with the watches that this call registered and removed.
     pub fn update(&self, watches: &mut Vec<Watch>) {
         for (read, outcome) in self.reads() {
             let (path, kind) = match (read, outcome) {
@@ -140,7 +144,7 @@ impl Call {
     }
 }
 
-/// Why the session of a request was refused, if it was.
+/// Returns the error code if the reply rejects the request's session.
 pub(super) fn refusal(reply: &Reply) -> Option<Code> {
     match reply.outcomes[..] {
         [Outcome::Failed { code: code @ (Code::SessionExpired | Code::SessionMoved) }] => {
@@ -151,7 +155,8 @@ pub(super) fn refusal(reply: &Reply) -> Option<Code> {
 }
 
 impl Watch {
-    /// Whether this change fires it (ZooKeeper Programmer's Guide, "Semantics of Watches").
+    /// Returns true if this change triggers the watch (ZooKeeper Programmer's Guide, "Semantics of
+    /// Watches").
     #[must_use]
     pub fn fires(&self, change: &Change) -> bool {
         let is_own = change.path == self.path;
@@ -169,7 +174,7 @@ impl Watch {
         }
     }
 
-    /// Whether it is still set after this change.
+    /// Returns true if the watch is still registered after this change.
     #[must_use]
     pub fn survives(&self, change: &Change) -> bool {
         matches!(self.kind, WatchKind::Persistent | WatchKind::Recursive) || !self.fires(change)

@@ -1,4 +1,5 @@
-//! Replays the log of a keyspace on the reference model, to find out what took effect and when.
+//! Replays the log of a ZooKeeper keyspace on the reference model, to determine what took effect
+//! and when.
 
 use crate::record::applied_log::AppliedEntry;
 use crate::reference::log::{Logged, commands};
@@ -9,45 +10,46 @@ use model::contract::DataModel as _;
 use std::collections::BTreeMap;
 use zookeeper::{Attachment, Change, Command, Data, Event, Op, Outcome, Reply, Response};
 
-/// What a keyspace's log has done.
+/// The effects of a keyspace's log.
 #[derive(Clone, Default, Debug)]
 pub struct Log {
     /// The commands that were executed, in order.
     pub commands: Vec<Logged<Command>>,
     /// All changes, in order.
     pub changes: Vec<Change>,
-    /// The transactions of clients, in order, also those that failed.
+    /// The client transactions in log order, including those that failed.
     pub transactions: Vec<Transaction>,
-    /// Whenever a connection began or took up a session.
+    /// Every attachment of a new or resumed session to a connection.
     pub attachments: Vec<Attachment>,
-    /// The sessions that have ended, by id.
+    /// The sessions that have ended, keyed by session ID.
     pub ends: BTreeMap<i64, SessionEnd>,
-    /// When the first entry of each leader was applied.
+    /// The times when each leader's first entry was applied.
     pub leader_changes: Vec<Time>,
 }
 
 /// A transaction in the log.
 #[derive(Clone, Debug)]
 pub struct Transaction {
-    /// The connection that sent it.
+    /// The session and connection that sent the transaction.
     pub session: Attachment,
-    /// What it asked for.
+    /// The requested operations.
     pub ops: Vec<Op>,
-    /// Its result.
+    /// The result of the transaction.
     pub reply: Reply,
 }
 
 /// The end of a session.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionEnd {
-    /// Its transaction.
+    /// The zxid of the transaction that ended the session.
     pub zxid: Revision,
-    /// When the first node applied it, if the session expired; `None` if its client closed it.
+    /// The time when the expiry was first applied, or `None` if the client closed the session.
     pub expired: Option<Time>,
 }
 
 impl Log {
-    /// Replays a log. Fails if an entry cannot be decoded, or the product and the model disagree on it.
+    /// Replays a log. Fails if an entry cannot be decoded, or if the production state machine and
+    /// the model disagree.
     pub fn replay(entries: &[AppliedEntry]) -> Result<Self, String> {
         let mut log = Self::default();
         let mut ballot = Ballot::ZERO;
@@ -62,14 +64,19 @@ impl Log {
             let before = model.zxid();
             let response = model.apply(&logged.command, logged.log_time);
             log.changes.extend_from_slice(model.changes_after(before));
-            // The checkers read the model's results, so those must be the product's too.
+            // The checkers use the model's results, so verify that the production code produces the
+            // same ones.
             data.sessions_mut().into_iter().for_each(model::session::Sessions::begin_entry);
             let real =
                 data.apply(&logged.command, logged.log_time, &|| true, &mut data.meter()).response;
-            let changes = data.changes_since(before.next()).map_err(|why| format!("{why:?}"))?;
+            let changes = data.changes_since(before.next()).map_err(|why| {
+                format!("the state machine cannot list its changes\n    details: {why:?}")
+            })?;
             if real != response || !changes.eq(model.changes_after(before).iter().cloned()) {
                 return Err(format!(
-                    "{:?} gives {real:?}, but {response:?} in the model, or other changes",
+                    "the state machine and the reference model produced different responses or \
+                     changes\n    command: {:?}\n    state machine: {real:?}\n    model: \
+                     {response:?}",
                     logged.command
                 ));
             }
@@ -79,7 +86,7 @@ impl Log {
         Ok(log)
     }
 
-    /// Records a command that ran after the zxid `before`.
+    /// Records a command that was executed after zxid `before`.
     fn add(&mut self, command: Command, response: Response, before: Revision, at: Time) {
         let zxid = response.replies.last().map_or(before, |it| it.zxid);
         match command {
@@ -111,12 +118,12 @@ impl Log {
         }
     }
 
-    /// The changes up to and including this zxid.
+    /// Returns the changes up to and including `zxid`.
     pub(super) fn until(&self, zxid: Revision) -> &[Change] {
         self.changes.split_at(self.changes.partition_point(|it| it.zxid <= zxid)).0
     }
 
-    /// Each znode that a transaction has created: the operation, and the path that it got.
+    /// Returns every znode creation as its transaction, its operation and the resulting path.
     pub(super) fn creations(&self) -> impl Iterator<Item = (&Transaction, &Op, &Bytes)> {
         self.transactions.iter().flat_map(|it| {
             it.ops.iter().zip(&it.reply.outcomes).filter_map(move |(op, outcome)| match outcome {

@@ -1,4 +1,5 @@
-//! The checkers of ZooKeeper's API. They compare what each connection saw (`history`) with the keyspace's `log`.
+//! The checkers for the ZooKeeper API. They compare what each connection observed (`history`) with
+//! the keyspace's `log`.
 
 mod history;
 mod locks;
@@ -11,7 +12,7 @@ use crate::record::Violation;
 pub use history::{Asked, Call, ConnectionHistory, History, LockHold, Watch};
 pub use log::{Log, SessionEnd, Transaction};
 
-/// A checker describes the first violation that it finds.
+/// A checker, which returns a description of the first violation that it finds.
 type Checker = fn(&History, &Log) -> Result<(), String>;
 
 const CHECKERS: [(&str, Checker); 9] = [

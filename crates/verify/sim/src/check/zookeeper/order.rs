@@ -1,4 +1,5 @@
-//! Checks the order of requests: within a connection, across the connections of a client, and between clients.
+//! Checks the order of requests: within a connection, across the connections of a client, and
+//! between clients.
 
 use super::history::{Asked, Call, History, refusal};
 use super::log::{Log, Transaction};
@@ -6,8 +7,8 @@ use base::Revision;
 use std::collections::{BTreeMap, VecDeque};
 use zookeeper::{Attachment, Code, Op};
 
-/// The log has the writes of a connection once, in order and without a gap, and among them all that were acknowledged,
-/// with the results that their client got.
+/// Checks that each connection's writes appear in the log at most once, in order and without gaps.
+/// Every acknowledged write must be in the log, with the result that its client received.
 pub(super) fn check_writes(history: &History, log: &Log) -> Result<(), String> {
     let mut logged: BTreeMap<Revision, VecDeque<&Transaction>> = BTreeMap::new();
     log.transactions
@@ -22,19 +23,26 @@ pub(super) fn check_writes(history: &History, log: &Log) -> Result<(), String> {
                 let taken = take_write(logged, call, ops, history.disk_was_full)?;
                 let changes = ops.iter().any(|op| !matches!(op, Op::Check { .. }));
                 if taken.is_some_and(|it| changes && it.is_ok() && it.reply.zxid <= seen) {
-                    return Err(format!("an earlier response, of {seen}, shows {taken:?}"));
+                    return Err(format!(
+                        "a write was already visible in an earlier response, at zxid \
+                         {seen}\n    write: {taken:?}"
+                    ));
                 }
             }
             seen = call.reply.as_ref().map_or(seen, |it| it.zxid);
         }
     }
     match logged.values().find_map(VecDeque::front) {
-        Some(extra) => Err(format!("not sent, refused, or in the log twice: {extra:?}")),
+        Some(extra) => Err(format!(
+            "the log contains a write that was never sent, was rejected, or is a duplicate\n    \
+             write: {extra:?}"
+        )),
         None => Ok(()),
     }
 }
 
-/// Removes the transaction of a write from the front of its connection's, if it has one.
+/// Matches a write against its connection's next logged transaction, and removes and returns that
+/// transaction.
 fn take_write<'a>(
     logged: &mut VecDeque<&'a Transaction>,
     call: &Call,
@@ -49,12 +57,16 @@ fn take_write<'a>(
         (None, Some(_)) => Ok(None),
         _ if next.is_some_and(is_next) => Ok(logged.pop_front()),
         (None, None) if next.is_none() || may_be_refused => Ok(None),
-        _ => Err(format!("the log has {next:?} in place of {call:?}")),
+        _ => Err(format!(
+            "a write is missing from the log, out of order, or has a different result\n    \
+             request: {call:?}\n    next in the log: {next:?}"
+        )),
     }
 }
 
-/// No response shows an older state than an earlier response or event of its client. Only a read may show an older one
-/// than another client had seen when it was sent.
+/// Checks that no response reflects an older state than an earlier response or event on the same
+/// client. Only reads may return an older state than another client had observed when they were
+/// sent.
 pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
     let last = log.changes.last().map_or(Revision::ZERO, |it| it.zxid);
     let mut seen_by: BTreeMap<usize, Revision> = BTreeMap::new();
@@ -64,7 +76,8 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
         for call in &connection.calls {
             notified = call.events.last().map_or(notified, |it| it.zxid);
             let Some(reply) = &call.reply else { continue };
-            // Pipelined writes share a log entry, and the events of all come before the first response.
+            // Pipelined writes share a log entry, so the events of all of them arrive before the
+            // first response.
             let least = match call.asked {
                 Asked::Read(_) | Asked::LogIn | Asked::SetWatches(_) => notified,
                 Asked::Sync => notified.max(call.newest),
@@ -73,7 +86,11 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
             let least = least.max(*seen);
             if !(least..=last).contains(&reply.zxid) {
                 let client = connection.client;
-                return Err(format!("client {client} expects {least} to {last}: {call:?}"));
+                return Err(format!(
+                    "client {client} received zxid {}, but expected {least} to {last}\n    \
+                     request: {call:?}",
+                    reply.zxid
+                ));
             }
             *seen = reply.zxid;
         }
@@ -81,7 +98,8 @@ pub(super) fn check_zxids(history: &History, log: &Log) -> Result<(), String> {
     Ok(())
 }
 
-/// A request is refused exactly if its session has ended or another connection has taken it up.
+/// Checks that a request is rejected if and only if its session has ended or has moved to another
+/// connection.
 pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String> {
     let mut moved_at = BTreeMap::new();
     let mut owners = BTreeMap::new();
@@ -96,7 +114,11 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
     for it in &log.transactions {
         let expected = expected(it.session.id, Some(it.session.owner), it.reply.zxid);
         if refusal(&it.reply) != expected {
-            return Err(format!("expected {expected:?}: {it:?}"));
+            return Err(format!(
+                "session {} was wrongly accepted or rejected\n    expected error: \
+                 {expected:?}\n    transaction: {it:?}",
+                it.session.id
+            ));
         }
     }
     for connection in &history.connections {
@@ -112,8 +134,9 @@ pub(super) fn check_sessions(history: &History, log: &Log) -> Result<(), String>
             };
             if call.refusal() != expected {
                 return Err(format!(
-                    "expected {expected:?} for {:?}: {call:?}",
-                    connection.session
+                    "session {} was wrongly accepted or rejected\n    expected error: \
+                     {expected:?}\n    request: {call:?}",
+                    connection.session.map_or(0, |it| it.id)
                 ));
             }
         }

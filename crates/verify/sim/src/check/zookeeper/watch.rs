@@ -1,5 +1,6 @@
-//! Checks that a connection gets exactly the events of its watches, in order, and each before any response that shows
-//! its change. A watch that is set again on a new connection must report what it has missed.
+//! Checks that a connection receives exactly the events for its watches, in order, and that each
+//! event arrives before any response that reflects its change. A watch that is re-registered on a
+//! new connection must report the changes that it missed.
 
 use super::history::{Call, ConnectionHistory, History, Watch};
 use super::log::Log;
@@ -11,18 +12,19 @@ pub(super) fn check(history: &History, log: &Log) -> Result<(), String> {
     let mut followed = BTreeMap::new();
     history.connections.iter().try_for_each(|connection| {
         check_connection(connection, log, followed.entry(connection.client).or_default())
-            .map_err(|why| format!("{:?} {why}", connection.session))
+            .map_err(|why| format!("session {}: {why}", connection.session.map_or(0, |it| it.id)))
     })
 }
 
-/// Follows the changes of the log with the watches of one connection.
+/// Steps through the log's changes to compute the events that one connection must receive.
 struct Follower<'a> {
-    /// The changes that the connection has not passed yet.
+    /// The changes that have not been processed yet.
     ahead: &'a [Change],
     watches: Vec<Watch>,
 }
 
-/// `followed`: up to this zxid the client has had the events of all its watches.
+/// Checks one connection. `followed` is the zxid up to which the client has received the events for
+/// all its watches.
 fn check_connection(
     connection: &ConnectionHistory,
     log: &Log,
@@ -33,7 +35,10 @@ fn check_connection(
         call.events.iter().try_for_each(|event| follower.on_event(event))?;
         if let Some(reply) = &call.reply {
             if let Some(late) = follower.next_event(reply.zxid) {
-                return Err(format!("got {reply:?} without the event for {late:?}"));
+                return Err(format!(
+                    "a response arrived before the watch event for an earlier change\n    \
+                     response: {reply:?}\n    change: {late:?}"
+                ));
             }
             check_missed(call, log.until(reply.zxid), *followed)?;
             if !call.precedes_watches(reply) {
@@ -51,11 +56,14 @@ impl<'a> Follower<'a> {
             Some(it) if (it.zxid, it.event, &it.path) == (event.zxid, event.event, &event.path) => {
                 Ok(())
             }
-            expected => Err(format!("got {event:?} in place of {expected:?}")),
+            expected => Err(format!(
+                "received the wrong watch event\n    received: {event:?}\n    expected: \
+                 {expected:?}"
+            )),
         }
     }
 
-    /// Passes changes up to `limit`, and stops after one that fires a watch.
+    /// Advances through the changes up to `limit`, and returns the first one that triggers a watch.
     fn next_event(&mut self, limit: Revision) -> Option<&'a Change> {
         while let Some((change, rest)) = self.ahead.split_first().filter(|it| it.0.zxid <= limit) {
             self.ahead = rest;
@@ -68,23 +76,29 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// Checks the watches that a call sets again. `changes` are those that its response shows.
+/// Checks the watches that a call re-registers. `changes` are all changes up to the zxid of its
+/// response.
 fn check_missed(call: &Call, changes: &[Change], followed: Revision) -> Result<(), String> {
     for (read, outcome) in call.reads() {
         let Read::Watch { path, kind, since } = read else { continue };
         let watch = Watch { path: path.clone(), kind: *kind };
-        // The client takes `since` from the replies, so a wrong reply makes it too high.
+        // The client derives `since` from earlier replies, so an incorrect reply could make it too
+        // high.
         let since = followed.min(Revision(since.cast_unsigned()));
         let mut missed = changes.iter().rev().take_while(|it| it.zxid > since);
         let last = missed.find(|it| watch.fires(it));
         let must_fire = match kind {
             WatchKind::Data | WatchKind::Children => last.is_some(),
-            // As in ZooKeeper, a znode that came and went meanwhile leaves no trace.
+            // As in ZooKeeper, a znode that was created and deleted in the meantime triggers no
+            // event.
             WatchKind::Exists => last.is_some_and(|it| it.event != Event::Deleted),
             WatchKind::Persistent | WatchKind::Recursive => false,
         };
         if must_fire != matches!(outcome, Outcome::Missed { .. }) {
-            return Err(format!("got {outcome:?} for {read:?}, which has missed {last:?}"));
+            return Err(format!(
+                "a re-registered watch reported missed changes incorrectly\n    watch: \
+                 {read:?}\n    outcome: {outcome:?}\n    last missed change: {last:?}"
+            ));
         }
     }
     Ok(())

@@ -1,17 +1,18 @@
-//! Checks znodes: what reads show of them, when ephemeral ones go, and the numbers of sequential ones.
+//! Checks znode reads, the deletion of ephemeral znodes, and the numbering of sequential znodes.
 
 use super::history::History;
 use super::log::{Log, Transaction};
+use crate::record::describe;
 use crate::reference::zookeeper::ZooKeeperModel;
 use base::Revision;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use zookeeper::{Change, Event, Mode, Op, Query, Read};
 
-/// The digits at the end of a sequential znode's name.
+/// The number of digits at the end of a sequential znode's name.
 const DIGITS: usize = 10;
 
-/// A read has the result that the reference model gives at its zxid.
+/// Checks that each read returns the same result as the reference model at its zxid.
 pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
     let calls = history.connections.iter().flat_map(|it| &it.calls);
     let mut calls: Vec<_> = calls.filter_map(|it| Some((it.reply.as_ref()?.zxid, it))).collect();
@@ -24,21 +25,25 @@ pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
         {
             model.apply(&next.command, next.log_time);
         }
-        // Only the node knows the watches of a connection.
+        // Skip watch lookups, because the model does not track a connection's watches.
         for (read, outcome) in call.reads().filter(|(it, _)| !matches!(it, Read::FindWatch { .. }))
         {
             let query =
                 Query::Read { session: None, credentials: [].into(), reads: vec![read.clone()] };
             let expected = model.query(&query);
             if model.zxid() != zxid || expected.outcomes().ne([outcome]) {
-                return Err(format!("{read:?} got {outcome:?} at {zxid}, and not {expected:?}"));
+                return Err(format!(
+                    "a read at zxid {zxid} does not match the reference model\n    read: \
+                     {read:?}\n    received: {outcome:?}\n    expected: {expected:?}"
+                ));
             }
         }
     }
     Ok(())
 }
 
-/// An ephemeral znode goes with the transaction that ends its session, unless a client has deleted it before.
+/// Checks that an ephemeral znode is deleted by the transaction that ends its session, unless a
+/// client deleted it earlier.
 pub(super) fn check_ephemerals(_: &History, log: &Log) -> Result<(), String> {
     for (Transaction { session, reply, .. }, op, path) in log.creations() {
         if !matches!(op, Op::Create { mode: Mode::Ephemeral, .. }) {
@@ -53,13 +58,19 @@ pub(super) fn check_ephemerals(_: &History, log: &Log) -> Result<(), String> {
             .is_some_and(|zxid| ended.is_none_or(|end| zxid < end) && deletes(log, zxid, path));
         if deleted != ended && !is_requested {
             let id = session.id;
-            return Err(format!("{path:?} went at {deleted:?}, its session {id} at {ended:?}"));
+            return Err(format!(
+                "ephemeral znode {} was not deleted together with session {id} (zxid of the \
+                 deletion: {}, zxid of the session's end: {})",
+                path.escape_ascii(),
+                describe::optional(deleted),
+                describe::optional(ended)
+            ));
         }
     }
     Ok(())
 }
 
-/// Whether the transaction with this zxid asks to delete the znode.
+/// Returns true if the transaction with this zxid explicitly deletes the znode.
 fn deletes(log: &Log, zxid: Revision, znode: &Bytes) -> bool {
     let first = log.transactions.partition_point(|it| it.reply.zxid < zxid);
     let found = log.transactions.get(first).filter(|it| it.reply.zxid == zxid && it.is_ok());
@@ -67,7 +78,8 @@ fn deletes(log: &Log, zxid: Revision, znode: &Bytes) -> bool {
     ops.any(|op| matches!(op, Op::Delete { path, .. } if path.bytes() == znode))
 }
 
-/// The numbers of a znode's sequential children rise. They begin again if it is created anew.
+/// Checks that the numbers of a znode's sequential children increase. The numbering restarts if the
+/// parent is re-created.
 pub(super) fn check_sequence_numbers(_: &History, log: &Log) -> Result<(), String> {
     let mut last: BTreeMap<&[u8], &[u8]> = BTreeMap::new();
     for (_, op, path) in log.creations() {
@@ -76,7 +88,11 @@ pub(super) fn check_sequence_numbers(_: &History, log: &Log) -> Result<(), Strin
             let parent = path.split_at(path.iter().rposition(|it| *it == b'/').unwrap_or(0)).0;
             let number = path.split_at(path.len().saturating_sub(DIGITS)).1;
             if let Some(earlier) = last.insert(parent, number).filter(|it| *it >= number) {
-                return Err(format!("{path:?} follows number {}", earlier.escape_ascii()));
+                return Err(format!(
+                    "sequential znode {} does not have a higher number than its predecessor, {}",
+                    path.escape_ascii(),
+                    earlier.escape_ascii()
+                ));
             }
         }
     }

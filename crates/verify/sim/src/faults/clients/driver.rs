@@ -1,6 +1,8 @@
-//! Performs the actions of the client core, and gives it the results. It chooses no member, pause or retry.
+//! Drives the client core: performs its actions and feeds the results back. All decisions about
+//! members, backoff and retries are left to the core.
 //!
-//! A client with the profile of a proxy stands for a proxy together with its caller, which has the password and the deadline.
+//! A client with the proxy profile models a proxy together with its caller, which supplies the
+//! password and the deadline.
 
 use super::history::HungMembers;
 use super::runtime::{Runtime, unless};
@@ -30,16 +32,16 @@ use proto::cause::Cause;
 use proto::etcdserverpb::WatchResponse;
 use std::rc::Rc;
 
-/// The library's default, and the deadline of a proxy's caller.
+/// The client library's default call timeout. It is also the deadline of a proxy's caller.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The profile of a library with its defaults.
+/// The client library's profile with default settings.
 pub(super) const LIBRARY: Profile = Profile::Library { timeout: CALL_TIMEOUT, dial: DIAL_TIMEOUT };
 
-/// How often an attempt looks whether the login of another one has ended.
+/// How often an attempt checks whether another attempt's login has finished.
 const LOGIN_POLL: Duration = Duration::from_millis(10);
 
-/// One client.
+/// A simulated client that runs the production client core.
 pub(super) struct CoreDriver<'w> {
     pub(super) name: String,
     pub(super) runtime: Rc<Runtime<'w>>,
@@ -60,7 +62,7 @@ struct ServedCall<T> {
     attempts: u32,
 }
 
-/// Tells the core when a call is dropped.
+/// A guard that cancels the call in the core when it is dropped.
 struct OpenCall<'a, 'w> {
     driver: &'a CoreDriver<'w>,
     call: Call<String, Cause>,
@@ -93,14 +95,14 @@ impl<'w> CoreDriver<'w> {
         })
     }
 
-    /// Ends the run with a violation that this client has seen.
+    /// Ends the run with a violation observed by this client.
     pub(super) fn fail(&self, checker: &'static str, what: &str) {
         self.runtime.fail(checker, &format!("{}: {what}", self.name));
     }
 
     fn node_at(&self, url: &str) -> usize {
         let mut machines = 0..self.runtime.world().size();
-        machines.find(|it| client_url(*it) == url).expect("every URL is that of a machine")
+        machines.find(|it| client_url(*it) == url).expect("every URL belongs to a machine")
     }
 
     /// Runs a [`Call`]. `send` makes one attempt at a node.
@@ -135,7 +137,7 @@ impl<'w> CoreDriver<'w> {
                 continue;
             };
             let node = self.node_at(&attempt.target.link);
-            self.on_result(node, result.as_ref().err(), plan.repeat);
+            self.on_result(node, result.as_ref().err());
             match result {
                 Ok(value) => {
                     open.step(CallEvent::Served(&attempt));
@@ -146,23 +148,28 @@ impl<'w> CoreDriver<'w> {
         }
     }
 
-    /// Checks the core's choice, and returns its node. A proxy may try a hung member, because it hedges.
+    /// Checks the member that the core chose for an attempt, and returns its node. A proxy is
+    /// allowed to try a hung member, because it hedges its requests.
     fn on_attempt(&self, attempt: &Attempt<String>, is_first: bool) -> usize {
         let node = self.node_at(&attempt.target.link);
         let hung_until = self.runtime.world().hosts.at(node).paused;
         let waits = is_first && !self.is_proxy && self.transport.is_hung(node);
         if waits && self.hung.borrow().must_avoid(node, hung_until) {
-            let what = format!("a call begins at {}, which is known to hang", name(node));
+            let what = format!("started a call at {}, which it knew to be hung", name(node));
             self.fail("clients/hung", &what);
         }
         node
     }
 
-    /// Records the end of an attempt for the checks and the counts.
-    fn on_result(&self, node: usize, failure: Option<&Failure<Cause>>, repeat: Repeat) {
+    /// Records the result of an attempt for the checkers and counters.
+    fn on_result(&self, node: usize, failure: Option<&Failure<Cause>>) {
         self.hung.borrow_mut().is_served = failure.is_none();
         if let Some(failure) = failure {
-            self.runtime.log(&format!("{}: {repeat:?} at {}: {failure:?}", self.name, name(node)));
+            self.runtime.log(&format!(
+                "{}: attempt at {} failed: {failure:?}",
+                self.name,
+                name(node)
+            ));
         }
         let is_hung = self.transport.is_hung(node);
         let mut world = self.runtime.world();
@@ -175,7 +182,7 @@ impl<'w> CoreDriver<'w> {
         }
     }
 
-    /// Connects, and logs in if that is due. Returns the generation of the token.
+    /// Connects to a node, and logs in if necessary. Returns the generation of the auth token.
     async fn connect(&self, node: usize, is_first_try: bool) -> Result<u64, Failure<Cause>> {
         if !self.transport.dial(node).await {
             return Err(Failure::Unsent("no connection".into()));
@@ -210,7 +217,7 @@ impl<'w> CoreDriver<'w> {
         if self.is_proxy { cause.into() } else { Failure::of_library(cause, repeat) }
     }
 
-    /// Makes a call with one response.
+    /// Makes a unary call.
     async fn unary(
         &self,
         plan: CallPlan<'_>,
@@ -245,7 +252,7 @@ impl<'w> CoreDriver<'w> {
         result
     }
 
-    /// The plan for a call without a key.
+    /// Returns the plan for a call that has no key.
     const fn keyless_plan(&self) -> CallPlan<'static> {
         if self.is_proxy {
             CallPlan::new(Placement::Leader, Repeat::Read)
@@ -259,10 +266,11 @@ impl<'w> CoreDriver<'w> {
         Interest { keyspace, ..Interest::default() }
     }
 
-    /// Follows every success.
+    /// Starts member discovery if it is due. Called after every successful call.
     fn maybe_discover(self: &Rc<Self>, has_key: bool) {
         if has_key && !self.is_proxy {
-            // A library lists the members long before it has made enough calls for a shard map.
+            // A library lists the members long before it has made enough calls to fetch a shard
+            // map.
             self.maybe_discover(false);
         }
         let interest = self.interest(has_key);
@@ -272,10 +280,12 @@ impl<'w> CoreDriver<'w> {
         }
     }
 
-    /// Follows the members during `work`.
+    /// Runs `work` while keeping the member list up to date in the background.
     async fn following<T>(self: &Rc<Self>, work: impl Future<Output = T>) -> T {
         let discovery = Rc::clone(self).discover(Discovery::follow(self.interest(false)));
-        unless(Box::pin(discovery), work).await.expect("a client follows for as long as it needs")
+        unless(Box::pin(discovery), work)
+            .await
+            .expect("following the members never ends on its own")
     }
 
     async fn discover(self: Rc<Self>, mut discovery: Discovery) {
@@ -292,7 +302,9 @@ impl<'w> CoreDriver<'w> {
                         request = Some(generate::of_cluster(Body::KeyspaceStatus))
                     }
                     DiscoveryAction::Probe(probe) => runtime.spawn(Rc::clone(&self).probe(probe)),
-                    DiscoveryAction::ExtendToken(_) => unreachable!("no token is borrowed"),
+                    DiscoveryAction::ExtendToken(_) => {
+                        unreachable!("simulated clients never borrow a token")
+                    }
                 }
             }
             event = DiscoveryEvent::Tick;
@@ -307,7 +319,7 @@ impl<'w> CoreDriver<'w> {
         }
     }
 
-    /// Makes a request of a [`Discovery`].
+    /// Sends a request on behalf of a [`Discovery`].
     async fn ask(&self, request: Request) -> DiscoveryEvent {
         let mut plan = self.keyless_plan();
         if self.is_proxy {
@@ -328,7 +340,7 @@ impl<'w> CoreDriver<'w> {
             Response::KeyspaceStatus(status) => {
                 DiscoveryEvent::Mapped(ShardLayout::Single(status.leader.map_or(0, |it| it.0)))
             }
-            other => unreachable!("a discovery has not asked for {other:?}"),
+            other => unreachable!("unexpected response to a discovery request: {other:?}"),
         }
     }
 
@@ -348,7 +360,7 @@ impl<'w> CoreDriver<'w> {
         self.members.borrow_mut().on_probed(probe, answer.flatten());
     }
 
-    /// Reads linearizably.
+    /// Performs a linearizable read.
     pub(super) async fn read(self: &Rc<Self>, query: Query) -> Result<Response, Cause> {
         let request = generate::of_cluster(Body::Read(query.into()));
         let served = self.unary(CallPlan::new(Placement::Strong, Repeat::Read), &request).await?;
@@ -356,7 +368,7 @@ impl<'w> CoreDriver<'w> {
         Ok(served.value)
     }
 
-    /// Writes with a number.
+    /// Performs an idempotent write.
     pub(super) async fn write(self: &Rc<Self>, command: Command) -> Result<Response, Cause> {
         let mut write = self.writers.borrow_mut().begin(self.runtime.now(), ());
         loop {
@@ -383,7 +395,7 @@ impl<'w> CoreDriver<'w> {
         }
     }
 
-    /// Renews a lease. It returns when the lease is lost, which is a violation.
+    /// Keeps renewing a lease. Returns only if the lease is lost, which is a violation.
     pub(super) async fn keep_alive(self: &Rc<Self>, id: i64, mut renewal: Renewal) {
         let query = Query::Lease(LeaseQuery { id, renew: true });
         let request = generate::of_cluster(Body::Read(query.into()));
@@ -408,10 +420,14 @@ impl<'w> CoreDriver<'w> {
             }
         })
         .await;
-        self.fail("clients/lease", &format!("its lease of {:?} is lost", renewal.validity.length));
+        self.fail(
+            "clients/lease",
+            &format!("lost its lease, which had a TTL of {:?}", renewal.validity.length),
+        );
     }
 
-    /// Watches until `deliver` has had enough. Any other end is a violation.
+    /// Watches a range until `deliver` breaks. If the watch ends for any other reason, that is a
+    /// violation.
     pub(super) async fn watch(
         self: &Rc<Self>,
         range: &KeyRange,
@@ -427,7 +443,7 @@ impl<'w> CoreDriver<'w> {
         .await;
     }
 
-    /// Opens one stream of a watch, and reads it to its end.
+    /// Opens one stream for a watch, and reads it until it ends.
     async fn read_stream(
         self: &Rc<Self>,
         range: &KeyRange,
@@ -464,7 +480,9 @@ impl<'w> CoreDriver<'w> {
             let now = self.runtime.now();
             let action = watch.step(now, input, generation.get(), &mut self.login.borrow_mut());
             match action {
-                WatchAction::Deliver => deliver(message.as_ref().expect("it is a response"))?,
+                WatchAction::Deliver => {
+                    deliver(message.as_ref().expect("only responses are delivered"))?
+                }
                 WatchAction::Skip => {}
                 WatchAction::Reopen => {
                     let is_refused = message == Err(Cause::InvalidToken);
@@ -479,7 +497,10 @@ impl<'w> CoreDriver<'w> {
                     return ControlFlow::Continue(());
                 }
                 WatchAction::Fail => {
-                    self.fail("clients/watch", &format!("its watch has ended with {input:?}"));
+                    self.fail(
+                        "clients/watch",
+                        &format!("its watch ended unexpectedly\n    details: {input:?}"),
+                    );
                     return ControlFlow::Break(());
                 }
             }
@@ -501,7 +522,7 @@ impl Drop for OpenCall<'_, '_> {
     }
 }
 
-/// The first write of a writer, as the API layer translates it.
+/// Returns the no-op write that registers a writer, as translated by the API layer.
 fn registration() -> Command {
     match kv::txn(no_op_write(b"any"), RequestLimits::DEFAULT) {
         Ok(KvRequest::Write(command)) => command,
@@ -509,7 +530,7 @@ fn registration() -> Command {
     }
 }
 
-/// Removes the first of the futures to end, and returns its result.
+/// Waits for the first future to complete, removes it, and returns its output.
 async fn first_of<F: Future>(futures: &mut Vec<Pin<Box<F>>>) -> F::Output {
     poll_fn(|context| {
         for (position, future) in futures.iter_mut().enumerate() {

@@ -1,12 +1,15 @@
-//! Checks what the programs were told against the keys that the cluster holds at the end.
+//! Checks the responses that the programs received against the keys stored in the cluster at the
+//! end of the run.
 
 use crate::record::Violation;
+use crate::record::describe;
 use base::{Revision, Time};
 use bytes::Bytes;
+use core::fmt;
 use etcd::KeyValue;
 use std::collections::BTreeMap;
 
-/// What a program was told about the only write of a key.
+/// The reported outcome of the only write to a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WriteOutcome {
     Acknowledged(Revision),
@@ -14,26 +17,27 @@ pub(super) enum WriteOutcome {
     Unknown,
 }
 
-/// What a watch of all written keys has delivered.
+/// The events delivered by a watch on all written keys.
 #[derive(Debug, Default)]
 pub(super) struct DeliveredEvents {
     pub(super) created_at: Revision,
     pub(super) revisions: Vec<Revision>,
 }
 
-/// The writes by their keys, and the watches by their programs.
+/// The outcome of each write by key, and the delivered events by program.
 #[derive(Debug, Default)]
 pub(super) struct ClientHistory {
     pub(super) writes: BTreeMap<Bytes, WriteOutcome>,
     pub(super) watches: BTreeMap<String, DeliveredEvents>,
 }
 
-/// The members at which one client has timed out. A hung member may cost it one wait, but not one for each call.
+/// The members at which one client has timed out. A hung member may cause the client one timeout,
+/// but not one per call.
 #[derive(Debug, Default)]
 pub(super) struct HungMembers {
-    /// The end of each node's hang, which tells it from a later one.
+    /// The time when each node's hang ends, which distinguishes it from a later hang.
     until: BTreeMap<usize, Time>,
-    /// Whether the client's last attempt has succeeded, so that it knows a better member.
+    /// Whether the client's last attempt succeeded, which means that it knows a working member.
     pub(super) is_served: bool,
 }
 
@@ -57,7 +61,11 @@ impl ClientHistory {
                 WriteOutcome::Unknown => true,
             };
             if !is_as_told || found.is_some_and(|it| it.version != 1) {
-                let what = format!("the one write of {key:?} was {outcome:?}, and left {found:?}");
+                let what = format!(
+                    "key {} was written once, and the write {outcome}, but the stored key is: {}",
+                    key.escape_ascii(),
+                    describe::optional(found.map(describe::pair))
+                );
                 return Some(Violation::new("clients/write", what));
             }
         }
@@ -68,14 +76,26 @@ impl ClientHistory {
             if due != *revisions {
                 let equal = due.iter().zip(revisions).take_while(|(due, got)| due == got).count();
                 let what = format!(
-                    "{program} got {:?} in place of {:?}",
-                    revisions.get(equal),
-                    due.get(equal)
+                    "{program} received an event for revision {}, but expected revision {}",
+                    describe::optional(revisions.get(equal)),
+                    describe::optional(due.get(equal))
                 );
                 return Some(Violation::new("clients/watch", what));
             }
         }
         None
+    }
+}
+
+impl fmt::Display for WriteOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Acknowledged(revision) => {
+                write!(f, "was acknowledged at revision {}", revision.0)
+            }
+            Self::Refused => f.write_str("was rejected"),
+            Self::Unknown => f.write_str("had an unknown outcome"),
+        }
     }
 }
 
@@ -97,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_is_lost_doubled_or_applied_despite_its_refusal_is_found() {
+    fn lost_duplicate_or_rejected_but_applied_write_is_detected() {
         let passes = |outcome, stored: &[KeyValue]| {
             let writes = [(pair(2).key, outcome)].into();
             ClientHistory { writes, ..ClientHistory::default() }.check(stored).is_none()
@@ -111,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_that_is_missing_repeated_or_out_of_order_is_found() {
+    fn missing_duplicate_or_reordered_event_is_detected() {
         let passes = |delivered: &[u64]| {
             let revisions = delivered.iter().copied().map(Revision).collect();
             let watch = DeliveredEvents { created_at: Revision(2), revisions };

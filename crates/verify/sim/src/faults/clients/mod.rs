@@ -1,10 +1,13 @@
-//! The theme `clients`: programs use the cluster through the production client core, while every member is replaced.
+//! The `clients` theme: programs use the cluster through the production client core while every
+//! member is replaced.
 //!
-//! A majority serves all the time, so no lease, lock or watch may end. The other workloads choose their nodes themselves,
-//! and cannot show that a client finds that majority in time.
+//! A majority is available at all times, so no lease, lock or watch may be lost. The other
+//! workloads pick their nodes at random, so they cannot test whether a real client finds that
+//! majority in time.
 //!
-//! The `operator` causes the faults. Each of the `programs` has a `driver`, which performs what the core decides over a
-//! `transport`. All are tasks of one `runtime`, so that they read like the real drivers. `history` has the checks.
+//! The `operator` injects the faults. Each of the `programs` has a `driver`, which carries out the
+//! core's decisions over a simulated `transport`. They all run as async tasks on one `runtime`, so
+//! that the code resembles the real drivers. The checks are in `history`.
 
 mod driver;
 mod history;
@@ -19,7 +22,8 @@ use base::prng::Prng;
 use runtime::Runtime;
 use std::rc::Rc;
 
-/// Runs the script in a world whose nodes have not started. A violation lists the faults and the latest failed attempts.
+/// Runs the script in a world whose nodes have not started yet. A violation includes the most
+/// recent faults and failed attempts.
 pub(crate) fn run(world: &mut World, params: ClientsParams, prng: Prng) {
     let runtime = Rc::new(Runtime::new(world, prng));
     runtime.run(operator::script(Rc::clone(&runtime), params));

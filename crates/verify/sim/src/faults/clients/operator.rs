@@ -1,5 +1,5 @@
-//! Replaces every member, and lets members hang, crash or lose their peers in between. It causes one fault at a time, so
-//! a majority always serves.
+//! Replaces every member, and hangs, crashes or isolates members in between. There is only one
+//! fault at a time, so a majority is always available.
 
 use super::programs::{Programs, keys_below};
 use super::runtime::Runtime;
@@ -18,27 +18,28 @@ use etcd::{OpResult, Query, RangeQuery};
 use node::event::{Body, MemberChange, Response};
 use std::rc::Rc;
 
-/// The pause before the operator asks again.
+/// The delay before the operator retries a request.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// The time for the first election, and for the founders to publish their URLs.
+/// The time allowed for the first election and for the initial members to publish their URLs.
 const FOUNDING_TIME: Duration = Duration::from_secs(3);
 
-/// The longest fault. It outlasts every lease, and the pings of a connection.
+/// The maximum duration of a fault. It is longer than every lease TTL and the connection's ping
+/// timeout.
 const FAULT_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The time that the watches get for the last events.
+/// The time allowed for watches to deliver the last events.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// The state of the script.
 struct RollingOperator<'w> {
     runtime: Rc<Runtime<'w>>,
     transport: Transport<'w>,
-    /// The machines of the members, the oldest first.
+    /// The machines of the current members, oldest first.
     voters: Vec<usize>,
 }
 
-/// Founds the cluster, starts the programs, causes the faults, and checks the history.
+/// Bootstraps the cluster, starts the programs, injects the faults, and checks the history.
 pub(super) async fn script(runtime: Rc<Runtime<'_>>, params: ClientsParams) {
     let transport = Transport { runtime: Rc::clone(&runtime), params };
     let voters = (0..params.members).collect();
@@ -48,12 +49,13 @@ pub(super) async fn script(runtime: Rc<Runtime<'_>>, params: ClientsParams) {
     }
     runtime.sleep(FOUNDING_TIME).await;
     let programs = Programs::start(&operator.transport);
-    // A client without a lease or a watch may exit soon, and lists no members before it is this old.
+    // A client without a lease or watch may be short-lived, so it does not list the members until
+    // it has run for this long.
     runtime.sleep(DISCOVERY_INTERVAL).await;
     let mut faults = params.faults;
     let mut newcomers = params.members..2 * params.members;
     while faults > 0 || !newcomers.is_empty() {
-        // No client can follow members that are all replaced between two of its listings.
+        // No client can keep up if all members are replaced between two of its member listings.
         runtime.sleep(DISCOVERY_INTERVAL).await;
         runtime.sleep_up_to(DISCOVERY_INTERVAL).await;
         if runtime.prng().chance(faults, faults + newcomers.len() as u64) {
@@ -70,9 +72,10 @@ pub(super) async fn script(runtime: Rc<Runtime<'_>>, params: ClientsParams) {
     }
     runtime.sleep(CATCH_UP_TIME).await;
     let query = Query::Range(RangeQuery::of(keys_below("data")));
-    let read = Probe::new("it is read", generate::of_cluster(Body::Read(query.into())), |_| true);
+    let read =
+        Probe::new("the read succeeded", generate::of_cluster(Body::Read(query.into())), |_| true);
     let etcd_result!(Ok(OpResult::Range(stored))) = operator.poll(read).await else {
-        unreachable!("a range was read");
+        unreachable!("a range query returns a range");
     };
     runtime.world().violations.extend(programs.history.borrow().check(&stored.kvs));
 }
@@ -82,7 +85,7 @@ impl RollingOperator<'_> {
         self.runtime.prng().pick(&self.voters).copied().expect("the cluster has voters")
     }
 
-    /// Repeats a request until it gets the awaited response.
+    /// Retries a probe until it gets the expected response.
     async fn poll(&self, probe: Probe) -> Response {
         loop {
             match self.transport.exchange(self.any_voter(), probe.request.clone()).await {
@@ -92,7 +95,7 @@ impl RollingOperator<'_> {
         }
     }
 
-    /// Takes one member out of service for a while.
+    /// Temporarily takes one member out of service.
     async fn disturb(&self) {
         let runtime = &self.runtime;
         let node = self.any_voter();
@@ -108,7 +111,7 @@ impl RollingOperator<'_> {
                 runtime.world().start(node, None);
             }
             1 => {
-                log("is cut off from its peers");
+                log("is isolated from its peers");
                 runtime.world().counts.isolations += 1;
                 let cut = runtime.world().faults().cut(Cut::Isolate(node));
                 runtime.sleep(span).await;
@@ -122,14 +125,15 @@ impl RollingOperator<'_> {
         }
     }
 
-    /// Adds a member on a new machine, and removes the oldest one as soon as the new one votes.
+    /// Adds a member on a new machine, and removes the oldest member as soon as the new one is a
+    /// voter.
     async fn replace_oldest(&mut self, node: usize) {
         let addition = MemberChange::Add { peer_urls: vec![peer_url(node)], learner: false };
         self.poll(signals::reply(addition)).await;
         let Response::Members(members) = self.poll(signals::listed(node)).await else {
-            unreachable!("the probe accepts only a list");
+            unreachable!("the probe only accepts a member list");
         };
-        let id = signals::member_on(&members, node).expect("it is listed").id;
+        let id = signals::member_on(&members, node).expect("the new member is listed").id;
         self.runtime.world().join(node, id, &members);
         self.poll(signals::listed_as_voter(node, None)).await;
         self.voters.push(node);

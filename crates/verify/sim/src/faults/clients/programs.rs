@@ -1,5 +1,5 @@
-//! The programs that use the cluster. Each has a client of its own, so that the calls of one cannot find the members for
-//! another that only waits.
+//! The programs that use the cluster. Each has its own client, so that an idle program cannot
+//! benefit from the members that a busy one discovers.
 
 use super::driver::{CoreDriver, LIBRARY};
 use super::history::{ClientHistory, WriteOutcome};
@@ -18,24 +18,25 @@ use proto::cause::{CallEffect, Cause};
 use proto::etcdserverpb::WatchResponse;
 use std::rc::Rc;
 
-/// The longest pause between two writes of a program.
+/// The maximum delay between two writes by a program.
 const WRITE_PAUSE_MAX: Duration = Duration::from_millis(1_500);
 
-/// The longest time for which a lock is held.
+/// The maximum time for which a program holds the lock.
 const HOLD_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// The default of a lock, and one that does not outlast a call that times out.
+/// The lease TTLs in seconds: the default for a lock, and a TTL that is too short to outlast a
+/// timed-out call.
 const LEASE_TTLS_S: [u64; 2] = [10, 7];
 
-/// A program whose calls fail for this long has lost the cluster.
+/// How long a program's calls may keep failing before that is a violation.
 const OUTAGE_MAX: Duration = Duration::from_secs(15);
 
-/// What the programs share with the checks.
+/// The state shared between the programs and the checks.
 #[derive(Default)]
 pub(super) struct Programs {
     pub(super) history: RefCell<ClientHistory>,
     pub(super) is_stopping: Cell<bool>,
-    /// The writers and contenders that have not ended.
+    /// The number of writers and lock contenders that are still running.
     pub(super) busy: Cell<usize>,
     is_locked: Cell<bool>,
 }
@@ -46,13 +47,14 @@ struct GrantedLease {
     renewal: Renewal,
 }
 
-/// The keys below `folder/`.
+/// Returns the range of keys under `folder/`.
 pub(super) fn keys_below(folder: &str) -> KeyRange {
     KeyRange::Span { start: format!("{folder}/").into(), end: format!("{folder}0").into() }
 }
 
 impl Programs {
-    /// Starts each program three times: as a library with one endpoint and with all, and behind a proxy with either.
+    /// Starts three instances of each program: a library client with one endpoint, a library client
+    /// with all endpoints, and a proxy client with either.
     pub(super) fn start(transport: &Transport<'_>) -> Rc<Self> {
         let programs = Rc::new(Self::default());
         let runtime = &transport.runtime;
@@ -74,7 +76,8 @@ impl Programs {
         programs
     }
 
-    /// Writes each key once, so that its version counts the effects of that write.
+    /// Writes each key exactly once, so that a key's version shows how many times that write took
+    /// effect.
     async fn write_keys(self: Rc<Self>, client: Rc<CoreDriver<'_>>) {
         self.busy.update(|it| it + 1);
         while !self.is_stopping.get() {
@@ -112,7 +115,7 @@ impl Programs {
         client.watch(&keys_below("data"), 0, record).await;
     }
 
-    /// Takes the lock again and again, each time with a new lease.
+    /// Repeatedly acquires the lock, with a new lease each time.
     async fn contend(self: Rc<Self>, client: Rc<CoreDriver<'_>>) {
         self.busy.update(|it| it + 1);
         while !self.is_stopping.get() {
@@ -125,19 +128,20 @@ impl Programs {
         self.busy.update(|it| it - 1);
     }
 
-    /// The library's recipe: the oldest key holds the lock, and each other one watches its predecessor.
+    /// Holds the lock using the client library's recipe: the oldest key holds the lock, and every
+    /// other contender watches its predecessor.
     async fn hold_lock(&self, client: &Rc<CoreDriver<'_>>, lease: i64) {
         let key = Bytes::from(format!("lock/{lease}"));
         persist(client, async || client.write(put(key.clone(), lease)).await).await;
         await_turn(client, &key).await;
         if self.is_locked.replace(true) {
-            client.fail("clients/lock", "it has got a lock that another program holds");
+            client.fail("clients/lock", "acquired a lock that another program holds");
         }
         client.runtime.world().counts.lock_handovers += 1;
         if !self.is_stopping.get() {
             client.runtime.sleep_up_to(HOLD_TIME_MAX).await;
         }
-        // The key must still be there.
+        // Check that the key still exists.
         await_turn(client, &key).await;
         self.is_locked.set(false);
     }
@@ -150,10 +154,10 @@ async fn await_turn(client: &Rc<CoreDriver<'_>>, key: &Bytes) {
         let response = persist(client, async || client.read(query.clone()).await).await;
         let next = revision_of(&response).0.cast_signed() + 1;
         let etcd_result!(Ok(OpResult::Range(queue))) = response else {
-            unreachable!("a range was read");
+            unreachable!("a range query returns a range");
         };
         let Some(own) = queue.kvs.iter().find(|it| it.key == key) else {
-            return client.fail("clients/lock", "its key has left the queue of the lock");
+            return client.fail("clients/lock", "its key disappeared from the lock queue");
         };
         let older = queue.kvs.iter().filter(|it| it.create < own.create);
         let Some(predecessor) = older.max_by_key(|it| it.create) else { return };
@@ -168,7 +172,7 @@ async fn await_turn(client: &Rc<CoreDriver<'_>>, key: &Bytes) {
     }
 }
 
-/// Keeps one lease for the whole run, and makes no call on a key.
+/// Keeps one lease alive for the whole run, without ever accessing a key.
 async fn hold_lease(client: Rc<CoreDriver<'_>>) {
     let GrantedLease { id, renewal } = grant(&client).await;
     client.keep_alive(id, renewal).await;
@@ -186,14 +190,15 @@ async fn grant(client: &Rc<CoreDriver<'_>>) -> GrantedLease {
     .await
 }
 
-/// Makes calls until one succeeds. A single call may fail during an election.
+/// Retries a call until it succeeds. Individual calls may fail during an election.
 async fn persist<T>(client: &CoreDriver<'_>, call: impl AsyncFn() -> Result<T, Cause>) -> T {
     let end = client.runtime.now() + OUTAGE_MAX;
     loop {
         match call().await {
             Ok(value) => return value,
             Err(cause) if client.runtime.now() >= end => {
-                let what = format!("its calls have failed for {OUTAGE_MAX:?}, now with {cause:?}");
+                let what =
+                    format!("all calls failed for {OUTAGE_MAX:?}\n    last error: {cause:?}");
                 client.fail("clients/progress", &what);
             }
             Err(_) => {}
@@ -209,6 +214,6 @@ const fn put(key: Bytes, lease: i64) -> Command {
 fn revision_of(response: &Response) -> Revision {
     match response {
         Response::Service(ServiceResponse::Etcd(response)) => response.revision,
-        other => unreachable!("the keyspace is etcd's: {other:?}"),
+        other => unreachable!("expected an etcd response: {other:?}"),
     }
 }

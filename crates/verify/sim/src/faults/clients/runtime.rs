@@ -1,4 +1,5 @@
-//! Runs async tasks in simulated time. A task is polled only for its own timers and messages, in a fixed order.
+//! A minimal async runtime that runs in simulated time. Tasks are polled in a fixed order, and only
+//! when one of their timers fires or a message arrives.
 
 use crate::record::Violation;
 use crate::world::{Observed, World};
@@ -11,38 +12,38 @@ use core::task::{Context, Poll, Waker};
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// A script that takes longer is stuck.
+/// The simulated time after which a script is considered stuck.
 const RUN_TIME_MAX: Duration = Duration::from_secs(900);
 
-/// How many lines of the transcript a violation shows.
+/// The number of transcript lines included in a violation.
 const TRANSCRIPT_LINES: usize = 60;
 
 type Task<'w> = Pin<Box<dyn Future<Output = ()> + 'w>>;
 
-/// Names a task, and is the message of its timers.
+/// Identifies a task. It is also the payload of the task's timers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct TaskId(u64);
 
-/// What a node has sent for one request or watch.
+/// The messages that a node has sent for one request or watch.
 struct Mailbox {
     task: TaskId,
     node: usize,
     messages: VecDeque<Observed>,
 }
 
-/// The world and its tasks.
+/// The world and the tasks that run in it.
 pub(super) struct Runtime<'w> {
     world: RefCell<&'w mut World>,
     prng: RefCell<Prng>,
     tasks: RefCell<BTreeMap<TaskId, Task<'w>>>,
     ready: RefCell<BTreeSet<TaskId>>,
     current: Cell<TaskId>,
-    /// By the number of the request or watch.
+    /// The mailboxes, keyed by request or watch number.
     mailboxes: RefCell<BTreeMap<u64, Mailbox>>,
     transcript: RefCell<VecDeque<String>>,
 }
 
-/// Receives what a node sends for one request or watch, until it is dropped.
+/// Receives a node's messages for one request or watch, until it is dropped.
 pub(super) struct Subscription<'a, 'w> {
     runtime: &'a Runtime<'w>,
     number: u64,
@@ -84,7 +85,7 @@ impl<'w> Runtime<'w> {
 
     /// Ends the run with a violation.
     pub(super) fn fail(&self, checker: &'static str, what: &str) {
-        let what = format!("{what}, at {}", self.now());
+        let what = format!("at {}, {what}", self.now());
         self.world().violations.push(Violation::new(checker, what));
     }
 
@@ -99,7 +100,7 @@ impl<'w> Runtime<'w> {
         id
     }
 
-    /// Steps the world until `script` ends or something is violated.
+    /// Steps the world until `script` completes or a violation is found.
     pub(super) fn run(&self, script: impl Future<Output = ()> + 'w) {
         let script = self.add(Box::pin(script));
         while self.tasks.borrow().contains_key(&script) && self.world().violations.is_empty() {
@@ -107,11 +108,11 @@ impl<'w> Runtime<'w> {
             if let Some(id) = next {
                 self.poll(id);
             } else if !self.world().step(World::START + RUN_TIME_MAX) {
-                self.fail("clients/progress", "the script has not ended");
+                self.fail("clients/progress", "the script did not finish in time");
             }
             self.dispatch();
         }
-        // The tasks own the runtime.
+        // Break the reference cycle: the tasks own the runtime.
         drop(self.tasks.take());
         if let Some(violation) = self.world().violations.first_mut() {
             violation.what.extend(self.transcript.take());
@@ -126,7 +127,7 @@ impl<'w> Runtime<'w> {
         }
     }
 
-    /// Wakes the tasks that the last step concerns.
+    /// Wakes the tasks affected by the last step.
     fn dispatch(&self) {
         let mut world = self.world();
         let mut ready = self.ready.borrow_mut();
@@ -171,13 +172,13 @@ impl<'w> Runtime<'w> {
         self.sleep_until(self.now() + span).await;
     }
 
-    /// Sleeps for a random time up to `span`.
+    /// Sleeps for a random duration of up to `span`.
     pub(super) async fn sleep_up_to(&self, span: Duration) {
         let span = self.prng().span(Duration::ZERO, span);
         self.sleep(span).await;
     }
 
-    /// The result of `work`; `None` if the deadline comes first.
+    /// Returns the output of `work`, or `None` if the deadline passes first.
     pub(super) async fn before<T>(
         &self,
         deadline: Option<Time>,
@@ -190,7 +191,7 @@ impl<'w> Runtime<'w> {
     }
 }
 
-/// Runs both, and returns the result of `work`; `None` if `other` ends first.
+/// Runs both futures, and returns the output of `work`, or `None` if `other` completes first.
 pub(super) async fn unless<T>(
     other: impl Future<Output = ()>,
     work: impl Future<Output = T>,
@@ -205,11 +206,12 @@ pub(super) async fn unless<T>(
 }
 
 impl Subscription<'_, '_> {
-    /// The next response or event, or the end of the node's process.
+    /// Waits for the next response or event, or for the node's process to exit.
     pub(super) async fn next(&self) -> Observed {
         poll_fn(|_| {
             let mut mailboxes = self.runtime.mailboxes.borrow_mut();
-            let mailbox = mailboxes.get_mut(&self.number).expect("it lives as long as this");
+            let mailbox =
+                mailboxes.get_mut(&self.number).expect("the mailbox outlives its subscription");
             mailbox.messages.pop_front().map_or(Poll::Pending, Poll::Ready)
         })
         .await

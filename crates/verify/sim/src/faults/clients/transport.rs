@@ -1,4 +1,5 @@
-//! Models what lies between a client and a lane: addresses, connections with their pings, and the check of auth tokens.
+//! Models the layers between a client and a lane: addresses, connections with keepalive pings, and
+//! auth token validation.
 
 use super::runtime::{Runtime, Subscription};
 use crate::params::ClientsParams;
@@ -20,33 +21,34 @@ use proto::mvccpb;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The library's defaults.
+/// The client library's default timeouts.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest way of a request to a member.
+/// The maximum latency from a client to a member.
 const LATENCY_MAX: Duration = Duration::from_millis(5);
 
-/// More batches than a run has.
+/// A watch credit that exceeds the number of batches in any run.
 const WATCH_CREDIT: u32 = 1 << 20;
 
-/// An auth token. Each process counts its lifetime for itself, from its last use there or else from the login.
+/// An auth token with a sliding expiry. Each server process measures the token's lifetime
+/// separately, from its last use on that process or else from the login.
 #[derive(Debug)]
 pub(super) struct SlidingToken {
     issued_at: Time,
-    /// By node and process.
+    /// The time of the last use, keyed by node and process number.
     used_at: RefCell<BTreeMap<(usize, u64), Time>>,
 }
 
-/// The way from the clients to the members.
+/// The simulated network between the clients and the members.
 #[derive(Clone)]
 pub(super) struct Transport<'w> {
     pub(super) runtime: Rc<Runtime<'w>>,
     pub(super) params: ClientsParams,
 }
 
-/// A watch at one member.
+/// A watch stream from one member.
 pub(super) struct MemberStream<'a, 'w> {
     transport: &'a Transport<'w>,
     subscription: Subscription<'a, 'w>,
@@ -54,13 +56,14 @@ pub(super) struct MemberStream<'a, 'w> {
     key: WatchKey,
 }
 
-/// A request that a member answers without its peers.
+/// Returns a request that a member can serve without contacting its peers.
 pub(super) fn list_members() -> Request {
     generate::of_cluster(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL)
 }
 
 impl<'w> Transport<'w> {
-    /// Returns whether a process listens on this machine. One that hangs still accepts connections.
+    /// Returns true if a process is listening on this machine. A hung process still accepts
+    /// connections.
     pub(super) async fn dial(&self, node: usize) -> bool {
         self.runtime.sleep_up_to(LATENCY_MAX).await;
         let is_up = self.runtime.world().hosts.at(node).lane.is_some();
@@ -75,7 +78,7 @@ impl<'w> Transport<'w> {
         world.now() < world.hosts.at(node).paused
     }
 
-    /// The next message; `None` if a ping has gone unanswered.
+    /// Waits for the next message. Returns `None` if a keepalive ping times out.
     async fn receive(&self, node: usize, subscription: &Subscription<'_, 'w>) -> Option<Observed> {
         let runtime = &self.runtime;
         let mut is_pinging = false;
@@ -89,7 +92,7 @@ impl<'w> Transport<'w> {
         }
     }
 
-    /// Sends one request. An error has the cause that the API layer gives it.
+    /// Sends one request. Errors are mapped to the cause that the API layer would report.
     pub(super) async fn exchange(&self, node: usize, request: Request) -> Result<Response, Cause> {
         let may_break = request.sequence.is_some() && self.params.loses_responses;
         let id = self.runtime.world().request(node, request).ok_or(Cause::Transport)?;
@@ -108,13 +111,13 @@ impl<'w> Transport<'w> {
         }
     }
 
-    /// A login reads the users linearizably, so it needs a leader.
+    /// Logs in. This needs a leader, because it reads the users linearizably.
     pub(super) async fn log_in(&self, node: usize) -> Result<Rc<SlidingToken>, Cause> {
         self.exchange(node, list_members().with(Consistency::LINEARIZABLE)).await?;
         Ok(Rc::new(SlidingToken { issued_at: self.runtime.now(), used_at: RefCell::default() }))
     }
 
-    /// Shows a token to a member, which extends it if it is valid there.
+    /// Presents a token to a member, which extends the token's lifetime if it is still valid there.
     pub(super) async fn authorize(
         &self,
         node: usize,
@@ -136,14 +139,14 @@ impl<'w> Transport<'w> {
         Ok(())
     }
 
-    /// Opens a watch from this revision on, where 0 is "from now on".
+    /// Opens a watch at `start_revision`, where 0 means the current revision.
     pub(super) async fn watch(
         &self,
         node: usize,
         range: KeyRange,
         start_revision: i64,
     ) -> Result<MemberStream<'_, 'w>, Cause> {
-        // This stands for the headers of the stream, which a hung member does not send.
+        // This exchange models the stream's response headers, which a hung member does not send.
         self.exchange(node, list_members()).await?;
         let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
         let open = WatchOpen {
@@ -164,7 +167,7 @@ impl<'w> Transport<'w> {
 }
 
 impl MemberStream<'_, '_> {
-    /// The next response. Its events have only their revisions.
+    /// Waits for the next response. Its events contain only their revisions.
     pub(super) async fn next(&self) -> Result<WatchResponse, Cause> {
         let message = self.transport.receive(self.node, &self.subscription).await;
         let Some(Observed::Watch { event, .. }) = message else { return Err(Cause::Transport) };
@@ -192,7 +195,7 @@ impl MemberStream<'_, '_> {
                     Ok(WatchResponse { canceled: true, cancel_reason, ..Default::default() })
                 }
             },
-            other => unreachable!("nothing is compacted, and the keyspace is etcd's: {other:?}"),
+            other => unreachable!("unexpected event for an uncompacted etcd keyspace: {other:?}"),
         }
     }
 }

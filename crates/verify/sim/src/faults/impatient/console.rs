@@ -1,4 +1,5 @@
-//! The operator's means: it sends requests, stops and starts machines, and lets time pass while the writers run.
+//! The operator's console, which sends requests, stops and starts machines, and advances time while
+//! the writers run.
 
 use super::inventory::{Inventory, Standing};
 use super::signals::Probe;
@@ -6,6 +7,7 @@ use super::stores::Store;
 use super::writers::Writer;
 use crate::hardware::disk::{Crash, Moment};
 use crate::params::{ImpatientParams, Theme};
+use crate::record::describe;
 use crate::record::{Violation, name};
 use crate::world::{Observed, World};
 use base::prng::Prng;
@@ -14,25 +16,27 @@ use core::time::Duration;
 use node::event::{Request, Response};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For so many election timeouts a store may take no write. The longest copies take more.
+/// The number of election timeouts for which a store may be unavailable for writes. The slowest
+/// copies take longer than this, so writes must not wait for them.
 const PAUSE_ELECTIONS_MAX: u32 = 12;
 
-/// Within so many election timeouts every change must end, with all its copies.
+/// The number of election timeouts within which every change must finish, including its data
+/// copies.
 const CHANGE_ELECTIONS_MAX: u32 = 200;
 
-/// The first violation ends the script.
+/// The result of a script step. The first violation ends the script.
 pub(super) type Outcome<T = ()> = Result<T, Violation>;
 
-/// The timer of the writers and the probes.
+/// The timer that drives the writers and probes.
 struct Tick;
 
 /// The timer that ends a wait.
 struct Alarm;
 
-/// A probe that is being repeated.
+/// A probe that is being retried.
 struct Polling {
     probe: Probe,
-    /// The request in flight, and its node.
+    /// The request in flight, which was sent to `node`.
     asked: Option<RequestId>,
     node: usize,
     last: Option<Response>,
@@ -45,18 +49,19 @@ pub(super) struct Console<'a> {
     pub(super) prng: Prng,
     pub(super) inventory: Inventory,
     pub(super) writers: Vec<Writer>,
-    /// What the operator has done and seen, a line each.
+    /// The operator's actions and observations, one per line.
     pub(super) transcript: String,
-    /// The node that has logged last that it leads `default`.
+    /// The node that most recently reported that it is the leader of `default`.
     pub(super) leader: usize,
-    /// When some voter restarts, whatever the operator waits for then.
+    /// The time at which a random voter is restarted, regardless of what the operator is waiting
+    /// for.
     pub(super) restart_at: Option<Time>,
-    /// The nodes whose processes have reported that they are ready.
+    /// The nodes whose current process has reported that it is ready.
     ready: BTreeSet<usize>,
     polls: Vec<Polling>,
-    /// The position of the poll whose last response is the awaited one.
+    /// The index of the poll that has received its expected response.
     accepted: Option<usize>,
-    /// The requests of [`Self::ask_all`], each with its response once that has arrived.
+    /// The requests sent by [`Self::ask_all`], each with its response once it has arrived.
     asked: BTreeMap<RequestId, Option<Response>>,
 }
 
@@ -84,14 +89,14 @@ impl<'a> Console<'a> {
         self.transcript += &format!("\n  {} {}: {what}", self.world.now(), name(node));
     }
 
-    /// The voters that run and stay.
+    /// Returns the running voters that are not being removed.
     pub(super) fn voters(&self) -> Vec<usize> {
         let mut voters = self.inventory.with(&[Standing::Voter]);
         voters.retain(|node| self.world.hosts.at(*node).lane.is_some());
         voters
     }
 
-    /// One of them, and often the leader.
+    /// Returns a random running voter, with a bias towards the leader.
     pub(super) fn any_voter(&mut self) -> usize {
         let voters = self.voters();
         if voters.contains(&self.leader) && self.prng.chance(1, 4) {
@@ -101,18 +106,18 @@ impl<'a> Console<'a> {
     }
 
     pub(super) fn stop(&mut self, node: usize) {
-        self.log(node, "stop it");
+        self.log(node, "stopping");
         let crash = if self.prng.chance(1, 2) { Crash::Kill } else { Crash::Power };
         self.world.faults().crash(node, crash, Moment::Now);
     }
 
     pub(super) fn start(&mut self, node: usize) {
-        self.log(node, "start it");
+        self.log(node, "starting");
         self.world.counts.restarts += 1;
         self.world.start(node, None);
     }
 
-    /// Repeats the probes until one gets its response, or for this long.
+    /// Retries the probes until one gets its expected response, or until `span` has passed.
     pub(super) fn poll_for(
         &mut self,
         span: Duration,
@@ -130,7 +135,11 @@ impl<'a> Console<'a> {
             for Polling { probe, node, last, .. } in polls {
                 self.log(
                     node,
-                    &format!("has last answered {:?} with {last:?}", probe.request.body),
+                    &format!(
+                        "probe timed out while waiting until {}; last response: {}",
+                        probe.meaning,
+                        describe::optional(last.as_ref().map(describe::response))
+                    ),
                 );
             }
             return Ok(None);
@@ -139,12 +148,12 @@ impl<'a> Console<'a> {
         Ok(last.map(|response| Answer { meaning: probe.meaning, response }))
     }
 
-    /// Repeats the probes until one gets its response, which must happen.
+    /// Retries the probes until one gets its expected response. A timeout is a violation.
     pub(super) fn poll(&mut self, probes: Vec<Probe>) -> Outcome<Answer> {
         self.poll_for(self.change_time_max(), probes)?.ok_or_else(unfinished)
     }
 
-    /// Like [`Self::poll`], and records what the response says about this machine.
+    /// Like [`Self::poll`], but also logs the meaning of the response for this machine.
     pub(super) fn await_signal(&mut self, node: usize, probes: Vec<Probe>) -> Outcome {
         let answer = self.poll(probes)?;
         self.log(node, answer.meaning);
@@ -156,11 +165,11 @@ impl<'a> Console<'a> {
         if !self.run_until(self.change_time_max(), |it| it.ready.contains(&node))? {
             return Err(unfinished());
         }
-        self.log(node, "it reports that it is ready");
+        self.log(node, "the node reported that it is ready");
         Ok(())
     }
 
-    /// Waits until every store that must serve has acknowledged a new write.
+    /// Waits until every store that must be available has acknowledged a new write.
     pub(super) fn await_writes(&mut self) -> Outcome {
         let now = self.world.now();
         self.writers.iter_mut().for_each(|it| it.begin_proof(now));
@@ -174,7 +183,8 @@ impl<'a> Console<'a> {
         if self.run_until(self.change_time_max(), is_done)? { Ok(()) } else { Err(unfinished()) }
     }
 
-    /// Requires a new write of every store, whichever nodes are down. Returns a store that does not acknowledge one.
+    /// Waits for every store to acknowledge a new write, regardless of which nodes are down.
+    /// Returns a store that fails to do so, if any.
     pub(super) fn find_stuck_store(&mut self) -> Outcome<Option<Store>> {
         let now = self.world.now();
         self.writers.iter_mut().for_each(|it| it.begin_proof(now));
@@ -184,7 +194,8 @@ impl<'a> Console<'a> {
         Ok(stuck(self))
     }
 
-    /// Sends each request to its node once, and waits up to a heartbeat interval for the responses.
+    /// Sends each request to its node once, and waits up to one heartbeat interval for the
+    /// responses.
     pub(super) fn ask_all(
         &mut self,
         requests: Vec<(usize, Request)>,
@@ -195,9 +206,9 @@ impl<'a> Console<'a> {
         Ok(ids.into_iter().map(|id| self.asked.remove(&id?)?).collect())
     }
 
-    /// Lets this much time pass.
+    /// Advances time by `span`.
     pub(super) fn wait(&mut self, span: Duration) -> Outcome {
-        // The clock moves only from one event to the next.
+        // The clock only advances from one event to the next, so schedule an event at the end.
         let end = self.world.now() + span;
         self.world.set_timer(span, Alarm);
         self.run_until(span + self.world.params.heartbeat, |it| it.world.now() >= end).map(drop)
@@ -207,7 +218,7 @@ impl<'a> Console<'a> {
         self.world.params.election * CHANGE_ELECTIONS_MAX
     }
 
-    /// Steps the world for at most this long, and returns whether `is_done`.
+    /// Steps the world until `is_done` returns true or `span` has passed. Returns false on timeout.
     fn run_until(&mut self, span: Duration, is_done: impl Fn(&Self) -> bool) -> Outcome<bool> {
         let end = self.world.now() + span;
         loop {
@@ -234,7 +245,10 @@ impl<'a> Console<'a> {
                 Observed::Removed { node }
                     if self.inventory.members.get(&node) == Some(&Standing::Voter) =>
                 {
-                    let what = format!("{} has stopped like a removed member", name(node));
+                    let what = format!(
+                        "{} stopped as if it had been removed, but its removal was not requested",
+                        name(node)
+                    );
                     return Err(Violation::new("impatient/removed", what));
                 }
                 _ => {}
@@ -248,7 +262,7 @@ impl<'a> Console<'a> {
         for poll in self.polls.iter_mut().filter(|it| it.node == node) {
             poll.asked = None;
         }
-        // Each stop may cost an election.
+        // Each stopped node may cause an election, so restart the writers' deadlines.
         for writer in &mut self.writers {
             writer.waiting_since = self.world.now();
         }
@@ -285,7 +299,7 @@ impl<'a> Console<'a> {
         }
         self.send_probes();
         let up = self.world.up();
-        // The inventory does not know about partitions and bad disks.
+        // The inventory does not track the partitions and disk faults of the `health` theme.
         let is_judged = self.world.params.theme != Theme::Health;
         for writer in &mut self.writers {
             let is_active = writer.is_awaited() || !self.params.is_idle;
@@ -297,7 +311,8 @@ impl<'a> Console<'a> {
             }
             if now.since(writer.waiting_since) > self.world.params.election * PAUSE_ELECTIONS_MAX {
                 let what = format!(
-                    "{} has taken no write for {PAUSE_ELECTIONS_MAX} election timeouts at {now}, though most of the known voters run",
+                    "at {now}, {} had accepted no writes for {PAUSE_ELECTIONS_MAX} election \
+                     timeouts, although a majority of the known voters was running",
                     writer.store.name()
                 );
                 return Err(Violation::new("impatient/writes", what));
@@ -316,7 +331,7 @@ impl<'a> Console<'a> {
     }
 }
 
-/// The response that a probe has waited for.
+/// The response that satisfied a probe.
 pub(super) struct Answer {
     pub(super) meaning: &'static str,
     pub(super) response: Response,
@@ -324,6 +339,6 @@ pub(super) struct Answer {
 
 fn unfinished() -> Violation {
     let what =
-        format!("the last step has not ended within {CHANGE_ELECTIONS_MAX} election timeouts");
+        format!("the last step did not finish within {CHANGE_ELECTIONS_MAX} election timeouts");
     Violation::new("impatient/change", what)
 }

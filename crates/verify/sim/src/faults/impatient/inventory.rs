@@ -1,40 +1,41 @@
-//! What the operator was told of each machine, and which stores must therefore take writes.
+//! Tracks what the operator has learned about each machine, and derives which stores must accept
+//! writes.
 
 use super::stores::Store;
 use base::limits::REPLICAS_USUAL;
 use std::collections::BTreeMap;
 
-/// What the operator was told of a member.
+/// The state of a member, as far as the operator knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Standing {
     Voter,
-    /// A voter whose removal was requested. It may stop by itself.
+    /// A voter whose removal has been requested. It may stop on its own.
     Leaving,
-    /// A voter without replicas of named keyspaces.
+    /// A voter that holds no replicas of named keyspaces.
     Drained,
-    /// A voter that has lost its disk. It counts as stopped.
+    /// A voter whose disk was wiped. It counts as stopped.
     Emptied,
-    /// It is to get a vote, and nothing has said yet that it has one.
+    /// A member that will become a voter, but has not been reported as one yet.
     Joining,
-    /// A learner, or a member whose vote a newcomer has taken.
+    /// A learner, or a member whose vote was taken over by a new member.
     NonVoter,
 }
 
-/// The members by their machines.
+/// The state of the member on each machine.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
     pub(super) members: BTreeMap<usize, Standing>,
-    /// The stores that take long to copy.
+    /// The stores that hold enough data to be slow to copy.
     pub(super) filled: Vec<Store>,
 }
 
 impl Inventory {
-    /// The machines whose members have one of these standings.
+    /// Returns the machines whose members are in one of the given states.
     pub(super) fn with(&self, standings: &[Standing]) -> Vec<usize> {
         self.members.iter().filter(|it| standings.contains(it.1)).map(|it| *it.0).collect()
     }
 
-    /// Whether a store must take writes while these machines are `up`.
+    /// Returns true if a store must accept writes while the machines in `up` are running.
     pub(super) fn must_serve(&self, store: Store, up: &[usize]) -> bool {
         let is_named = matches!(store, Store::Consul | Store::Sharded);
         let mut voters = 0;
@@ -44,7 +45,8 @@ impl Inventory {
             let counts = match standing {
                 Standing::Voter | Standing::Leaving | Standing::Emptied => true,
                 Standing::Drained => !is_named,
-                // A joiner is stopped before it can have copied a filled store. It may rightly vote in a small one.
+                // A joining member is stopped before it can finish copying a filled store, but it
+                // may already be a voter in a small one.
                 Standing::Joining => is_stopped && is_named && !self.filled.contains(&store),
                 Standing::NonVoter => false,
             };
@@ -68,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_must_serve_while_most_of_its_known_voters_run() {
+    fn a_store_must_be_available_while_a_majority_of_known_voters_is_up() {
         assert_eq!(serving(&[Voter; 2], &[0]), [false; 3]);
         assert_eq!(serving(&[Voter; 3], &[0, 1]), [true; 3]);
         assert_eq!(serving(&[Voter; 5], &[0, 1, 2]), [true, true, false]);

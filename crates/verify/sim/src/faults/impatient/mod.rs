@@ -1,14 +1,16 @@
-//! The impatient operator: a script that changes the members, knows only replies and public signals, and in the same
-//! instant does the worst that they permit.
+//! The impatient operator: a script that changes the membership based only on responses and public
+//! health signals, and immediately takes the riskiest action that they allow.
 //!
-//! Writes must go on while a majority of the voters that it was told of runs, every change must end, and no
-//! acknowledged write may be lost. The script runs alone and steps the world itself, because the workloads expect a
-//! member on every machine.
+//! This models automation that treats a successful response as permission to destroy the next
+//! machine. Writes must succeed while a majority of the voters known to the operator is running,
+//! every change must finish, and no acknowledged write may be lost. The script steps the world
+//! itself, without the other workloads, because they expect a member on every machine.
 //!
-//! `setup` makes the cluster, and `procedures` changes it. Both use a `console`, which sends requests and waits for
-//! `signals`. Meanwhile the `writers` check the `stores` against the operator's `inventory`.
+//! `setup` creates the cluster, and `procedures` changes it. Both use a `console`, which sends
+//! requests and waits for `signals`. Meanwhile, the `writers` check the availability of the
+//! `stores` against the operator's `inventory`.
 //!
-//! The theme `health` runs `outages` instead of the procedures. Its permission is the output of `status`.
+//! The `health` theme runs `outages` instead of the procedures, and acts on the output of `status`.
 
 mod console;
 mod inventory;
@@ -25,7 +27,8 @@ use crate::world::World;
 use base::prng::Prng;
 use console::{Console, Outcome};
 
-/// Runs the script in a world whose nodes have not started. A violation lists what the operator has done.
+/// Runs the script in a world whose nodes have not started yet. A violation includes the operator's
+/// transcript.
 pub(crate) fn run(world: &mut World, params: ImpatientParams, prng: Prng) {
     let mut console = Console::new(world, params, prng);
     if let Err(mut violation) = script(&mut console) {

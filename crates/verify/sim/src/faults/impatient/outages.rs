@@ -1,8 +1,10 @@
-//! The script of the theme `health`: it asks `status` which failures the cluster survives, and then causes them.
+//! The script for the `health` theme, which reads from `status` which failures the cluster can
+//! tolerate and then causes them.
 //!
-//! Each episode impairs the cluster, may start a membership change or a shard move, and polls `status` while that
-//! runs. It then stops as many nodes as the answer allows. Every store must accept writes before anything is repaired.
-//! Afterwards `status` must become healthy and report the full tolerance again, so it cannot pass by always saying 0.
+//! Each episode may impair the cluster and start a membership change or shard move, and polls
+//! `status` in the meantime. It then stops as many nodes as `status` allows. Every store must
+//! accept writes before anything is repaired. Afterwards, `status` must report a healthy cluster
+//! with full fault tolerance again, so it cannot pass by always reporting a tolerance of 0.
 
 use super::console::{Console, Outcome};
 use super::inventory::Standing;
@@ -20,27 +22,29 @@ use diagnosis::health::{ClusterHealth, HealthState};
 use metadata::keyspace::KeyspaceChange;
 use node::event::{Body, MemberChange, Response};
 
-/// `status` can only report a fault that the nodes have detected. The slowest detectors need five seconds.
+/// The time allowed for the nodes to detect a fault, which `status` cannot report any earlier. The
+/// slowest detectors need five seconds.
 const DETECTION_TIME: Duration = Duration::from_secs(12);
-/// How long the script polls for an interesting moment of a change, and how often.
+/// How long the script polls `status` during a change, looking for a critical moment.
 const WATCH_TIME: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The number of seconds within which a repaired cluster must be healthy.
 const RECOVERY_SECONDS_MAX: u32 = 200;
-/// Longer than any episode.
+/// A fault duration that outlasts any episode.
 const UNTIL_REPAIRED: Duration = Duration::from_secs(3_600);
 
 /// A fault that lasts for a whole episode.
 #[derive(Default)]
 struct Impairment {
-    /// The nodes that it affects. Stopping one of them would hide it, so others are preferred.
+    /// The affected nodes. Stopping one of them would hide the fault, so the script prefers to stop
+    /// others.
     nodes: Vec<usize>,
     cut: Option<u64>,
-    /// The node that reaches no other.
+    /// The node that is completely isolated, if any.
     isolated: Option<usize>,
 }
 
-/// A change that the script has requested, and completes after the outage.
+/// A change that the script has requested, and will complete after the outage.
 enum Change {
     Addition(usize),
     Removal(usize),
@@ -58,7 +62,8 @@ pub(super) fn episode(console: &mut Console<'_>) -> Outcome {
     let mut reachable = console.world.up();
     reachable.sort_by_cached_key(|_| console.prng.next());
     if !impairment.nodes.is_empty() && console.prng.chance(1, 3) {
-        // A fault often keeps the command from querying the nodes that could report it.
+        // In practice, a fault often prevents the command from querying the nodes that could report
+        // it.
         reachable.retain(|node| !impairment.nodes.contains(node));
     }
     let health = match change {
@@ -67,7 +72,8 @@ pub(super) fn episode(console: &mut Console<'_>) -> Outcome {
     };
     if let Some(health) = health {
         let victims = choose_victims(console, &health, &impairment, change.is_none());
-        // A person needs a moment to act on the answer, and the change goes on meanwhile.
+        // A human operator needs a moment to act on the output, and the change continues in the
+        // meantime.
         if change.is_some() && console.prng.chance(1, 2) {
             let delay = console.prng.span(Duration::ZERO, console.world.params.election * 2);
             console.wait(delay)?;
@@ -77,7 +83,8 @@ pub(super) fn episode(console: &mut Console<'_>) -> Outcome {
     repair(console, &impairment);
     match change {
         Some(Change::Addition(node)) => {
-            // It stays a standby if its vote would make one zone dominant.
+            // Wait for health instead of a vote. The member stays a standby if its vote would let
+            // one zone dominate.
             console.await_signal(node, vec![signals::healthy(node, Store::Default)])?;
             console.inventory.members.insert(node, Standing::Voter);
         }
@@ -98,21 +105,24 @@ fn impair(console: &mut Console<'_>) -> Outcome<Impairment> {
     match console.prng.below(7) {
         0 => console.stop(node),
         1 => {
-            console.log(node, "isolate it");
+            console.log(node, "isolating the node");
             impairment.cut = Some(console.world.faults().cut(Cut::Isolate(node)));
             impairment.isolated = Some(node);
         }
         2 => {
-            console.log(node, "hang its disk");
+            console.log(node, "hanging its disk");
             console.world.faults().degrade_disk(node, DiskFault::Hung, UNTIL_REPAIRED);
-            // A node notices that its disk hangs only when it uses it.
+            // A node only notices a hung disk when it uses the disk, so trigger some writes.
             if console.params.is_idle {
                 let now = console.world.now();
                 console.writers.iter_mut().for_each(|it| it.begin_proof(now));
             }
         }
         3 => {
-            console.log(node, "drop all messages to it, so that it is heard but falls behind");
+            console.log(
+                node,
+                "dropping its incoming messages, so that it appears alive but falls behind",
+            );
             let mut links = Links::default();
             for peer in 0..console.world.size() {
                 links = links.and(peer, node);
@@ -120,7 +130,7 @@ fn impair(console: &mut Console<'_>) -> Outcome<Impairment> {
             impairment.cut = Some(console.world.faults().cut(Cut::Links(links)));
         }
         _ => {
-            console.log(node, &format!("cut its link to {}", name(other)));
+            console.log(node, &format!("cutting its link to {}", name(other)));
             let links = Links::default().and(node, other).and(other, node);
             impairment.cut = Some(console.world.faults().cut(Cut::Links(links)));
             impairment.nodes.push(other);
@@ -137,7 +147,7 @@ fn repair(console: &mut Console<'_>, impairment: &Impairment) {
     for node in console.inventory.members.keys().copied().collect::<Vec<_>>() {
         let host = console.world.hosts.at(node);
         if host.disk.hangs(console.world.now()) {
-            // The operations that hang never complete, so the machine needs a restart.
+            // Hung operations never complete, so the machine needs a restart.
             console.stop(node);
             console.world.hosts.at_mut(node).disk.heal();
         }
@@ -148,7 +158,8 @@ fn repair(console: &mut Console<'_>, impairment: &Impairment) {
     }
 }
 
-/// A member that reaches nobody cannot know whether the others serve. With three or more voters, they do.
+/// Checks that an isolated member does not declare the cluster down. It cannot know whether the
+/// others are available, and with three or more voters they are.
 fn check_cut_off_member(console: &mut Console<'_>, node: usize) -> Outcome {
     let Some(health) = status::query(console, &[node])? else { return Ok(()) };
     let voters = console.world.hosts.at(node).lane.as_ref();
@@ -158,15 +169,19 @@ fn check_cut_off_member(console: &mut Console<'_>, node: usize) -> Outcome {
     if voters < 3 || default == 0 && health.state >= HealthState::Unknown {
         return Ok(());
     }
-    let what = format!("{} is isolated, and reports \"{}\"", name(node), health.sentence());
+    let what = format!(
+        "{} is isolated and cannot know the cluster's state, but reported \"{}\"",
+        name(node),
+        health.sentence()
+    );
     Err(Violation::new("health/cut-off", what))
 }
 
-/// Requests a change, and returns when the cluster has accepted it or is about to.
+/// Requests a change, and returns once the cluster has accepted it or is about to.
 fn begin_change(console: &mut Console<'_>, impairment: &Impairment) -> Outcome<Option<Change>> {
     let voters = console.voters().len();
     let members = console.inventory.members.len();
-    // An impaired cluster may be unable to record a change.
+    // An impaired cluster may be unable to commit a change.
     let everyone = console.world.up();
     let health = status::query(console, &everyone)?;
     if health.is_none_or(|it| it.state > HealthState::Degraded) {
@@ -187,11 +202,11 @@ fn begin_change(console: &mut Console<'_>, impairment: &Impairment) -> Outcome<O
         _ if voters >= 3 && impairment.nodes.is_empty() => {
             let node = console.any_voter();
             let id = console.world.hosts.at(node).id;
-            // A keyspace with a fixed number of replicas would keep the member.
+            // A keyspace with a fixed replica count could prevent the removal.
             if console.params.has_shards {
                 set_replicas(console, (voters - 1).min(3))?;
             }
-            console.log(node, "request its removal");
+            console.log(node, "requesting removal");
             console.inventory.members.insert(node, Standing::Leaving);
             console.world.invariants.voters.on_removal_requested();
             let via = console.any_voter();
@@ -210,7 +225,7 @@ fn begin_change(console: &mut Console<'_>, impairment: &Impairment) -> Outcome<O
 }
 
 fn set_replicas(console: &mut Console<'_>, replicas: usize) -> Outcome {
-    console.log(0, &format!("set the replicas of the sharded keyspace to {replicas}"));
+    console.log(0, &format!("setting the replica count of the sharded keyspace to {replicas}"));
     for shard in console
         .world
         .hosts
@@ -224,11 +239,11 @@ fn set_replicas(console: &mut Console<'_>, replicas: usize) -> Outcome {
     let request = generate::of_cluster(Body::ChangeKeyspaces(change));
     let is_final =
         |it: &Response| matches!(it, Response::Keyspaces(_) | Response::KeyspaceUnchanged(_));
-    console.poll(vec![Probe::new("it is answered", request, is_final)]).map(drop)
+    console.poll(vec![Probe::new("the replica change completes", request, is_final)]).map(drop)
 }
 
-/// Polls during a change, and returns the answer to act on. An answer that has just risen is the most likely to be
-/// premature.
+/// Polls `status` during a change, and returns the report to act on. It prefers a report whose
+/// tolerance has just increased, because that is the most likely to be premature.
 fn watch(console: &mut Console<'_>, reachable: &[usize]) -> Outcome<Option<ClusterHealth>> {
     let span = match console.prng.below(3) {
         0 => Duration::ZERO,
@@ -248,8 +263,9 @@ fn watch(console: &mut Console<'_>, reachable: &[usize]) -> Outcome<Option<Clust
     }
 }
 
-/// The nodes that the answer allows to stop: a whole zone, or as many as are spare. The answer about a zone describes
-/// the present placement, so it is used only if that `is_stable`.
+/// Chooses the nodes that the report allows to be stopped: a whole zone, or as many nodes as the
+/// reported tolerance. Zone tolerance depends on the current placement, so it is only used if
+/// `is_stable` is true.
 fn choose_victims(
     console: &mut Console<'_>,
     health: &ClusterHealth,
@@ -271,7 +287,7 @@ fn choose_victims(
             return in_zone;
         }
     }
-    // The loss of an established and healthy member is the hardest to survive.
+    // Losing an established, healthy member is the hardest case.
     nodes.sort_by_key(|node| {
         impairment.nodes.contains(node)
             || console.inventory.members.get(node) != Some(&Standing::Voter)
@@ -289,15 +305,19 @@ fn require_progress_without(
         return Ok(());
     }
     for node in victims {
-        console.log(*node, &format!("status has said \"{}\"", health.sentence()));
+        console.log(*node, &format!("status reported \"{}\"", health.sentence()));
         console.stop(*node);
     }
     let Some(store) = console.find_stuck_store()? else { return Ok(()) };
-    let what = format!("{} accepts no writes after a failure that status permitted", store.name());
+    let what = format!(
+        "{} accepted no writes after a failure that status reported as tolerable",
+        store.name()
+    );
     Err(Violation::new("health/tolerance", what))
 }
 
-/// Waits until `status` is healthy, and reports the tolerance that the sizes of the groups allow.
+/// Waits until `status` reports a healthy cluster with the full fault tolerance that the group
+/// sizes allow.
 fn await_full_tolerance(console: &mut Console<'_>) -> Outcome {
     if console.params.has_shards {
         set_replicas(console, console.voters().len().min(3))?;
@@ -313,12 +333,15 @@ fn await_full_tolerance(console: &mut Console<'_>) -> Outcome {
         if is_settled && health.spare == (smallest_group(console) - 1) / 2 {
             return Ok(());
         }
-        last = format!("{}: {:?}", health.sentence(), health.problems);
+        last = format!("{}; problems: {}", health.sentence(), health.problems.join("; "));
     }
-    Err(Violation::new("health/recovery", format!("status of the repaired cluster says {last}")))
+    Err(Violation::new(
+        "health/recovery",
+        format!("status did not return to healthy after the repair: {last}"),
+    ))
 }
 
-/// The number of voters of the smallest group, according to the leaders.
+/// Returns the number of voters in the smallest group, according to the group leaders.
 fn smallest_group(console: &Console<'_>) -> usize {
     let mut smallest = usize::MAX;
     for node in console.world.up() {

@@ -1,4 +1,5 @@
-//! The operator's procedures. Each begins and ends with voters that all run, and waits for nothing but its permission.
+//! The operator's procedures. Each starts and ends with all voters running, and waits only for the
+//! signal that allows its next step.
 
 use super::console::{Console, Outcome};
 use super::inventory::Standing;
@@ -14,7 +15,7 @@ use node::event::{Body, MemberChange, Response, StateQuery};
 
 type Procedure = fn(&mut Console<'_>) -> Outcome;
 
-/// Carries out one of the procedures that the cluster's size allows.
+/// Performs a random procedure that is possible at the current cluster size.
 pub(super) fn any(console: &mut Console<'_>) -> Outcome {
     let voters = console.voters().len();
     let mut possible: Vec<Procedure> = vec![restart_all];
@@ -24,7 +25,8 @@ pub(super) fn any(console: &mut Console<'_>) -> Outcome {
     if voters >= 2 {
         possible.extend([shrink, shrink, demote] as [Procedure; 3]);
     }
-    // A drain is refused if it leaves a keyspace fewer than the usual replicas.
+    // A drain is rejected if it would leave a keyspace with fewer than the default number of
+    // replicas.
     let has_replicas = console.params.has_consul || console.params.has_shards;
     if voters > if has_replicas { REPLICAS_USUAL } else { 1 } {
         possible.extend([drain as Procedure; 2]);
@@ -38,14 +40,15 @@ pub(super) fn any(console: &mut Console<'_>) -> Outcome {
     let delay = console.prng.span(Duration::ZERO, console.world.params.election * 2);
     console.restart_at = console.prng.chance(1, 5).then_some(console.world.now() + delay);
     console.prng.pick(&possible).expect("a restart is always possible")(console)?;
-    // Otherwise the next procedure relies on the permission.
+    // Usually test the signal now. Otherwise the next procedure tests it by relying on it.
     if console.prng.chance(3, 4) {
         stop_minority(console)?;
     }
     Ok(())
 }
 
-/// Stops as many voters as one of the stores can spare, requires writes, and starts them again.
+/// Stops as many voters as a random store can tolerate, waits for writes to succeed, and restarts
+/// the voters.
 fn stop_minority(console: &mut Console<'_>) -> Outcome {
     let store = console.prng.pick(&console.writers).map_or(Store::Default, |it| it.store);
     let mut stopped = Vec::new();
@@ -92,20 +95,22 @@ fn grow(console: &mut Console<'_>) -> Outcome {
         0 | 1 => None,
         2 => Some(MemberChange::Promote(console.world.hosts.at(node).id)),
         3 => Some(put_server(node, node as u64, false)),
-        // The reply may precede the start of the new server.
+        // With `reconfig`, the response may arrive before the new server has started.
         _ => None,
     };
     if console.prng.chance(1, 2) {
-        // The operator knows the size of the store and the width of the link, so the copy cannot be complete.
+        // The operator knows the store's size and the link's bandwidth, so it knows that the copy
+        // cannot be complete yet.
         let span = console.prng.span(Duration::ZERO, console.params.copy_time * 9 / 10);
         let mut probes = vec![signals::listed_as_voter(node, None)];
         probes.extend(promotion.clone().map(signals::reply));
         if let Some(answer) = console.poll_for(span, probes)? {
             console.log(node, answer.meaning);
-            let what = "a promotion has succeeded before the copy could be complete".to_owned();
+            let what =
+                "a learner was promoted before it could have finished copying the data".to_owned();
             return Err(crate::record::Violation::new("impatient/change", what));
         }
-        console.log(node, "it is still copying");
+        console.log(node, "the node is still copying data");
         console.stop(node);
         stop_minority(console)?;
         let up = console.world.up();
@@ -132,8 +137,8 @@ fn remove_dead(console: &mut Console<'_>) -> Outcome {
     remove(console, node)
 }
 
-/// Asks for the removal of a live voter in the instant in which another is lost, and then follows the advice to remove
-/// the lost one.
+/// Requests the removal of a live voter at the same moment as another voter fails, and then follows
+/// the advice to remove the failed voter.
 fn shrink_after_loss(console: &mut Console<'_>) -> Outcome {
     let leaving = console.any_voter();
     let change = removal(console, leaving)?;
@@ -141,7 +146,7 @@ fn shrink_after_loss(console: &mut Console<'_>) -> Outcome {
     console.inventory.members.insert(leaving, Standing::Leaving);
     let lost = console.any_voter();
     console.stop(lost);
-    console.log(leaving, &format!("{change:?}"));
+    console.log(leaving, &format!("requesting {}", describe_change(&change)));
     console.world.invariants.voters.on_removal_requested();
     console.poll_for(console.world.params.election * 3, vec![signals::reply(change)])?;
     console.await_writes()?;
@@ -149,11 +154,11 @@ fn shrink_after_loss(console: &mut Console<'_>) -> Outcome {
     remove_by(console, leaving, MemberChange::Remove(leaving_id))
 }
 
-/// Drains a voter, stops it if the others are a majority, and removes it.
+/// Drains a voter, stops it if the others form a majority, and removes it.
 fn drain(console: &mut Console<'_>) -> Outcome {
     let node = console.any_voter();
     let id = console.world.hosts.at(node).id;
-    console.log(node, "drain it");
+    console.log(node, "draining");
     console.await_signal(node, vec![signals::reply(MemberChange::Drain(id))])?;
     console.inventory.members.insert(node, Standing::Drained);
     if console.voters().len() >= 2 {
@@ -163,11 +168,12 @@ fn drain(console: &mut Console<'_>) -> Outcome {
     remove(console, node)
 }
 
-/// Makes a voter an observer and stops it. Then it is removed, or becomes a participant again.
+/// Demotes a voter to an observer and stops it. The member is then either removed or promoted
+/// again.
 fn demote(console: &mut Console<'_>) -> Outcome {
     let node = console.any_voter();
     let number = server_number(console, node)?;
-    console.log(node, "make it an observer");
+    console.log(node, "demoting to observer");
     console.world.invariants.voters.on_removal_requested();
     console.await_signal(node, vec![signals::reply(put_server(node, number, true))])?;
     console.inventory.members.insert(node, Standing::NonVoter);
@@ -181,17 +187,18 @@ fn demote(console: &mut Console<'_>) -> Outcome {
     promote(console, node, put_server(node, number, false))
 }
 
-/// Empties one voter, or two in a row.
+/// Wipes the disk of one voter, or of two in a row.
 fn empty(console: &mut Console<'_>) -> Outcome {
     for _ in 0..console.prng.between(1, 2) {
         let node = console.any_voter();
         let former = console.world.hosts.at(node).id;
         let has_founders = console.world.counts.losses + console.world.counts.removals == 0;
-        console.log(node, "empty it");
+        console.log(node, "wiping its disk");
         console.world.empty(node);
         console.inventory.members.insert(node, Standing::Emptied);
-        // Once the ids in its flags are outdated, a real node asks a peer for the members. An only founder needs
-        // `--join`, or it would found another cluster.
+        // Once the IDs derived from its flags are outdated, a real node fetches the member list
+        // from a peer. The only initial member of a cluster needs `--join`, or it would bootstrap a
+        // new cluster.
         if has_founders && console.params.founders > 1 {
             console.start(node);
         } else {
@@ -202,7 +209,7 @@ fn empty(console: &mut Console<'_>) -> Outcome {
     Ok(())
 }
 
-/// Stops a voter for good and starts a newcomer, which must take its vote.
+/// Stops a voter permanently and starts a new member, which must take over its vote.
 fn replace(console: &mut Console<'_>) -> Outcome {
     let old = console.any_voter();
     let new = free_machine(console);
@@ -222,13 +229,13 @@ pub(super) fn free_machine(console: &Console<'_>) -> usize {
 }
 
 pub(super) fn add(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
-    console.log(node, &format!("{change:?}"));
+    console.log(node, &format!("requesting {}", describe_change(&change)));
     start_as_listed(console, node, vec![signals::reply(change)])?;
     console.inventory.members.insert(node, Standing::Joining);
     Ok(())
 }
 
-/// Starts an empty machine under the id that a response or the list of members has for it.
+/// Starts an empty machine with the ID that a response or the member list assigns to it.
 fn start_as_listed(console: &mut Console<'_>, node: usize, mut probes: Vec<Probe>) -> Outcome {
     loop {
         probes.push(signals::listed(node));
@@ -236,7 +243,7 @@ fn start_as_listed(console: &mut Console<'_>, node: usize, mut probes: Vec<Probe
         if let Response::Members(members) | Response::Joined { members, .. } = response
             && let Some(member) = signals::member_on(&members, node)
         {
-            console.log(node, &format!("start it as {}", member.id));
+            console.log(node, &format!("starting as member {}", member.id));
             console.world.join(node, member.id, &members);
             return Ok(());
         }
@@ -244,7 +251,7 @@ fn start_as_listed(console: &mut Console<'_>, node: usize, mut probes: Vec<Probe
 }
 
 fn promote(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
-    console.log(node, &format!("{change:?}"));
+    console.log(node, &format!("requesting {}", describe_change(&change)));
     let mut probes = vec![signals::reply(change)];
     if console.prng.chance(1, 2) {
         probes.push(signals::listed_as_voter(node, None));
@@ -254,7 +261,7 @@ fn promote(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outc
     Ok(())
 }
 
-/// Waits for one of the signals that a new member votes.
+/// Waits for one of the signals that indicate that a new member is a voter.
 fn await_vote(console: &mut Console<'_>, node: usize, former: Option<NodeId>) -> Outcome {
     if console.prng.chance(1, 4) {
         console.await_signal(node, vec![signals::listed_as_voter(node, former)])?;
@@ -265,7 +272,7 @@ fn await_vote(console: &mut Console<'_>, node: usize, former: Option<NodeId>) ->
     Ok(())
 }
 
-/// Waits for one of the signals that the node itself gives.
+/// Waits for the node itself to report that it is ready or healthy.
 fn await_green(console: &mut Console<'_>, node: usize) -> Outcome {
     if console.prng.chance(1, 3) {
         return console.await_ready(node);
@@ -279,7 +286,8 @@ fn remove(console: &mut Console<'_>, node: usize) -> Outcome {
     remove_by(console, node, change)
 }
 
-/// The request of ZooKeeper's `reconfig`, of Consul's `leave` or of `member remove`.
+/// Returns a random kind of removal request: ZooKeeper `reconfig`, Consul `leave` or
+/// `member remove`.
 fn removal(console: &mut Console<'_>, node: usize) -> Outcome<MemberChange> {
     let id = console.world.hosts.at(node).id;
     Ok(match console.prng.below(4) {
@@ -296,18 +304,19 @@ fn removal(console: &mut Console<'_>, node: usize) -> Outcome<MemberChange> {
     })
 }
 
-/// Removes a member, and destroys its machine as soon as the reply or the list allows.
+/// Removes a member, and destroys its machine as soon as the response or the member list allows.
 pub(super) fn remove_by(console: &mut Console<'_>, node: usize, change: MemberChange) -> Outcome {
-    // That reply only says that the departure has begun, and reaches no client.
+    // The response to `Retire` only confirms that the removal has started, and is not visible to
+    // clients.
     let is_retiring = matches!(change, MemberChange::Retire { .. });
-    console.log(node, &format!("{change:?}"));
+    console.log(node, &format!("requesting {}", describe_change(&change)));
     console.world.invariants.voters.on_removal_requested();
     if let Some(standing @ Standing::Voter) = console.inventory.members.get_mut(&node) {
         *standing = Standing::Leaving;
     }
     let mut reply = signals::reply(change);
     if console.world.up().contains(&node) && console.prng.chance(1, 3) {
-        console.log(node, "it gets that request itself");
+        console.log(node, "sending the request to the member that is being removed");
         reply = reply.at(node);
     }
     let mut probes = vec![reply];
@@ -319,14 +328,15 @@ pub(super) fn remove_by(console: &mut Console<'_>, node: usize, change: MemberCh
         console.await_signal(node, vec![signals::unlisted(node)])?;
     }
     console.inventory.members.remove(&node);
-    console.log(node, "destroy it");
+    console.log(node, "destroying the machine");
     if !console.world.hosts.at(node).wiped {
         console.world.wipe(node);
     }
     Ok(())
 }
 
-/// Adds or changes the line of a machine, as ZooKeeper's `reconfig` does.
+/// Returns a change that adds or updates a machine's server line, like ZooKeeper's `reconfig`
+/// command.
 fn put_server(node: usize, number: u64, is_observer: bool) -> MemberChange {
     let server = Server { number, peer_url: peer_url(node), is_observer, details: String::new() };
     MemberChange::Reconfigure(Reconfiguration {
@@ -342,6 +352,20 @@ fn server_number(console: &mut Console<'_>, node: usize) -> Outcome<u64> {
         list.servers.iter().find(|it| it.peer_url == peer_url(node)).map(|it| it.number)
     };
     let request = generate::of_cluster(Body::Read(StateQuery::Servers));
-    let probe = Probe::new("it has a number", request, move |it| number(it).is_some());
+    let probe = Probe::new("the member has a server ID", request, move |it| number(it).is_some());
     Ok(number(&console.poll(vec![probe])?.response).unwrap_or_default())
+}
+
+/// Returns the name of the command that requests a change, for the transcript.
+const fn describe_change(change: &MemberChange) -> &'static str {
+    match change {
+        MemberChange::Add { learner: true, .. } => "`member add --learner`",
+        MemberChange::Add { .. } => "`member add`",
+        MemberChange::Join { .. } => "a join",
+        MemberChange::Promote(_) => "`member promote`",
+        MemberChange::Remove(_) => "`member remove`",
+        MemberChange::Retire { .. } => "a Consul `leave`",
+        MemberChange::Reconfigure(_) => "a ZooKeeper `reconfig`",
+        _ => "a membership change",
+    }
 }

@@ -1,4 +1,5 @@
-//! Founds or restores the cluster and fills its keyspaces, and reads them back at the end.
+//! Bootstraps or restores the cluster and fills its keyspaces. At the end of the run, it reads them
+//! back.
 
 use super::console::{Console, Outcome};
 use super::inventory::Standing;
@@ -14,10 +15,10 @@ use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, 
 use model::session::Sessions;
 use node::event::{Body, Response};
 
-/// The size of the values that fill a keyspace.
+/// The size of the values used to fill a keyspace, in bytes.
 const VALUE_BYTES: usize = 16_000;
 
-/// Starts the founders, and creates the keyspaces and their writers.
+/// Starts the initial members, and creates the keyspaces and their writers.
 pub(super) fn found(console: &mut Console<'_>) -> Outcome {
     let params = console.params;
     let keys = params.filled_bytes().div_ceil(VALUE_BYTES as u64);
@@ -55,12 +56,13 @@ pub(super) fn found(console: &mut Console<'_>) -> Outcome {
     console.await_writes()
 }
 
-/// Values differ, so that no copy can share them.
+/// Returns a distinct value for each key, so that values cannot be deduplicated during a copy.
 fn value(key: u64) -> Bytes {
     key.to_le_bytes().repeat(VALUE_BYTES / size_of::<u64>()).into()
 }
 
-/// The state that is read from a snapshot of etcd. Its index says nothing about its size.
+/// Builds a state as if it were read from an etcd snapshot. It is at index 1, regardless of its
+/// size.
 fn restored_state(keys: u64) -> Machine {
     let revision = Revision(2);
     let version = |key: u64| StoredVersion {
@@ -77,7 +79,7 @@ fn restored_state(keys: u64) -> Machine {
     };
     let versions: Vec<_> = (0..keys).map(version).collect();
     let (data, _) = Data::from_versions(&versions, revision, Some(revision), Sessions::default())
-        .expect("the keys differ");
+        .expect("the keys are distinct");
     let mut machine = Machine::with(KeyspaceId::DEFAULT, data);
     machine.skip(Index(1));
     machine
@@ -96,27 +98,31 @@ fn create(console: &mut Console<'_>, store: Store, service: ServiceKind, shards:
     let exists = |it: &Response| {
         matches!(it, Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists))
     };
-    console.poll(vec![Probe::new("it exists", request, exists)]).map(drop)
+    console.poll(vec![Probe::new("the keyspace exists", request, exists)]).map(drop)
 }
 
 fn fill(console: &mut Console<'_>, store: Store, keys: u64) -> Outcome {
     for key in 0..keys {
         let request = store.write(NodeId::ZERO, key, value(key));
-        console.poll(vec![Probe::new("it is written", request, is_acknowledgement)])?;
+        console.poll(vec![Probe::new("the write is acknowledged", request, is_acknowledgement)])?;
     }
     Ok(())
 }
 
-/// Requires every voter to serve every acknowledged key.
+/// Checks that every voter returns every acknowledged key.
 pub(super) fn read_back(console: &mut Console<'_>) -> Outcome {
     for Writer { store, next_key, .. } in core::mem::take(&mut console.writers) {
         let Some(request) = store.read() else { continue };
         for node in console.voters() {
-            let probe = Probe::new("it is read", request.clone(), |it| keys_in(it).is_some());
+            let probe =
+                Probe::new("the read succeeds", request.clone(), |it| keys_in(it).is_some());
             let found = keys_in(&console.poll(vec![probe.at(node)])?.response).unwrap_or_default();
             if let Some(key) = (0..next_key).find(|key| !found.contains(key)) {
-                let what =
-                    format!("{} lacks the acknowledged key {key} at {}", store.name(), name(node));
+                let what = format!(
+                    "acknowledged key {key} is missing from {} at {}",
+                    store.name(),
+                    name(node)
+                );
                 return Err(Violation::new("impatient/lost", what));
             }
         }

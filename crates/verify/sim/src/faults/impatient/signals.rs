@@ -1,4 +1,4 @@
-//! The replies and public signals that the operator takes as permission.
+//! The responses and public health signals that the operator treats as permission to continue.
 
 use super::stores::Store;
 use crate::hardware::host::peer_url;
@@ -7,11 +7,12 @@ use base::NodeId;
 use metadata::member::Role;
 use node::event::{Body, Member, MemberChange, MemberError, Request, Response, StateQuery};
 
-/// A request that is repeated until its response is the awaited one.
+/// A request that is retried until it gets the expected response.
 pub(crate) struct Probe {
-    /// What the awaited response says, for the transcript.
+    /// A description of the expected response, for the transcript.
     pub(super) meaning: &'static str,
-    /// The node that is asked while its machine exists. Otherwise any voter is.
+    /// The node to query. If this is `None` or the machine has been wiped, a random voter is
+    /// queried.
     pub(super) node: Option<usize>,
     pub(crate) request: Request,
     pub(crate) accepts: Box<dyn Fn(&Response) -> bool>,
@@ -31,12 +32,13 @@ impl Probe {
     }
 }
 
-/// The member that a list has on this machine.
+/// Returns the listed member that runs on this machine.
 pub(crate) fn member_on(members: &[Member], node: usize) -> Option<&Member> {
     members.iter().find(|it| it.peer_urls.contains(&peer_url(node)))
 }
 
-/// The change succeeds, or is refused because an earlier attempt has.
+/// Returns a probe that waits until the change succeeds, or is rejected because an earlier attempt
+/// succeeded.
 pub(crate) fn reply(change: MemberChange) -> Probe {
     let repeated = match change {
         MemberChange::Remove(_) => Some(MemberError::Unknown),
@@ -45,7 +47,7 @@ pub(crate) fn reply(change: MemberChange) -> Probe {
         _ => None,
     };
     let request = generate::of_cluster(Body::ChangeMembers(change));
-    Probe::new("the reply says that it is done", request, move |response| match response {
+    Probe::new("the change is acknowledged", request, move |response| match response {
         Response::Members(_) | Response::Joined { .. } => true,
         Response::Unchanged(why) => Some(*why) == repeated,
         _ => false,
@@ -58,22 +60,24 @@ fn list(meaning: &'static str, shows: impl Fn(&[Member]) -> bool + 'static) -> P
 }
 
 pub(crate) fn listed(node: usize) -> Probe {
-    list("it is listed", move |all| member_on(all, node).is_some())
+    list("the member is listed", move |all| member_on(all, node).is_some())
 }
 
 pub(super) fn unlisted(node: usize) -> Probe {
-    list("it is not listed any more", move |all| member_on(all, node).is_none())
+    list("the member is no longer listed", move |all| member_on(all, node).is_none())
 }
 
-/// The machine has a voter, other than the `former` one.
+/// Returns a probe that waits until the machine is listed as a voter with an ID other than
+/// `former`.
 pub(crate) fn listed_as_voter(node: usize, former: Option<NodeId>) -> Probe {
     let votes = move |it: &Member| it.role == Role::Voter && Some(it.id) != former;
-    list("it is listed as a voter", move |all| member_on(all, node).is_some_and(votes))
+    list("the member is listed as a voter", move |all| member_on(all, node).is_some_and(votes))
 }
 
-/// What `/readyz`, the four-letter words and Consul's autopilot health are made from.
+/// Returns a probe for the status that backs `/readyz`, the ZooKeeper four-letter words and Consul
+/// autopilot health.
 pub(super) fn healthy(node: usize, store: Store) -> Probe {
     let request = generate::request(store.keyspace(), Body::KeyspaceStatus);
     let is_green = |response: &Response| matches!(response, Response::KeyspaceStatus(it) if it.leader.is_some() && !it.lacks_vote);
-    Probe::new("its health probe is green", request, is_green).at(node)
+    Probe::new("the health probe passes", request, is_green).at(node)
 }

@@ -9,11 +9,11 @@ use proto::etcdserverpb::{Member, StatusResponse};
 use proto::trimaranpb::KeyspacesResponse;
 use recovery::messages::{held_to_wire, member_to_wire, to_wire};
 
-/// What the command concludes if it can query only the `reachable` nodes. The first one lists the members. `None` if
-/// that node has no metadata yet.
+/// Returns the health that `status` would report if it could query only the `reachable` nodes. The
+/// first node provides the member list. Returns `None` if that node has no metadata yet.
 ///
-/// Unlike the command, this does not pass on the texts of errors, and takes a list of keyspaces for current if its
-/// node follows a leader. Neither affects the fault tolerance.
+/// Unlike the real command, this omits error messages, and treats a keyspace list as current if its
+/// node has a leader. Neither difference affects the reported fault tolerance.
 pub(super) fn query(
     console: &mut Console<'_>,
     reachable: &[usize],

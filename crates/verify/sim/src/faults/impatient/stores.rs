@@ -1,4 +1,4 @@
-//! The requests that write numbered keys to each kind of keyspace, and read them again.
+//! Builds the requests that write numeric keys to each kind of keyspace and read them back.
 
 use crate::workload::generate;
 use base::{KeyspaceId, NodeId};
@@ -8,21 +8,21 @@ use metadata::keyspace::KeyspaceChange;
 use model::contract::Response as _;
 use node::event::{Body, Request, Response, ServiceResponse};
 
-/// Something that must take writes.
+/// A keyspace, or the metadata group, whose availability for writes is checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Store {
     Metadata,
     Default,
-    /// It has a replica on every voter.
+    /// A Consul keyspace, which has a replica on every voter.
     Consul,
-    /// Each of its shards has the usual number of replicas.
+    /// A sharded keyspace, with the default number of replicas per shard.
     Sharded,
 }
 
 impl Store {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Metadata => "the metadata",
+            Self::Metadata => "the metadata group",
             Self::Default => "default",
             Self::Consul => "consul",
             Self::Sharded => "sharded",
@@ -36,7 +36,8 @@ impl Store {
         }
     }
 
-    /// A write for the member `node`. The metadata has no keys, and gets an entry that changes nothing.
+    /// Returns a write request. The metadata group has no keys, so it gets a no-op change for the
+    /// member `node`.
     pub(crate) fn write(self, node: NodeId, key: u64, value: Bytes) -> Request {
         let key = key.to_string();
         let body = match self {
@@ -61,7 +62,7 @@ impl Store {
         generate::request(self.keyspace(), body)
     }
 
-    /// A read of all keys, if it has any.
+    /// Returns a request that reads all keys, or `None` for the metadata group.
     pub(crate) fn read(self) -> Option<Request> {
         match self {
             Self::Metadata => None,
@@ -74,7 +75,7 @@ impl Store {
     }
 }
 
-/// Whether this response to [`Store::write`] is a success.
+/// Returns true if this response to [`Store::write`] reports success.
 pub(crate) fn is_acknowledgement(response: &Response) -> bool {
     match response {
         Response::Service(response) => response.is_ok(),
@@ -86,7 +87,7 @@ pub(crate) fn is_acknowledgement(response: &Response) -> bool {
     }
 }
 
-/// The keys in a successful response to [`Store::read`].
+/// Returns the keys in a successful response to [`Store::read`].
 pub(crate) fn keys_in(response: &Response) -> Option<Vec<u64>> {
     match response {
         Response::Service(ServiceResponse::Etcd(it)) => match &it.result {

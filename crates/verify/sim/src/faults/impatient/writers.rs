@@ -1,4 +1,4 @@
-//! One client for each store, which writes numbered keys and notices when the writes stop.
+//! One client per store, which writes consecutive keys and detects when writes stop succeeding.
 
 use super::stores::{Store, is_acknowledgement};
 use crate::world::World;
@@ -6,23 +6,24 @@ use base::{RequestId, Time};
 use bytes::Bytes;
 use node::event::Response;
 
-/// After so many election timeouts a client tries again, at any node.
+/// The number of election timeouts after which a client retries at a random node.
 const ATTEMPT_ELECTIONS: u32 = 2;
 
-/// So many keys in a row reach all shards in most cases.
+/// The number of consecutive keys that is usually enough to reach every shard.
 const SHARDED_WRITES: u64 = 6;
 
-/// A client that repeats each write until it is acknowledged, so one lost shard stops it.
+/// A client that retries each write until it is acknowledged, so a single unavailable shard blocks
+/// it.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) store: Store,
-    /// All keys below this one are acknowledged.
+    /// The next key to write. All lower keys have been acknowledged.
     pub(super) next_key: u64,
-    /// Since when it has had a right to an acknowledgement.
+    /// The time since which the current write has been expected to succeed.
     pub(super) waiting_since: Time,
-    /// The operator waits for the keys below this one.
+    /// The operator is waiting for all keys below this one.
     awaited: u64,
-    /// The attempts to write `next_key`. A late response counts too.
+    /// The pending attempts to write `next_key`. A late response to any of them counts.
     attempts: Vec<RequestId>,
     next_attempt: Time,
 }
@@ -39,7 +40,8 @@ impl Writer {
         }
     }
 
-    /// Begins to show that the store takes writes from `now` on. Earlier attempts prove nothing.
+    /// Starts a check that the store accepts writes from `now` onward. Responses to earlier
+    /// attempts are ignored.
     pub(super) fn begin_proof(&mut self, now: Time) {
         self.awaited =
             self.next_key + if self.store == Store::Sharded { SHARDED_WRITES } else { 1 };
@@ -51,7 +53,7 @@ impl Writer {
         self.next_key < self.awaited
     }
 
-    /// Sends a write to this node, if one is due.
+    /// Sends a write to `node` if one is due.
     pub(super) fn on_tick(&mut self, node: usize, world: &mut World) {
         if self.next_attempt <= world.now() {
             let request =

@@ -1,8 +1,10 @@
-//! Writes and deletes keys one at a time, remembers the log position of each, and checks the keys after a recovery.
+//! Writes and deletes keys one at a time, records the log position of each change, and checks the
+//! keys after a recovery.
 
 use crate::faults::impatient::stores::{Store, is_acknowledgement, keys_in};
 use crate::hardware::disk::{Crash, Moment};
 use crate::params::RecoveryParams;
+use crate::record::describe;
 use crate::record::{Violation, name};
 use crate::workload::generate;
 use crate::world::{Observed, World};
@@ -16,7 +18,7 @@ use std::collections::BTreeMap;
 /// The number of election timeouts within which every step must succeed.
 pub(super) const ELECTIONS_MAX: u32 = 120;
 
-/// The first violation ends the script.
+/// The result of a script step. The first violation ends the script.
 pub(super) type Outcome<T = ()> = Result<T, Violation>;
 
 /// A log index for each group.
@@ -92,7 +94,7 @@ impl Client {
         run_until(world, end, None).map(drop)
     }
 
-    /// Repeats a request at random nodes until its response `is_final`.
+    /// Retries a request at random nodes until `is_final` accepts the response.
     pub(super) fn repeat(
         &mut self,
         world: &mut World,
@@ -105,8 +107,13 @@ impl Client {
             match call(world, node, request.clone())? {
                 Some((response, _)) if is_final(&response) => return Ok(response),
                 last if world.now() > end => {
+                    let last = describe::optional(last.map(|(it, _)| describe::response(&it)));
                     let body: String = format!("{:?}", request.body).chars().take(100).collect();
-                    let what = format!("{} responded to {body} with {last:?}", name(node));
+                    let what = format!(
+                        "a request did not succeed in time; last response from {}: {last}\n    \
+                         request: {body}",
+                        name(node)
+                    );
                     return Err(Violation::new("recovery/serves", what));
                 }
                 _ => self.wait(world, 1)?,
@@ -136,7 +143,8 @@ impl Client {
         world.request(node, self.next_put(Store::Default));
     }
 
-    /// Sends one phase of puts and deletions. None is retried, so each key has at most one entry of either kind.
+    /// Sends one phase of puts and deletions. They are never retried, so the log has at most one
+    /// put and one deletion per key.
     pub(super) fn write_some(&mut self, world: &mut World) -> Outcome {
         for _ in 0..self.params.writes {
             let stores = self.stores();
@@ -155,7 +163,8 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes the oldest key, which is the most likely to be in a checkpoint and to return from there.
+    /// Deletes the oldest key. It is the most likely to be in a checkpoint, from which a faulty
+    /// recovery could resurrect it.
     fn delete_one(&mut self, world: &mut World, store: Store) -> Outcome {
         let is_present = |it: &Key| it.store == store && it.deletion == Deletion::NotRequested;
         let Some(at) = self.keys.iter().position(is_present) else { return Ok(()) };
@@ -169,7 +178,7 @@ impl Client {
         Ok(())
     }
 
-    /// Returns the position of the write if it was acknowledged.
+    /// Sends a write, and returns its log position if it was acknowledged.
     fn write(&mut self, world: &mut World, request: Request) -> Outcome<Option<Served>> {
         let node = self.any_node(world);
         match call(world, node, request)? {
@@ -178,8 +187,9 @@ impl Client {
         }
     }
 
-    /// Requires the keys of `store` to reflect every write up to the `readable` position of its group, and to be the
-    /// result of a prefix of the group's log. Then requires the keyspace to accept a write.
+    /// Checks that the keys in `store` reflect every write up to each group's `readable` position,
+    /// and are the result of a prefix of that group's log. Then checks that the keyspace accepts a
+    /// write.
     pub(super) fn check(
         &mut self,
         world: &mut World,
@@ -189,7 +199,7 @@ impl Client {
         let Some(read) = store.read() else { return Ok(()) };
         let response = self.repeat(world, &read, is_acknowledgement)?;
         let found = keys_in(&response).unwrap_or_default();
-        // For each group, the last write that is visible and the first that is not.
+        // Find the last visible write and the first missing write in each group.
         let mut visible = readable.clone();
         let mut missing: BTreeMap<GroupId, (Index, String)> = BTreeMap::new();
         for key in self.keys.iter().filter(|it| it.store == store) {
@@ -212,7 +222,8 @@ impl Client {
             let last = visible.get(&group).copied().unwrap_or_default();
             if index <= last {
                 let what = format!(
-                    "{what} at {index} of {group} is lost, but the log is readable or was recovered up to {last}"
+                    "{what} (entry {index} of {group}) was lost, although the log was readable \
+                     or was recovered up to entry {last}"
                 );
                 return Err(Violation::new("recovery/lost", what));
             }
@@ -255,4 +266,9 @@ fn run_until(
         }
     }
     if world.violations.is_empty() { Ok(None) } else { Err(world.violations.remove(0)) }
+}
+
+/// Lists the position of each group, for the transcript.
+pub(super) fn describe_positions(positions: &Positions) -> String {
+    describe::list(positions.iter().map(|(group, index)| format!("{index} in {group}")))
 }

@@ -1,6 +1,7 @@
-//! Damages the logs of a majority of all nodes, and builds a new cluster as `recover quorum` does.
+//! Damages the logs on a majority of nodes, and builds a new cluster from them as `recover quorum`
+//! does.
 
-use super::client::{Client, Outcome, Positions};
+use super::client::{Client, Outcome, Positions, describe_positions};
 use super::damage::{self, IntactEntries};
 use crate::faults::impatient::stores::Store;
 use crate::hardware::host::peer_url;
@@ -14,13 +15,13 @@ use recovery::bump::RevisionBump;
 use recovery::rescue::{self, RescueError, RescueOptions, Survivor};
 use std::collections::BTreeMap;
 
-/// A surviving disk. Recovery must leave every byte of it intact.
+/// A surviving disk, which recovery must not modify.
 struct ReadOnlyDisk(MemoryDisk);
 
 impl Disk for ReadOnlyDisk {
     fn perform(&mut self, op: DiskOp) -> DiskDone {
         let only_reads = matches!(op, DiskOp::Read { .. } | DiskOp::List { .. } | DiskOp::Measure);
-        assert!(only_reads, "recovery modifies a surviving directory: {op:?}");
+        assert!(only_reads, "recovery tried to modify a surviving data directory: {op:?}");
         self.0.perform(op)
     }
 }
@@ -33,7 +34,7 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
     let mut logs = damage_majority(client, world)?;
     if logs.len() > 1 && client.prng.chance(1, 4) {
         let lost = client.prng.below(logs.len() as u64) as usize;
-        client.log(world, &format!("the directory of {} is lost", name(lost)));
+        client.log(world, &format!("destroy the data directory of {}", name(lost)));
         logs.remove(&lost);
     }
     for node in logs.keys() {
@@ -43,8 +44,12 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
         }
     }
     let readable = damage::readable(world, &logs, &groups);
-    client.log(world, &format!("recover the cluster; readable are {readable:?}"));
-    // If the damage has destroyed the first entries of the metadata, there may be no cluster or keyspace to recover.
+    client.log(
+        world,
+        &format!("recover the cluster; last readable entries: {}", describe_positions(&readable)),
+    );
+    // If the damage destroyed the first metadata entries, there may be no cluster or keyspace to
+    // recover.
     let has_keyspaces = readable.get(&GroupId::METADATA).copied() >= created;
     let mut recovered = match recover(client, world, &logs) {
         Ok(recovered) => recovered,
@@ -60,17 +65,19 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
     Ok(())
 }
 
-/// Stops all nodes, damages most logs, and lets the nodes quarantine them if the run has restarts.
+/// Stops all nodes and damages a majority of their logs. If the run includes restarts, the nodes
+/// then quarantine those logs.
 fn damage_majority(
     client: &mut Client,
     world: &mut World,
 ) -> Outcome<BTreeMap<usize, IntactEntries>> {
-    // Without a pause, the last entries are not known to be committed. The first ones must be known to be durable.
+    // Without a pause, the nodes do not know that their last entries are committed. Short runs
+    // always pause, because at least the first entries must be known to be durable.
     if client.params.writes < 20 || client.prng.chance(2, 3) {
         client.wait(world, 3)?;
     }
     let size = world.size();
-    // A node that is already down comes last, so that its outdated log tends to be the intact one.
+    // Put any node that is already down last, so that its outdated log tends to be the intact one.
     let mut nodes = world.up();
     nodes.extend((0..size).filter(|it| !world.up().contains(it)));
     for node in world.up() {
@@ -81,7 +88,7 @@ fn damage_majority(
     for (rank, node) in nodes.into_iter().enumerate() {
         logs.insert(node, damage::inspect(client, world, node, rank < damaged));
     }
-    // The only voter refuses to start with a damaged log.
+    // The only voter of a cluster refuses to start with a damaged log.
     let restarts = if size == 1 { 0 } else { client.params.restarts };
     for _ in 0..restarts {
         for node in 0..size {
@@ -129,7 +136,8 @@ fn recover(
     Ok(recovered)
 }
 
-/// Starts the recovered node, and requires each of its groups to begin at or after the readable position.
+/// Starts the recovered node, and checks that each group starts at or after its last readable
+/// entry.
 fn start(recovered: &mut World, readable: &Positions) -> Outcome {
     recovered.start(0, None);
     let Some(lane) = &recovered.hosts.at(0).lane else {
@@ -138,8 +146,10 @@ fn start(recovered: &mut World, readable: &Positions) -> Outcome {
     for (group, readable) in readable {
         let Some(applied) = lane.applied(*group) else { continue };
         if applied < *readable {
-            let what =
-                format!("{group} is recovered up to {applied}, but readable up to {readable}");
+            let what = format!(
+                "{group} was only recovered up to entry {applied}, although it was readable \
+                     up to entry {readable}"
+            );
             return Err(Violation::new("recovery/lost", what));
         }
         recovered.invariants.logs.on_restored(*group, applied);

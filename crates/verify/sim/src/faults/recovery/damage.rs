@@ -1,7 +1,9 @@
-//! Damages logs, and computes how much of each group's committed history is still readable afterwards.
+//! Damages logs, and computes how much of each group's committed history is still readable
+//! afterwards.
 //!
-//! The computation shares no logic with recovery. It decodes the records before the damage, compares their bytes
-//! afterwards, and matches the intact ones against the entries that the cluster has applied.
+//! This computation shares no logic with the recovery code. It decodes the records before damaging
+//! the log, compares their bytes afterwards, and matches the intact records against the entries
+//! that the cluster has applied.
 
 use super::client::{Client, Positions};
 use crate::record::name;
@@ -11,16 +13,17 @@ use journal::checkpoint::{Slot, manifest_name};
 use journal::memory::{EntryHeader, LogExtent, MemoryDisk};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The committed entries that one node's log still has in intact records.
+/// The committed entries that are still intact in one node's log.
 #[derive(Debug, Default)]
 pub(super) struct IntactEntries {
-    /// Those before the first damaged record.
+    /// The entries before the first damaged record.
     prefix: BTreeSet<(GroupId, Index)>,
-    /// Those after the last damaged record.
+    /// The entries after the last damaged record.
     suffix: BTreeSet<(GroupId, Index)>,
 }
 
-/// Lists the committed entries in the log of a stopped node. If `damages` is set, it damages the log first.
+/// Returns the intact committed entries in a stopped node's log. If `damages` is true, it damages
+/// the log first.
 pub(super) fn inspect(
     client: &mut Client,
     world: &mut World,
@@ -51,16 +54,16 @@ pub(super) fn inspect(
         }
     }
     if before.content(FLOOR) != after.content(FLOOR) {
-        // Without the floor file, the start of the log proves nothing about what precedes it.
+        // Without the floor file, recovery cannot tell whether earlier records are missing.
         intact.suffix = core::mem::take(&mut intact.prefix);
     }
     intact
 }
 
-/// The file that records where the log starts.
+/// The floor file, which records where the log starts.
 const FLOOR: &str = "wal-0.floor";
 
-/// Corrupts records that are known to have been durable, so that the node notices the damage when it starts.
+/// Corrupts records that are known to be durable, so that the node detects the damage at startup.
 fn damage_log(
     client: &mut Client,
     world: &mut World,
@@ -83,9 +86,9 @@ fn damage_log(
     host.checkpoints.lost_data = true;
     if let Some(extent) = last {
         host.disk.memory().rot(&extent.file, extent.begin as u64 + 20, 1);
-        return format!("the last entry, {}", extent.lsn);
+        return format!("the last entry, in record {}", extent.lsn);
     }
-    // Checkpoints cover all entries, so the log has a floor file.
+    // All entries are covered by checkpoints, so the log must have a floor file.
     assert!(host.disk.memory().rot(FLOOR, 20, 1));
     FLOOR.into()
 }
@@ -99,8 +102,10 @@ pub(super) fn damage_checkpoint(
 ) {
     if let Some((index, slot)) = newest_checkpoint(world, node, group) {
         world.hosts.at_mut(node).disk.memory().rot(&manifest_name(group, slot), 20, 1);
-        client
-            .log(world, &format!("damage the checkpoint of {group} at {index} on {}", name(node)));
+        client.log(
+            world,
+            &format!("damage the checkpoint of {group} at entry {index} on {}", name(node)),
+        );
     }
 }
 
@@ -112,7 +117,8 @@ fn newest_checkpoint(world: &mut World, node: usize, group: GroupId) -> Option<(
     Slot::ALL.into_iter().filter_map(index_in).max()
 }
 
-/// The last committed index of `group` that the newest checkpoint of these nodes and one of their logs can restore.
+/// Returns the last committed index of `group` that can be restored from the newest checkpoint on
+/// these nodes plus any one of their logs.
 pub(super) fn readable_index(
     world: &mut World,
     logs: &BTreeMap<usize, IntactEntries>,
@@ -122,7 +128,8 @@ pub(super) fn readable_index(
     let checkpoint = checkpoints.map(|(index, _)| index).max().unwrap_or_default();
     let mut readable = checkpoint;
     for IntactEntries { prefix, suffix } in logs.values() {
-        // Records after the damage count only if they overlap the checkpoint, which proves that they continue it.
+        // Records after the damage only count if they overlap the checkpoint, which proves that
+        // there is no gap.
         let suffix = suffix.contains(&(group, checkpoint)).then_some(suffix);
         for entries in [prefix].into_iter().chain(suffix) {
             let mut last = checkpoint;
@@ -135,7 +142,7 @@ pub(super) fn readable_index(
     readable
 }
 
-/// [`readable_index`] for several groups.
+/// Returns the [`readable_index`] of each group.
 pub(super) fn readable(
     world: &mut World,
     logs: &BTreeMap<usize, IntactEntries>,
@@ -144,7 +151,7 @@ pub(super) fn readable(
     groups.iter().map(|group| (*group, readable_index(world, logs, *group))).collect()
 }
 
-/// Whether the cluster has committed this entry.
+/// Returns true if the cluster has committed this entry.
 fn is_committed(world: &World, header: EntryHeader) -> bool {
     let log = world.invariants.logs.of(header.group);
     let Some(committed) = log.get(header.index.prev().0 as usize) else { return false };

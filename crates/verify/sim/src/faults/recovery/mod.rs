@@ -1,11 +1,12 @@
-//! Damages the logs of a majority, runs the production recovery code on the simulated disks, and checks the result.
+//! The `recovery` theme: damages the logs on a majority, runs the production recovery code on the
+//! simulated disks, and checks the result.
 //!
-//! A recovery may lose what the damage destroyed, but nothing else. So the script decodes the damaged disks itself to
-//! find the last committed entry that is still readable, and requires the recovered cluster to reflect every write and
-//! every deletion up to that entry.
+//! A recovery may lose the data that the damage destroyed, but nothing else. The script therefore
+//! decodes the damaged disks itself to find the last committed entry that is still readable. The
+//! recovered cluster must reflect every write and deletion up to that entry.
 //!
-//! `client` writes and checks keys, `damage` corrupts logs and computes what is readable, and `cluster` and `shard`
-//! perform the two kinds of recovery.
+//! `client` writes and checks keys, `damage` corrupts logs and computes what is readable, and
+//! `cluster` and `shard` perform the two kinds of recovery.
 
 mod client;
 mod cluster;
@@ -23,7 +24,8 @@ use client::{Client, Outcome};
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, ServiceKind};
 use node::event::{Body, Response};
 
-/// Runs the script in a world whose nodes have not started. A violation includes the steps that led to it.
+/// Runs the script in a world whose nodes have not started yet. A violation includes the steps that
+/// led to it.
 pub(crate) fn run(world: &mut World, params: RecoveryParams, prng: Prng) {
     let mut client = Client::new(params, prng);
     if let Err(mut violation) = script(&mut client, world) {
@@ -65,8 +67,9 @@ fn create(
     Ok(())
 }
 
-/// Isolates the leader of `default`, lets it append entries that are never committed, and stops it. Its log may then be
-/// the longest and the only undamaged one, and must still lose to the logs of the next leadership.
+/// Isolates the leader of `default`, lets it append entries that are never committed, and stops it.
+/// Its log may then be the longest and the only undamaged one, but recovery must still prefer the
+/// logs from the next leader's term.
 fn leave_a_replica_behind(client: &mut Client, world: &mut World) -> Outcome {
     let leads = |node: &usize| {
         world.hosts.at(*node).lane.as_ref().is_some_and(|it| it.leads(GroupId::DEFAULT))

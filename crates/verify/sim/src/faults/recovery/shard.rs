@@ -1,7 +1,7 @@
-//! Damages the logs of most replicas of a shard while the metadata keeps its quorum, and rebuilds the keyspace as
-//! `recover shards` does.
+//! Damages the logs on a majority of a shard's replicas while the metadata group keeps its quorum,
+//! and rebuilds the keyspace as `recover shards` does.
 
-use super::client::{Client, ELECTIONS_MAX, Outcome, Positions, call};
+use super::client::{Client, ELECTIONS_MAX, Outcome, Positions, call, describe_positions};
 use super::damage;
 use crate::faults::impatient::stores::Store;
 use crate::record::Violation;
@@ -17,7 +17,7 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
     let old = keyspace(world);
     let holders = old.shards.first().map(|it| nodes_of(world, it)).unwrap_or_default();
     let (damaged, intact) = holders.split_at(holders.len() / 2 + 1);
-    // The intact replica misses the last writes, so only the damaged logs have them.
+    // Make the intact replica miss the last writes, so that only the damaged logs contain them.
     let lagging = intact.first().copied().filter(|_| client.prng.chance(2, 3));
     if let Some(node) = lagging {
         client.stop(world, node);
@@ -51,23 +51,31 @@ pub(super) fn damage_and_recover(client: &mut Client, world: &mut World) -> Outc
         client.wait(world, 10)?;
     }
     let plan = plan(world, &old, damaged)?;
-    client.log(world, &format!("recover {plan:?}; readable are {readable:?}"));
+    client.log(
+        world,
+        &format!(
+            "recover {} shards; last readable entries: {}",
+            plan.lost.len(),
+            describe_positions(&readable)
+        ),
+    );
     rebuild(client, world, plan)?;
     client.check(world, Store::Sharded, &readable)?;
     let is_repaired = |world: &World| damaged.iter().all(|it| world.hosts.at(*it).is_repaired());
-    wait_until(client, world, "the damaged nodes are not repaired", is_repaired)
+    wait_until(client, world, "the damaged nodes were not repaired in time", is_repaired)
 }
 
 fn keyspace(world: &World) -> Keyspace {
     let found = world.hosts.keyspaces().find(|it| it.name == Store::Sharded.name());
-    found.expect("it was created").clone()
+    found.expect("the keyspace was created during setup").clone()
 }
 
 fn nodes_of(world: &World, shard: &Shard) -> Vec<usize> {
     (0..world.size()).filter(|it| shard.nodes.contains(&world.hosts.at(*it).id)).collect()
 }
 
-/// Lists the shards without a quorum, each with the replica that reports the most recent log.
+/// Builds a recovery plan that lists each shard without a quorum, together with the replica that
+/// has the most recent log.
 fn plan(world: &mut World, old: &Keyspace, damaged: &[usize]) -> Outcome<RebuildPlan> {
     let mut plan = RebuildPlan::new(RebuildKind::Recover, old.group(0));
     plan.margin = 1_000;
@@ -104,7 +112,7 @@ fn rebuild(client: &mut Client, world: &mut World, plan: RebuildPlan) -> Outcome
     if let Response::KeyspaceUnchanged(why) = response {
         client.log(world, &format!("the last attempt was rejected: {why:?}"));
     }
-    wait_until(client, world, "the recovery does not finish", |world| {
+    wait_until(client, world, "the recovery did not finish in time", |world| {
         let rebuild = world.hosts.metadata().and_then(|it| it.rebuilds().newest());
         rebuild.is_some_and(|it| it.stage == RebuildStage::Done)
     })

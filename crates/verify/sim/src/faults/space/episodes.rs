@@ -1,17 +1,19 @@
-//! The ways in which disks fill, their remedies, and what must hold meanwhile.
+//! The episodes that fill disks in different ways, apply the suggested fixes, and check the
+//! cluster's behaviour in between.
 
 use super::operator::{Operator, Outcome, PATIENCE, STORES, require};
 use crate::faults::impatient::stores::Store;
+use crate::record::name;
 use crate::workload::generate;
 use base::GroupId;
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 use metadata::member::Role;
 use node::event::{Body, Response};
 
-/// So many updates are followed by a compaction. Their history counts as data.
+/// The number of updates between compactions. Their history counts towards the data size.
 const HISTORY_KEYS: u64 = 16;
 
-/// The keyspace beside `default`.
+/// Returns the definition of the sharded keyspace.
 pub(super) fn sharded(operator: &Operator<'_>, shards: usize) -> NewKeyspace {
     NewKeyspace {
         name: Store::Sharded.name().into(),
@@ -23,7 +25,7 @@ pub(super) fn sharded(operator: &Operator<'_>, shards: usize) -> NewKeyspace {
     }
 }
 
-/// Gives the nodes their disks, starts them, and fills both keyspaces.
+/// Sets the disk sizes, starts the nodes, and fills both keyspaces.
 pub(super) fn found(operator: &mut Operator<'_>) -> Outcome {
     let size = operator.size_of(2 * operator.params.keys + HISTORY_KEYS);
     let copies = if operator.world.size() < 3 { 2 } else { 1 };
@@ -32,7 +34,7 @@ pub(super) fn found(operator: &mut Operator<'_>) -> Outcome {
         operator.resize(node, bytes * operator.params.disk_percent / 100);
         operator.world.start(node, None);
     }
-    // With zones, there must be enough shards for the nodes that share a zone to split them.
+    // With zones, there must be enough shards to split between the nodes that share a zone.
     let extra_shards = if operator.world.params.zones > 0 { 3 } else { 0 };
     let shards = operator.prng.between(1, 3) as usize + extra_shards;
     let create = KeyspaceChange::Create(sharded(operator, shards));
@@ -42,12 +44,13 @@ pub(super) fn found(operator: &mut Operator<'_>) -> Outcome {
     settle(operator)
 }
 
-/// Brings the cluster back to its usual data, with every member up to date and no disk full.
+/// Returns the cluster to its baseline data set, with every member caught up and no disk full.
 pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
     for node in operator.world.up() {
         catch_up(operator, node)?;
     }
-    // Heartbeats tell the nodes that disks have space again, so one node may take a write that the next still refuses.
+    // Nodes learn about free space from heartbeats, so one node may accept a write that the next
+    // one would still reject.
     if operator.was_overfilled {
         operator.wait(1)?;
     }
@@ -61,15 +64,20 @@ pub(super) fn settle(operator: &mut Operator<'_>) -> Outcome {
         catch_up(operator, node)?;
     }
     operator.was_overfilled = false;
-    operator.log("the cluster has its usual data");
+    operator.log("the cluster is back to its baseline data");
     Ok(())
 }
 
-/// Puts a value. Only disks below the guide's size may be too small for it.
+/// Writes a value, enlarging disks until it fits. That must only be necessary on disks smaller than
+/// the recommended size.
 fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcome {
     let mut silent_rounds = 0;
     while !operator.put(store, key)? {
-        require(!operator.has_guide_size, "guide", "a write was refused as full")?;
+        require(
+            !operator.has_guide_size,
+            "sizing",
+            "a write was rejected for lack of space on disks of the recommended size",
+        )?;
         silent_rounds += 1;
         for node in operator.world.up() {
             let status = operator.status(node)?;
@@ -78,8 +86,8 @@ fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcom
                 silent_rounds = 0;
             }
         }
-        let what = "writes are rejected as full, and no node reports missing space";
-        require(silent_rounds < PATIENCE / 3, "says so", what)?;
+        let what = "writes are rejected for lack of space, but no node reports that it needs more";
+        require(silent_rounds < PATIENCE / 3, "reporting", what)?;
         operator.wait(3)?;
     }
     Ok(())
@@ -87,12 +95,13 @@ fn put_or_enlarge(operator: &mut Operator<'_>, store: Store, key: u64) -> Outcom
 
 fn enlarge_somewhat(operator: &mut Operator<'_>, node: usize) -> Outcome {
     let size = operator.usage(node).size;
-    require(size < 100 << 20, "remedy", "no disk is large enough")?;
+    require(size < 100 << 20, "suggested fix", "enlarging the disk never provided enough space")?;
     operator.enlarge(node, size / 10);
     Ok(())
 }
 
-/// Whether a node has applied all that any node has, in each of its groups.
+/// Returns true if, in each of its groups, the node has applied every entry that any node has
+/// applied.
 pub(super) fn is_caught_up(operator: &Operator<'_>, node: usize) -> bool {
     let Some(lane) = &operator.world.hosts.at(node).lane else { return false };
     let groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here());
@@ -100,7 +109,8 @@ pub(super) fn is_caught_up(operator: &Operator<'_>, node: usize) -> bool {
     held.all(|it| lane.applied(it) >= Some(operator.world.invariants.logs.last(it)))
 }
 
-/// Requires a node to catch up, or to say that it lacks the space. It then gets more.
+/// Waits for a node to catch up. If the node reports that it needs more space, its disk is
+/// enlarged. Staying behind without reporting a reason is a violation.
 fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
     let is_well = |it: &mut Operator<'_>| Ok(is_caught_up(it, node) && !it.status(node)?.disk_full);
     let mut silent_rounds = 0;
@@ -108,7 +118,11 @@ fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
         let status = operator.status(node)?;
         if status.disk_full || status.disk_missing > 0 {
             let may_lack = !operator.has_guide_size || status.disk_full && operator.was_overfilled;
-            require(may_lack, "guide", &format!("node {node} has no room to catch up"))?;
+            require(
+                may_lack,
+                "sizing",
+                &format!("{} has too little space to catch up", name(node)),
+            )?;
             if !status.disk_full {
                 operator.require_read_at(node)?;
             }
@@ -118,8 +132,8 @@ fn catch_up(operator: &mut Operator<'_>, node: usize) -> Outcome {
             silent_rounds += 1;
             require(
                 silent_rounds < PATIENCE / 20,
-                "says so",
-                &format!("node {node} stays behind, and names no reason"),
+                "reporting",
+                &format!("{} is not catching up, and reports no reason", name(node)),
             )?;
         }
     }
@@ -147,13 +161,18 @@ pub(super) fn delete_all(operator: &mut Operator<'_>, store: Store) -> Outcome {
     operator.delete_and_compact(store, &generate::everything())
 }
 
-/// Requires that a write is taken again.
+/// Waits until the store accepts a write again.
 fn await_space(operator: &mut Operator<'_>, store: Store) -> Outcome {
     let serves = operator.within(PATIENCE, |it| it.put(store, 0))?;
-    require(serves, "remedy", &format!("{} still refuses writes", store.name()))
+    require(
+        serves,
+        "suggested fix",
+        &format!("keyspace {} still rejects writes after space was freed", store.name()),
+    )
 }
 
-/// Clients write to one keyspace until they are refused. Deleting either keyspace frees the disks.
+/// Writes to one keyspace until writes are rejected. Deleting the data in either keyspace must free
+/// the disks.
 pub(super) fn clients_fill_the_disks(operator: &mut Operator<'_>) -> Outcome {
     let store = any_store(operator);
     operator.log(&format!("clients fill {}", store.name()));
@@ -163,7 +182,7 @@ pub(super) fn clients_fill_the_disks(operator: &mut Operator<'_>) -> Outcome {
         key += 1;
     }
     operator.maybe_restart()?;
-    // With five nodes, the shards of the other keyspace may be elsewhere.
+    // With five nodes, the other keyspace's shards may be on different nodes.
     if operator.world.size() <= 3 && operator.prng.chance(1, 2) {
         let other = if store == Store::Default { Store::Sharded } else { Store::Default };
         delete_all(operator, other)?;
@@ -174,7 +193,7 @@ pub(super) fn clients_fill_the_disks(operator: &mut Operator<'_>) -> Outcome {
     await_space(operator, store)
 }
 
-/// Requires the nodes to say that they are full, and to keep saying so unless they have freed space.
+/// Checks that the nodes report a full disk, and keep doing so unless they have freed space.
 fn require_full(operator: &mut Operator<'_>, nodes: &[usize]) -> Outcome {
     operator.wait(2)?;
     for _ in 0..12 {
@@ -186,8 +205,8 @@ fn require_full(operator: &mut Operator<'_>, nodes: &[usize]) -> Outcome {
             let has_space = [before, after].iter().any(|it| it.free + it.reserve > reserve);
             require(
                 is_full || has_space,
-                "says so",
-                &format!("node {node} denies that it is full"),
+                "reporting",
+                &format!("{} does not report that its disk is full", name(node)),
             )?;
         }
         operator.wait(1)?;
@@ -195,11 +214,13 @@ fn require_full(operator: &mut Operator<'_>, nodes: &[usize]) -> Outcome {
     Ok(())
 }
 
-/// Another program leaves no byte free on any disk. Removing its files frees them, and so does deleting data.
+/// Simulates another program that completely fills every disk. Either removing its files or
+/// deleting data must free the disks.
 pub(super) fn other_files_fill_the_disks(operator: &mut Operator<'_>) -> Outcome {
     let nodes = operator.world.up();
     operator.wait(2)?;
-    // Removing the other files is no remedy for a small disk that the last checkpoint has filled.
+    // First enlarge any small disk that the last checkpoint has filled, because removing the other
+    // files would not help it.
     for &node in &nodes {
         if operator.says_full(node) {
             catch_up(operator, node)?;
@@ -213,9 +234,10 @@ pub(super) fn other_files_fill_the_disks(operator: &mut Operator<'_>) -> Outcome
     operator.maybe_restart()?;
     match operator.prng.below(4) {
         0 => operator.remove_other_files(),
-        // These leave every chunk of keys with something to write.
+        // These deletions touch every key chunk without emptying it, so the next checkpoint must
+        // rewrite all of them.
         1 if operator.size_of(1).large == 0 => {
-            operator.log("delete three keys of four, and compact");
+            operator.log("delete three quarters of the keys, and compact");
             for store in STORES {
                 for key in operator.keys_of(store).into_iter().filter(|it| it % 4 > 0) {
                     operator.delete(store, key)?;
@@ -236,7 +258,8 @@ fn has_role(operator: &Operator<'_>, node: usize, role: Role) -> bool {
     operator.world.hosts.metadata().is_some_and(|it| it.members().has_role(id, role))
 }
 
-/// One full disk stops no write, and a standby with the room gets the vote.
+/// Fills a single disk. Writes must continue, and a standby with enough space must take over the
+/// node's vote.
 pub(super) fn other_files_fill_one_disk(operator: &mut Operator<'_>) -> Outcome {
     let node = operator.any_node();
     operator.fill(node);
@@ -253,14 +276,14 @@ pub(super) fn other_files_fill_one_disk(operator: &mut Operator<'_>) -> Outcome 
         require(
             operator.within(PATIENCE, has_handed_over)?,
             "vote",
-            "a full member keeps its vote",
+            "a member with a full disk kept its vote although a standby was available",
         )?;
     }
     operator.remove_other_files();
     Ok(())
 }
 
-/// A member misses so much that it needs a copy, which must not fill its disk.
+/// Keeps a member down until it needs a checkpoint transfer, which must not fill its disk.
 pub(super) fn a_member_is_absent(operator: &mut Operator<'_>) -> Outcome {
     let store = any_store(operator);
     update(operator, store, operator.params.keys)?;

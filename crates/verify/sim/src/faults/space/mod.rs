@@ -1,9 +1,13 @@
-//! Finite disks. Clients and other programs fill them, members fall behind, and keyspaces are rebuilt and recovered.
+//! The `space` theme, which simulates finite disks. Clients and other programs fill the disks,
+//! members fall behind, and keyspaces are rebuilt and recovered.
 //!
-//! The world never frees a disk by itself. The script applies only the remedy that the product prints, and the cluster must
-//! then serve. On disks of the size that the guide asks for, no remedy may be needed unless something has filled them.
+//! Space is never freed automatically by the simulator. The script applies only the fixes that
+//! Trimaran suggests, after which the cluster must be available again. On disks of the size that
+//! the sizing guide recommends, no fix may be needed unless the script has deliberately filled
+//! them.
 //!
-//! `episodes`, `rebuilds` and `reclamation` say what happens and what must follow. They act through an `operator`.
+//! `episodes`, `rebuilds` and `reclamation` define the scenarios and their expected results. They
+//! act through an `operator`.
 
 mod episodes;
 mod operator;
@@ -15,7 +19,8 @@ use crate::world::World;
 use base::prng::Prng;
 use operator::{Operator, Outcome};
 
-/// Runs the script in a world whose nodes have not started. A violation lists what the operator has done.
+/// Runs the script in a world whose nodes have not started yet. A violation includes the operator's
+/// transcript.
 pub(crate) fn run(world: &mut World, params: SpaceParams, prng: Prng) {
     let mut operator = Operator::new(world, params, prng);
     if let Err(mut violation) = script(&mut operator) {

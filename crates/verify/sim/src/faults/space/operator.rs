@@ -1,8 +1,10 @@
-//! The script's means: one request at a time, a record of what was acknowledged, and the disks.
+//! The operator of the `space` script. It sends one request at a time, tracks the acknowledged
+//! writes, and manipulates the disks.
 
 use crate::faults::impatient::stores::{Store, is_acknowledgement};
 use crate::hardware::disk::{Crash, Moment};
 use crate::params::SpaceParams;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::{Violation, name};
 use crate::workload::generate;
@@ -21,13 +23,13 @@ use std::collections::BTreeMap;
 /// The keyspaces that the script fills.
 pub(super) const STORES: [Store; 2] = [Store::Default, Store::Sharded];
 
-/// Within so many election timeouts everything must happen that is to happen.
+/// The number of election timeouts within which every step must complete.
 pub(super) const PATIENCE: u32 = 120;
 
-/// The file of another program.
+/// The name of the file with which another program fills a disk.
 const OTHER_FILE: &str = "other";
 
-/// The first violation ends the script.
+/// The result of a script step. The first violation ends the script.
 pub(super) type Outcome<T = ()> = Result<T, Violation>;
 
 /// The state of the script.
@@ -35,17 +37,19 @@ pub(super) struct Operator<'a> {
     pub(super) world: &'a mut World,
     pub(super) params: SpaceParams,
     pub(super) prng: Prng,
-    /// What the operator has done and seen, a line each.
+    /// The operator's actions and observations, one per line.
     pub(super) transcript: String,
-    /// Whether the disks are as large as the guide asks for.
+    /// Whether the disks are at least as large as the sizing guide recommends.
     pub(super) has_guide_size: bool,
-    /// A disk was filled to its last byte. Its log may then have missed the deletions, and no size guarantees that it catches up.
+    /// Whether a disk was filled completely. Its log may then have missed the deletions, so no disk
+    /// size guarantees that the node can catch up.
     pub(super) was_overfilled: bool,
-    /// The last acknowledged version of each key that must exist, by the name of its keyspace.
+    /// The last acknowledged version of each key that must exist, grouped by keyspace name.
     acknowledged: BTreeMap<&'static str, BTreeMap<u64, u64>>,
-    /// Each put has a version of its own.
+    /// The version of the last put. Every put gets a unique version.
     last_version: u64,
-    /// The discarded replicas that have not caught up: their node, their group, and its last committed entry at the time.
+    /// The discarded replicas that have not caught up yet, each as its node, its group, and the
+    /// group's commit index when it was discarded.
     discarded: Vec<(usize, GroupId, Index)>,
 }
 
@@ -65,9 +69,10 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Adds a line to the transcript, with the free space and the reserve of each disk in kB.
+    /// Adds a line to the transcript, with each disk's free space, reserve and size in kB.
     pub(super) fn log(&mut self, what: &str) {
-        self.transcript += &format!("\n  {} {what};", self.world.now());
+        self.transcript +=
+            &format!("\n  {} {what}; disks (kB free+reserve/size):", self.world.now());
         for node in 0..self.world.size() {
             let DiskUsage { size, free, reserve } = self.usage(node);
             self.transcript += &format!(" {}+{}/{}", free / 1000, reserve / 1000, size / 1000);
@@ -81,9 +86,9 @@ impl<'a> Operator<'a> {
         self.world.hosts.at(node).lane.as_ref().is_some_and(|it| it.is_disk_full())
     }
 
-    /// The size of so many of its values.
+    /// Returns the data size of `keys` keys and their values.
     pub(super) fn size_of(&self, keys: u64) -> DataSize {
-        // What the state counts for a key beside its value.
+        // The state machine's accounting overhead per key.
         let overhead = keys * 150;
         let values = keys * self.params.value_bytes as u64;
         if self.params.value_bytes < self.world.params.large_value_bytes {
@@ -101,14 +106,14 @@ impl<'a> Operator<'a> {
         self.world.hosts.at_mut(node).disk.memory().limit(Some(bytes));
     }
 
-    /// The printed remedy for a disk that is too small.
+    /// Enlarges a disk, which is the suggested fix when it is too small.
     pub(super) fn enlarge(&mut self, node: usize, bytes: u64) {
         let size = self.usage(node).size;
         self.resize(node, size + bytes);
         self.log(&format!("enlarge the disk of {}", name(node)));
     }
 
-    /// Another program takes every free byte.
+    /// Fills all free space on a disk with another program's file.
     pub(super) fn fill(&mut self, node: usize) {
         let bytes = self.usage(node).free as usize;
         let disk = self.world.hosts.at_mut(node).disk.memory();
@@ -122,7 +127,7 @@ impl<'a> Operator<'a> {
         for node in 0..self.world.size() {
             self.world.hosts.at_mut(node).disk.memory().perform(DiskOp::remove(OTHER_FILE));
         }
-        self.log("remove the other files");
+        self.log("remove the other program's files");
     }
 
     pub(super) fn stop(&mut self, node: usize) {
@@ -131,20 +136,24 @@ impl<'a> Operator<'a> {
         self.world.faults().crash(node, crash, Moment::Now);
     }
 
-    /// A node must start however full its disk is, and know that at once.
+    /// Starts a node. It must start even on a full disk, and must report the full disk immediately.
     pub(super) fn start(&mut self, node: usize) -> Outcome {
         self.log(&format!("start {}", name(node)));
         self.world.counts.restarts += 1;
         self.world.start(node, None);
-        require(self.world.up().contains(&node), "start", "a node does not start")?;
+        require(self.world.up().contains(&node), "start", "a node failed to start")?;
         if self.usage(node).free > 0 {
             return Ok(());
         }
         let is_full = self.status(node)?.disk_full;
-        require(is_full || self.usage(node).free > 0, "says so", "a full node starts as healthy")
+        require(
+            is_full || self.usage(node).free > 0,
+            "reporting",
+            "a node started on a full disk without reporting it",
+        )
     }
 
-    /// Sometimes restarts a node after a moment.
+    /// Sometimes restarts a random node after a short delay.
     pub(super) fn maybe_restart(&mut self) -> Outcome {
         if self.prng.chance(2, 3) {
             return Ok(());
@@ -156,7 +165,8 @@ impl<'a> Operator<'a> {
         self.start(node)
     }
 
-    /// Waits for so many election timeouts at most until a node is under repair, and restarts it a moment later.
+    /// Waits up to `elections` election timeouts for a node to start a repair, and restarts that
+    /// node shortly afterwards.
     pub(super) fn restart_during_repair(&mut self, elections: u32) -> Outcome {
         let step = self.world.params.heartbeat / 4;
         let end = self.after(elections);
@@ -180,7 +190,7 @@ impl<'a> Operator<'a> {
         self.prng.pick(&self.world.up()).copied().unwrap_or_default()
     }
 
-    /// The time after so many election timeouts.
+    /// Returns the time `elections` election timeouts from now.
     pub(super) fn after(&self, elections: u32) -> Time {
         self.world.now() + self.world.params.election * elections
     }
@@ -189,7 +199,7 @@ impl<'a> Operator<'a> {
         self.run_until(self.after(elections), None).map(drop)
     }
 
-    /// Steps the world until `end`, or until the response to a request has come.
+    /// Steps the world until `end`, or until the response to `awaited` arrives.
     fn run_until(&mut self, end: Time, awaited: Option<RequestId>) -> Outcome<Option<Response>> {
         while self.world.step(end) {
             if !self.world.violations.is_empty() {
@@ -217,7 +227,8 @@ impl<'a> Operator<'a> {
         Ok(None)
     }
 
-    /// Requires that a discarded replica does not vote before it has the entries that were committed when it was discarded.
+    /// Checks that a discarded replica does not vote until it has all entries that were committed
+    /// when it was discarded.
     fn check_discarded_replicas(&mut self) -> Outcome {
         for (node, group, committed) in core::mem::take(&mut self.discarded) {
             let lane = self.world.hosts.at(node).lane.as_ref();
@@ -225,7 +236,10 @@ impl<'a> Operator<'a> {
             if status.is_some_and(|it| it.last >= committed) {
                 continue;
             }
-            let what = format!("node {node} votes in {group} without the entries it has discarded");
+            let what = format!(
+                "{} votes in {group} before it has recovered the entries that it discarded",
+                name(node)
+            );
             require(status.is_none_or(|it| it.non_voting), "discard", &what)?;
             self.discarded.push((node, group, committed));
         }
@@ -246,7 +260,7 @@ impl<'a> Operator<'a> {
         Ok(response)
     }
 
-    /// Repeats a request at any node until it gets a response that `is_final`.
+    /// Retries a request at random nodes until `is_final` accepts the response.
     pub(super) fn repeat(
         &mut self,
         request: &Request,
@@ -258,8 +272,13 @@ impl<'a> Operator<'a> {
             match self.call(node, request.clone())? {
                 Some(response) if is_final(&response) => return Ok(response),
                 last if self.world.now() > end => {
+                    let last = describe::optional(last.as_ref().map(describe::response));
                     let asked: String = format!("{:?}", request.body).chars().take(100).collect();
-                    let what = format!("{} has last answered {asked} with {last:?}", name(node));
+                    let what = format!(
+                        "a request did not succeed in time; last response from {}: {last}\n    \
+                         request: {asked}",
+                        name(node)
+                    );
                     return Err(Violation::new("space/serves", what));
                 }
                 _ => self.wait(1)?,
@@ -277,10 +296,13 @@ impl<'a> Operator<'a> {
             }
             self.wait(1)?;
         }
-        Err(Violation::new("space/status", format!("{} gives no status", name(node))))
+        Err(Violation::new(
+            "space/status",
+            format!("{} did not respond to status requests", name(node)),
+        ))
     }
 
-    /// Requires a node to serve linearizable reads of `default` if any other one does.
+    /// Checks that a node serves linearizable reads of `default` whenever any other node does.
     pub(super) fn require_read_at(&mut self, node: usize) -> Outcome {
         let query = Query::Range(RangeQuery::of(KeyRange::One(Bytes::from_static(b"none"))));
         let read = generate::request(Store::Default.keyspace(), Body::Read(query.into()));
@@ -293,10 +315,14 @@ impl<'a> Operator<'a> {
             }
             Ok(serving.is_empty() || serving.contains(&node))
         })?;
-        require(is_served, "serves", &format!("node {node} lets its clients wait"))
+        require(
+            is_served,
+            "availability",
+            &format!("{} does not serve reads, although other nodes do", name(node)),
+        )
     }
 
-    /// Whether `holds` comes true within so many election timeouts.
+    /// Returns true if `holds` becomes true within `elections` election timeouts.
     pub(super) fn within(
         &mut self,
         elections: u32,
@@ -312,7 +338,7 @@ impl<'a> Operator<'a> {
         Ok(true)
     }
 
-    /// Puts a new value. Returns `false` if that is refused for lack of space.
+    /// Writes a new value. Returns `false` if the write is rejected for lack of space.
     pub(super) fn put(&mut self, store: Store, key: u64) -> Outcome<bool> {
         self.last_version += 1;
         let version = self.last_version;
@@ -342,12 +368,13 @@ impl<'a> Operator<'a> {
         .map(drop)
     }
 
-    /// Whether a client may compact a keyspace: only the cluster compacts one with several shards.
+    /// Returns true if a client may compact the keyspace. A keyspace with several shards can only
+    /// be compacted by the cluster.
     pub(super) fn can_compact(&self, store: Store) -> bool {
         !self.world.hosts.keyspaces().any(|it| it.name == store.name() && it.shards.len() > 1)
     }
 
-    /// Deletes a range in each shard, and compacts it.
+    /// Deletes a range in each shard, and compacts the keyspace if possible.
     pub(super) fn delete_and_compact(&mut self, store: Store, range: &KeyRange) -> Outcome {
         let keys = self.acknowledged.entry(store.name()).or_default();
         keys.retain(|key, _| !range.contains(key.to_string().as_bytes()));
@@ -362,12 +389,13 @@ impl<'a> Operator<'a> {
             let response = self.repeat(&write(Command::DeleteRange(delete)), is_acknowledgement)?;
             let Response::Service(ServiceResponse::Etcd(deleted)) = response else { continue };
             if !self.can_compact(store) {
-                // Its history stays until a disk is full, and the guide counts history as data.
+                // The history is kept until a disk is full, and the sizing guide counts history as
+                // data.
                 self.has_guide_size = false;
                 continue;
             }
             let compact = Compact { revision: deleted.revision, physical: false };
-            // A repeated compaction is answered with an error.
+            // A retried compaction returns an error, so accept any response from the state machine.
             self.repeat(&write(Command::Compact(compact)), |it| {
                 matches!(it, Response::Service(_))
             })?;
@@ -379,7 +407,8 @@ impl<'a> Operator<'a> {
         self.delete_and_compact(store, &KeyRange::One(Bytes::from_static(b"none")))
     }
 
-    /// Requires every acknowledged value, or a later one whose outcome was unknown.
+    /// Checks that each key has its last acknowledged value, or a later value whose outcome was
+    /// unknown.
     pub(super) fn read_back(&mut self) -> Outcome {
         for store in STORES {
             let query = Query::Range(RangeQuery::of(generate::everything()));
@@ -390,8 +419,12 @@ impl<'a> Operator<'a> {
                 let pair = found.kvs.iter().find(|it| it.key == key.to_string());
                 let found =
                     pair.and_then(|it| it.value.first_chunk()).map(|it| u64::from_le_bytes(*it));
-                let what =
-                    format!("key {key} of {} has version {found:?}, not {version}", store.name());
+                let what = format!(
+                    "key {key} in keyspace {} has version {}, but version {version} was \
+                         acknowledged",
+                    store.name(),
+                    describe::optional(found)
+                );
                 require(found >= Some(*version), "lost", &what)?;
             }
         }
@@ -399,10 +432,10 @@ impl<'a> Operator<'a> {
     }
 }
 
-/// Checks the moment at which a node has discarded its replica of `group`.
+/// Checks that it was safe for a node to discard its replica of `group`.
 ///
-/// Every entry that it has acknowledged must still be on a majority. It must also be the only replica under repair, and count
-/// for no quorum.
+/// Every entry that the node has acknowledged must still be on a majority. Its replica must also be
+/// the only one under repair, and must not count towards any quorum.
 fn check_discard(operator: &Operator<'_>, node: usize, group: GroupId) -> Outcome {
     let hosts = &operator.world.hosts;
     let status_of = |at: usize| hosts.at(at).lane.as_ref()?.protocol_status(group);
@@ -415,9 +448,13 @@ fn check_discard(operator: &Operator<'_>, node: usize, group: GroupId) -> Outcom
     };
     for voter in members.voters().into_iter().filter(|it| *it != hosts.at(node).id) {
         let status = others.clone().find(|at| hosts.at(*at).id == voter).and_then(status_of);
-        let what = format!("node {node} has discarded {group} while {voter} is down or in repair");
+        let what = format!(
+            "{} discarded its replica of {group} while {voter} was down or under repair",
+            name(node)
+        );
         require(status.is_some_and(|it| !it.non_voting), "discard", &what)?;
-        // After a restart, a node under repair votes in no group, whichever replica it has discarded.
+        // After a restart, a node under repair does not vote in any group, regardless of which
+        // replica it discarded.
         let lane = others
             .clone()
             .find(|at| hosts.at(*at).id == voter)
@@ -427,7 +464,7 @@ fn check_discard(operator: &Operator<'_>, node: usize, group: GroupId) -> Outcom
     Ok(())
 }
 
-/// A violation of the checker `space` unless `holds`.
+/// Returns a violation of the `space` checker unless `holds` is true.
 pub(super) fn require(holds: bool, rule: &str, what: &str) -> Outcome {
     if holds { Ok(()) } else { Err(Violation::new("space", format!("{rule}: {what}"))) }
 }

@@ -1,8 +1,11 @@
-//! Rebuilds on finite disks. One that does not fit is refused or cancelled, and never takes the clients' space.
+//! Runs rebuilds on finite disks. A rebuild that does not fit must be rejected or cancelled, and
+//! must never use up the space that clients need.
 
 use super::episodes::sharded;
 use super::operator::{Operator, Outcome, PATIENCE, require};
 use crate::faults::impatient::stores::Store;
+use crate::record::describe;
+use crate::record::name;
 use crate::workload::generate;
 use base::{Index, NodeId};
 use metadata::keyspace::{Keyspace, KeyspaceChange, KeyspaceError};
@@ -13,23 +16,25 @@ use node::event::{Body, Response};
 
 fn keyspace(operator: &Operator<'_>) -> Keyspace {
     let found = operator.world.hosts.keyspaces().find(|it| it.name == Store::Sharded.name());
-    found.expect("it was created").clone()
+    found.expect("the keyspace was created during setup").clone()
 }
 
 fn last_rebuild(operator: &Operator<'_>) -> Option<(Index, RebuildStage)> {
     operator.world.hosts.metadata()?.rebuilds().newest().map(|it| (it.id, it.stage))
 }
 
-/// Begins a rebuild. If it is refused with figures, the member gets what they say, and nothing may have changed.
+/// Starts a rebuild. If it is rejected for lack of space, checks that nothing has changed, enlarges
+/// the disk by the reported shortfall, and retries.
 fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> Outcome {
     let shards = operator.prng.between(1, 4) as usize;
     let change =
         KeyspaceChange::BeginRebuild(sharded(operator, shards), plan.clone().into(), check);
     let request = generate::of_cluster(Body::ChangeKeyspaces(change));
     let before = last_rebuild(operator);
-    // This script fills a disk within one heartbeat interval, which no real client could.
+    // Wait for heartbeats, because this script can fill a disk within one heartbeat interval, which
+    // no real client could.
     operator.wait(2)?;
-    operator.log(&format!("begin {:?} into {shards} shards with {check:?}", plan.kind));
+    operator.log(&format!("start a rebuild into {shards} shards"));
     for _ in 0..PATIENCE {
         let response = operator.repeat(&request, |it| !matches!(it, Response::Error(_)))?;
         if last_rebuild(operator).map(|it| it.0) != before.map(|it| it.0) {
@@ -41,16 +46,21 @@ fn begin(operator: &mut Operator<'_>, plan: &RebuildPlan, check: SpaceCheck) -> 
                 .removed
                 .iter()
                 .all(|id| hosts.metadata().is_some_and(|it| it.members().has(*id)));
-            require(are_members, "refusal", "a refused recovery has removed members")?;
-            let node = hosts.iter().position(|it| it.id == shortfall.node).expect("a member");
+            require(
+                are_members,
+                "rejection",
+                "a recovery removed members although it was rejected",
+            )?;
+            let node =
+                hosts.iter().position(|it| it.id == shortfall.node).expect("the node is a member");
             operator.enlarge(node, shortfall.needed - shortfall.spare);
         }
         operator.wait(2)?;
     }
-    require(false, "remedy", "the rebuild does not begin")
+    require(false, "suggested fix", "the rebuild did not start after the disks were enlarged")
 }
 
-/// Waits for the end of the rebuild. No disk may become full meanwhile.
+/// Waits for the rebuild to finish. No disk may fill up in the meantime.
 fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
     let mut roomy = Vec::new();
     for node in operator.world.up() {
@@ -66,15 +76,19 @@ fn follow(operator: &mut Operator<'_>) -> Outcome<Option<RebuildStage>> {
         .and_then(|it| it.rebuilds().newest())
         .is_some_and(|it| it.is_running())
     {
-        require(operator.world.now() < end, "rebuild", "it does not end")?;
+        require(operator.world.now() < end, "rebuild", "the rebuild did not finish in time")?;
         for &node in &roomy {
             let is_full = operator.status(node)?.disk_full;
-            require(!is_full, "share", &format!("the rebuild has filled the disk of node {node}"))?;
+            require(
+                !is_full,
+                "capacity",
+                &format!("the rebuild filled the disk of {}", name(node)),
+            )?;
         }
         operator.wait(1)?;
     }
     let stage = last_rebuild(operator).map(|it| it.1);
-    operator.log(&format!("the rebuild has ended as {stage:?}"));
+    operator.log(&format!("the rebuild ended; the keyspace {}", describe::optional(stage)));
     Ok(stage)
 }
 
@@ -82,7 +96,8 @@ fn true_size(operator: &Operator<'_>) -> SpaceCheck {
     SpaceCheck { size: operator.size_of(operator.params.keys), ..SpaceCheck::default() }
 }
 
-/// Gives the keyspace other shards. Some operators have a command of release 0.1, which names no size.
+/// Reshards the keyspace. Half of the time it omits the data size, as the command in release 0.1
+/// does.
 pub(super) fn reshape(operator: &mut Operator<'_>) -> Outcome {
     let knows_size = operator.prng.chance(1, 2);
     let check = if knows_size { true_size(operator) } else { SpaceCheck::default() };
@@ -92,11 +107,12 @@ pub(super) fn reshape(operator: &mut Operator<'_>) -> Outcome {
     require(
         stage == Some(RebuildStage::Done) || may_not_fit,
         "rebuild",
-        "it was accepted, and has failed",
+        "the rebuild was accepted, but then failed",
     )
 }
 
-/// Two holders of a shard are lost for good. A recovery that has removed them must succeed.
+/// Permanently stops two nodes that hold a shard, and recovers the keyspace. Once the recovery has
+/// removed those members, it must succeed.
 pub(super) fn recover(operator: &mut Operator<'_>) -> Outcome {
     let is_settled = |it: &mut Operator<'_>| Ok(!keyspace(it).shards.iter().any(|it| it.moving));
     if !operator.within(20, is_settled)? {
@@ -128,6 +144,6 @@ pub(super) fn recover(operator: &mut Operator<'_>) -> Outcome {
     require(
         follow(operator)? == Some(RebuildStage::Done),
         "recovery",
-        "it has removed members, and then failed",
+        "the recovery removed members, but then failed",
     )
 }

@@ -1,11 +1,14 @@
-//! Episodes in which deleting data is the only remedy. No disk is enlarged once it has filled.
+//! Episodes in which deleting data is the only available fix. No disk is enlarged after it has
+//! filled up.
 //!
-//! When disks fill at the same rate, all replicas stop at the same entry, and each can apply the deletions that follow. The hard
-//! cases are a replica that the others have left behind, and a log that has no room left for deletions.
+//! When disks fill at the same rate, all replicas stop at the same entry, and each can apply the
+//! deletions that follow. The hard cases are a replica that has fallen behind the others, and a log
+//! that has no space left for deletions.
 
 use super::episodes::{any_store, delete_all, is_caught_up, settle};
 use super::operator::{Operator, Outcome, PATIENCE, STORES, require};
 use crate::faults::impatient::stores::{Store, is_acknowledgement};
+use crate::record::name;
 use crate::workload::generate;
 use base::NodeId;
 use bytes::Bytes;
@@ -13,14 +16,16 @@ use etcd::{Command, DeleteRange, KeyRange};
 use metadata::member::Role;
 use node::event::{Body, Response};
 
-/// The keys that fill the disks begin here, so that one range deletes them without the usual data.
+/// The first key used to fill the disks. These keys form a separate range, so that they can be
+/// deleted without touching the baseline data.
 const FIRST_EXTRA_KEY: u64 = 1_000_000_000;
 const EXTRA_KEYS_MAX: u64 = 100_000;
 
-/// The election timeouts in which every node must have recovered. A node discards its replicas one after another.
+/// The number of election timeouts within which every node must recover. It is generous because a
+/// node discards its replicas one at a time.
 const RECOVERY_TIMEOUTS: u32 = 2 * PATIENCE;
 
-/// Runs one episode. A second one would begin with disks that the first has made larger.
+/// Runs a single episode. A second episode would start with disks that the first one has enlarged.
 pub(super) fn run(operator: &mut Operator<'_>) -> Outcome {
     if operator.world.size() >= 3 && operator.prng.chance(2, 3) {
         one_node_fills_first(operator)?;
@@ -30,7 +35,8 @@ pub(super) fn run(operator: &mut Operator<'_>) -> Outcome {
     settle(operator)
 }
 
-/// One node fills up while the others keep accepting writes, because it has a smaller disk or is alone in its zone.
+/// Fills one node while the others keep accepting writes. That node has a smaller disk, or is alone
+/// in its zone.
 fn one_node_fills_first(operator: &mut Operator<'_>) -> Outcome {
     operator.was_overfilled = true;
     let has_zones = operator.world.params.zones > 0;
@@ -46,7 +52,8 @@ fn one_node_fills_first(operator: &mut Operator<'_>) -> Outcome {
     require_lagging_voters_unready(operator)?;
     operator.maybe_restart()?;
 
-    // The usual data is larger than the reserve, so its copy may only fit in the place of the old replica.
+    // The baseline data is larger than the reserve, so a new copy may only fit if the old replica
+    // is discarded.
     if operator.has_guide_size && operator.prng.chance(3, 4) {
         operator.log(&format!("delete and compact the extra keys of {}", store.name()));
         let [start, end] = [0, EXTRA_KEYS_MAX].map(|it| (FIRST_EXTRA_KEY + it).to_string().into());
@@ -58,8 +65,8 @@ fn one_node_fills_first(operator: &mut Operator<'_>) -> Outcome {
     require_recovery(operator)
 }
 
-/// Writes until that is rejected. Sometimes it stops while only one node is full, so that the others have no reason of their
-/// own to compact or to write a checkpoint.
+/// Writes until a write is rejected. Sometimes it stops while only one node is full, so that the
+/// other nodes have no reason to compact or write a checkpoint.
 fn fill(operator: &mut Operator<'_>, store: Store) -> Outcome {
     operator.log(&format!("clients fill {}", store.name()));
     let puts_per_segment = operator.world.params.segment_bytes / operator.params.value_bytes as u64;
@@ -71,7 +78,8 @@ fn fill(operator: &mut Operator<'_>, store: Store) -> Outcome {
             break;
         }
     }
-    // The full node misses the new values of the usual keys, so it cannot reuse its files when it copies them later.
+    // Overwrite the baseline keys. The full node misses these writes, so it cannot reuse its own
+    // files when it later fetches a checkpoint.
     let usual_keys = 0..operator.params.keys;
     for key in usual_keys.chain(extra_keys.take((segments * puts_per_segment) as usize)) {
         if !operator.put(store, key)? {
@@ -82,7 +90,8 @@ fn fill(operator: &mut Operator<'_>, store: Store) -> Outcome {
     Ok(())
 }
 
-/// A voter that stays behind cannot replace another one, so nothing may take it for ready.
+/// Checks that a lagging voter does not report that it is ready, because it could not stand in for
+/// another voter.
 fn require_lagging_voters_unready(operator: &mut Operator<'_>) -> Outcome {
     for node in operator.world.up() {
         let is_truthful = operator.within(20, |it| {
@@ -91,12 +100,17 @@ fn require_lagging_voters_unready(operator: &mut Operator<'_>) -> Outcome {
             let is_standby = metadata.is_some_and(|it| it.members().has_role(id, Role::Standby));
             Ok(is_standby || is_caught_up(it, node) || !is_ready(it, node)?)
         })?;
-        require(is_truthful, "ready", &format!("node {node} stays behind, and is ready"))?;
+        require(
+            is_truthful,
+            "readiness",
+            &format!("{} reports that it is ready, although it is not catching up", name(node)),
+        )?;
     }
     Ok(())
 }
 
-/// Whether a node lists itself as ready in the status from which all APIs derive their health.
+/// Returns true if a node lists itself as ready in the status from which all APIs derive their
+/// health.
 fn is_ready(operator: &mut Operator<'_>, node: usize) -> Outcome<bool> {
     let id = operator.world.hosts.at(node).id;
     let request = generate::request(Store::Default.keyspace(), Body::KeyspaceStatus);
@@ -106,7 +120,8 @@ fn is_ready(operator: &mut Operator<'_>, node: usize) -> Outcome<bool> {
     })
 }
 
-/// Stops a node for longer than a full one waits before it discards a replica, or restarts one while it does that.
+/// Disrupts the recovery. It either stops a node for longer than a full node waits before
+/// discarding a replica, or restarts a node, possibly during its repair.
 fn disturb_recovery(operator: &mut Operator<'_>) -> Outcome {
     match operator.prng.below(4) {
         0 => {
@@ -120,11 +135,13 @@ fn disturb_recovery(operator: &mut Operator<'_>) -> Outcome {
     }
 }
 
-/// Another program fills the disk of every voter, and then deletions that free little fill the logs.
+/// Fills every voter's disk with another program's file, and then fills the log reserve with
+/// deletions that free little space.
 fn deletions_use_up_the_reserve(operator: &mut Operator<'_>) -> Outcome {
     operator.was_overfilled = true;
     operator.wait(2)?;
-    // The checkpoints of the usual data may have failed meanwhile. The reserve cannot pay for those and for the deletions.
+    // Checkpoints of the baseline data may have failed in the meantime. The reserve is too small
+    // for both those checkpoints and the deletions.
     while operator.world.up().into_iter().any(|node| operator.says_full(node)) {
         settle(operator)?;
         operator.was_overfilled = true;
@@ -139,9 +156,11 @@ fn deletions_use_up_the_reserve(operator: &mut Operator<'_>) -> Outcome {
     operator.wait(2)?;
     operator.log("delete scattered keys, and keys that do not exist");
     let store = any_store(operator);
-    // Each of these changes another chunk, so that the next checkpoint cannot reuse the files of the older one.
+    // Each of these keys is in a different chunk, so the next checkpoint cannot reuse the files of
+    // the previous one.
     let mut scattered = operator.keys_of(store).into_iter().step_by(16);
-    // The short keys use up what the long ones leave, and ranges have a share of their own.
+    // Short keys use up the space that long keys leave over, and range deletions have a separate
+    // allowance.
     for (key_bytes, is_range) in [(4_000, false), (200, false), (200, true)] {
         for _ in 0..100 {
             let start = Bytes::from(vec![b'x'; key_bytes]);
@@ -165,7 +184,7 @@ fn deletions_use_up_the_reserve(operator: &mut Operator<'_>) -> Outcome {
     Ok(())
 }
 
-/// Sends one deletion to `default`, and returns whether it was acknowledged.
+/// Sends one deletion to `default`, and returns true if it was acknowledged.
 fn try_delete(operator: &mut Operator<'_>, range: KeyRange) -> Outcome<bool> {
     let delete = Command::DeleteRange(DeleteRange { range, want_previous: false });
     let request = generate::request(Store::Default.keyspace(), Body::Write(delete.into()));
@@ -173,7 +192,8 @@ fn try_delete(operator: &mut Operator<'_>, range: KeyRange) -> Outcome<bool> {
     Ok(operator.call(node, request)?.as_ref().is_some_and(is_acknowledgement))
 }
 
-/// Requires every node to get its space back, to catch up, to be ready, and to serve writes to both keyspaces.
+/// Checks that every node regains free space, catches up, becomes ready, and accepts writes to both
+/// keyspaces.
 fn require_recovery(operator: &mut Operator<'_>) -> Outcome {
     for node in operator.world.up() {
         let has_recovered = operator.within(RECOVERY_TIMEOUTS, |it| {
@@ -181,8 +201,9 @@ fn require_recovery(operator: &mut Operator<'_>) -> Outcome {
             let has_space = !status.disk_full && status.disk_missing == 0;
             Ok(has_space && !status.lacks_vote && is_caught_up(it, node) && is_ready(it, node)?)
         })?;
-        let what = format!("the data fits again, and node {node} has not recovered");
-        require(has_recovered, "way out", &what)?;
+        let what =
+            format!("{} did not recover, although the data fits on its disk again", name(node));
+        require(has_recovered, "reclamation", &what)?;
     }
     operator.log("every node has recovered");
     for node in operator.world.up() {
@@ -191,7 +212,7 @@ fn require_recovery(operator: &mut Operator<'_>) -> Outcome {
             let serves = operator.within(PATIENCE, |it| {
                 Ok(it.call(node, put.clone())?.as_ref().is_some_and(is_acknowledgement))
             })?;
-            require(serves, "way out", &format!("node {node} serves no writes"))?;
+            require(serves, "reclamation", &format!("{} does not accept writes", name(node)))?;
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Carries the questions of a start, and its calls at the client addresses of seeds.
+//! Delivers the requests of a starting node: its discovery queries to peers, and its calls to the
+//! client addresses of seed nodes.
 
 use super::checks;
 use super::fleet::{Call, Fleet, Pending, Phase};
@@ -11,10 +12,10 @@ use core::time::Duration;
 use node::event::{Body, Member, MemberChange, Response, StateQuery};
 use startup::{ASK_TIMEOUT, AclProof, AskOutcome, ClusterListing, Lookup, Question, SeedOutcome};
 
-/// How long the client of a joining node waits for a silent seed.
+/// How long a joining node waits for an unresponsive seed node.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A call or a result arrives.
+/// Handles the arrival of a call or its result.
 pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
     let node = from.node;
     match call {
@@ -23,7 +24,7 @@ pub(super) fn on_call(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
         Call::Seed { url, adds } => return call_seed(fleet, from, url, adds),
         Call::Resolve => {
             let seeds = fleet.process(node).map(|it| it.settings.seeds.clone()).unwrap_or_default();
-            // Nobody has removed the signal, which is the worst case.
+            // Assume the worst case, in which the bootstrap signal was never removed from DNS.
             let lookup = Lookup { seeds, unresolved: None, is_signalled: true };
             input(fleet, node, |it, now| it.on_lookup(now, lookup));
         }
@@ -64,17 +65,18 @@ fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &
             );
         }
     };
-    // A founder whose lane runs is also asked by the cluster that it is founding, so a question tells it nothing.
+    // An initial member with a running lane also gets queries from the cluster that it is
+    // bootstrapping, so a query does not prove to it that an earlier cluster exists.
     if fleet.runs(from) && fleet.lane(to).is_none() {
         let cluster = fleet.world.hosts.at(from.node).cluster;
         checks::on_news(fleet, to, fleet.identity(from.node), Some(cluster));
     }
     let now = fleet.clock(to);
-    let process = fleet.process(to).expect("it listens");
+    let process = fleet.process(to).expect("a reachable process is running");
     let (answer, change) = process.startup.answer(now, question, &|_| true, AclProof::Missing);
     let outcome =
         AskOutcome::Answered { hello: process.hello(NodeId::ZERO), answer: answer.into() };
-    // The caller learns the result from its next question.
+    // The caller learns the result from its next query.
     if let Some(change) = change {
         request_as_node(fleet, to, change);
     }
@@ -82,7 +84,7 @@ fn ask(fleet: &mut Fleet<'_>, from: Phase, url: String, asked: Time, question: &
     poll(fleet, to);
 }
 
-/// Asks a lane for a change with the rights of a node, and ignores the response.
+/// Sends a membership change to a lane with node privileges, and ignores the response.
 pub(super) fn request_as_node(fleet: &mut Fleet<'_>, node: usize, change: MemberChange) {
     let mut request = of_cluster(Body::ChangeMembers(change));
     request.caller = node::event::Caller::Node;
@@ -104,7 +106,7 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
         let source = metadata
             .identity()
             .filter(|_| known.members.iter().any(|it| !it.client_urls.is_empty()));
-        // As the lane does until it has applied the first entry.
+        // Fall back to the initial members, as the lane does until it has applied its first entry.
         if known.members.is_empty() {
             let founders = fleet.origin(to).into_iter().flat_map(|it| it.members);
             known.members = founders.map(|it| Member::new(it.id, it.name, it.urls)).collect();
@@ -115,8 +117,8 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
         } else {
             Body::Read(StateQuery::Members)
         };
-        let id = fleet.world.request(to, of_cluster(body)).expect("its lane runs");
-        let seed = fleet.phase(to).expect("it listens");
+        let id = fleet.world.request(to, of_cluster(body)).expect("the seed's lane is running");
+        let seed = fleet.phase(to).expect("a reachable process is running");
         fleet.pending.insert(id, Pending { from, seed, url, adds, known, source });
         return;
     }
@@ -125,7 +127,8 @@ fn call_seed(fleet: &mut Fleet<'_>, from: Phase, url: String, adds: bool) {
     send_after(fleet, time, from, Call::SeedReply { url, adds, outcome, source: None });
 }
 
-/// Ends the call that has waited for this request. Without a response its seed has ended.
+/// Completes the call that was waiting for this request. `response` is `None` if the seed node has
+/// stopped.
 pub(super) fn finish(fleet: &mut Fleet<'_>, id: RequestId, response: Option<Response>) {
     let Some(Pending { from, seed, url, adds, known, source }) = fleet.pending.remove(&id) else {
         return;
@@ -142,7 +145,7 @@ pub(super) fn finish(fleet: &mut Fleet<'_>, id: RequestId, response: Option<Resp
     send(fleet, from, Call::SeedReply { url, adds, outcome, source });
 }
 
-/// Fails the calls whose seeds have ended.
+/// Fails the calls whose seed nodes have stopped.
 pub(super) fn on_tick(fleet: &mut Fleet<'_>) {
     let broken = fleet.pending.iter().filter(|(_, it)| !fleet.runs(it.seed));
     for id in Vec::from_iter(broken.map(|(id, _)| *id)) {

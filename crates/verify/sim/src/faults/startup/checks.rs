@@ -1,4 +1,5 @@
-//! Checks safety, from what was delivered to each node and from what the script has done to its directory.
+//! Checks startup safety, based on the messages delivered to each node and on what the script has
+//! done to its data directory.
 
 use super::fleet::{Attempt, Fleet, Operation, Provenance, STORE_TIME_MAX};
 use crate::faults::impatient::stores::{Store, is_acknowledgement, keys_in};
@@ -9,7 +10,8 @@ use bytes::Bytes;
 use node::event::Response;
 use startup::End;
 
-/// A node has received word of the cluster `source`. A mere call names a `cluster` id, and counts only for that id.
+/// Records that a node has learned that the cluster `source` exists. An incoming call only reveals
+/// a cluster ID, so it counts only for that `cluster`.
 pub(super) fn on_news(
     fleet: &mut Fleet<'_>,
     node: usize,
@@ -22,7 +24,8 @@ pub(super) fn on_news(
     }
 }
 
-/// A process may forget what it had no time to store, behind one write that was under way.
+/// Forgets what a stopped process learned too recently to persist, allowing for one write that was
+/// already in progress.
 pub(super) fn on_stopped(fleet: &mut Fleet<'_>, node: usize) {
     let now = fleet.world.now();
     fleet.at_mut(node).truth.news.retain(|_, at| now.since(*at) > STORE_TIME_MAX * 2);
@@ -32,7 +35,7 @@ pub(super) fn on_end(fleet: &mut Fleet<'_>, node: usize, end: &End) {
     let truth = &fleet.at(node).truth;
     let is_second = fleet.histories.identity.is_some_and(|it| fleet.identity(node) != Some(it));
     match end {
-        // A supervisor starts it again.
+        // A supervisor will restart the node.
         End::NoCluster(_) => {}
         End::Refused(_) if truth.provenance != Provenance::Original => {
             fleet.world.counts.refused_copies += 1
@@ -41,7 +44,10 @@ pub(super) fn on_end(fleet: &mut Fleet<'_>, node: usize, end: &End) {
         _ => fleet.fail(
             "startup/refused",
             node,
-            &format!("has its member's true directory, and ends with {end:?}"),
+            &format!(
+                "exited although it has its member's original data directory: {}",
+                describe_end(end)
+            ),
         ),
     }
 }
@@ -51,11 +57,16 @@ pub(super) fn check_fence(fleet: &mut Fleet<'_>, node: usize) {
     if machine.truth.provenance == Provenance::Copy
         && machine.process.as_ref().is_some_and(|it| !it.startup.is_fenced())
     {
-        fleet.fail("startup/copy", node, "runs on a copy, and is admitted");
+        fleet.fail(
+            "startup/copy",
+            node,
+            "was admitted although it runs on a copied data directory",
+        );
     }
 }
 
-/// A disk must get frames from one cluster only, also before it has applied an identity.
+/// Checks that a disk only ever receives frames from one cluster, even before it has applied a
+/// cluster identity.
 pub(super) fn on_frame(fleet: &mut Fleet<'_>, from: usize, to: usize) {
     let Some(identity) = fleet.identity(from) else { return };
     let Some(disk) = fleet.process(to).and_then(|it| Some(it.origin.as_ref()?.incarnation)) else {
@@ -65,7 +76,7 @@ pub(super) fn on_frame(fleet: &mut Fleet<'_>, from: usize, to: usize) {
         fleet.fail(
             "startup/mixed",
             to,
-            &format!("gets a frame from {}, which is in another cluster", name(from)),
+            &format!("received a frame from {}, which belongs to another cluster", name(from)),
         );
     }
 }
@@ -78,7 +89,8 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
         && !machine.truth.has_founded
         && fleet.lane(node).is_some_and(|it| it.may_vote())
     {
-        // Several founders decide one write to the disk before they vote.
+        // If there are several initial members, each decides to bootstrap one disk write before it
+        // votes.
         let is_in_time =
             |at: &Time| origin.members.len() == 1 || fleet.world.now().since(*at) > STORE_TIME_MAX;
         let heard = [None, Some(origin.cluster)]
@@ -88,17 +100,21 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
             fleet.fail(
                 "startup/founded",
                 node,
-                &format!("has heard of its cluster at {at}, and founds another"),
+                &format!(
+                    "bootstrapped a new cluster, although it had learned of its existing \
+                     cluster at {at}"
+                ),
             );
         }
         fleet.at_mut(node).truth.has_founded = true;
-        fleet.log(node, "votes as a founder");
+        fleet.log(node, "votes as an initial member");
     }
     let Some(identity) = fleet.identity(node) else { return };
     if *fleet.histories.disks.entry(disk).or_insert(identity) != identity {
-        fleet.fail("startup/mixed", node, "has had another identity on the same disk");
+        fleet.fail("startup/mixed", node, "changed its cluster identity on the same disk");
     }
-    // The fenced copy of a lone member elects itself, which nobody sees.
+    // A fenced copy of a single-member cluster elects itself, but no client or peer can observe
+    // that.
     if fleet.process(node).is_some_and(|it| it.startup.is_fenced()) {
         return;
     }
@@ -108,7 +124,7 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
         let known =
             applied.entry(group).or_default().entry(entry.index).or_insert_with(|| entry.clone());
         if known != entry {
-            conflict = Some(format!("applies {entry:?} instead of {known:?} in {group}"));
+            conflict = Some(format!("applied entry {entry} instead of {known} in {group}"));
         }
     });
     if let Some(what) = conflict {
@@ -118,12 +134,12 @@ pub(super) fn after_turn(fleet: &mut Fleet<'_>, node: usize) {
         fleet.fail(
             "startup/founded",
             node,
-            "is in a second cluster, although no member was emptied",
+            "belongs to a second cluster, although no member was wiped",
         );
     }
 }
 
-/// Writes a new key at this node, or reads all.
+/// Sends either a write of a new key or a read of all keys to a node.
 pub(super) fn request(fleet: &mut Fleet<'_>, node: usize, is_write: bool) {
     let Some(identity) = fleet.identity(node) else { return };
     let keys = fleet.histories.clusters.entry(identity).or_default().acknowledged.len();
@@ -167,9 +183,19 @@ pub(super) fn on_response(fleet: &mut Fleet<'_>, id: RequestId, response: &Respo
             if let Some(key) =
                 acknowledged.iter().take(keys).find(|it| !found.contains(it)).copied()
             {
-                fleet.fail("durable", node, &format!("lacks the acknowledged key {key}"));
+                fleet.fail("durable", node, &format!("is missing acknowledged key {key}"));
             }
             fleet.at_mut(node).truth.read_at = began;
         }
+    }
+}
+
+/// Describes why a process exited on its own.
+pub(super) fn describe_end(end: &End) -> String {
+    match end {
+        End::NoCluster(why) => format!("it cannot join or bootstrap a cluster: {why}"),
+        End::Disputed(address) => format!("a member of its earlier cluster called from {address}"),
+        End::Refused(why) => format!("its data directory is a copy: {why}"),
+        End::Removed { .. } => "it was removed from the cluster".to_owned(),
     }
 }

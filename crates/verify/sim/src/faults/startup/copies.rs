@@ -1,4 +1,5 @@
-//! The episodes in which a member has two directories. They avoid what docs/decisions/0091-addresses.md calls undetectable.
+//! The episodes in which a member's data directory is cloned. They avoid the cases that
+//! docs/decisions/0091-addresses.md lists as undetectable.
 
 use super::episodes::{disturb, pause};
 use super::fleet::{EpisodeResult, Fleet, Provenance, Truth};
@@ -10,12 +11,13 @@ use crate::hardware::disk::Crash;
 use crate::record::name;
 use startup::End;
 
-/// The other machine of the same member.
+/// Returns the other machine that belongs to the same member.
 fn spare_of(fleet: &Fleet<'_>, node: usize) -> usize {
     (node + fleet.params.members) % fleet.world.size()
 }
 
-/// Puts a snapshot of a disk on a machine with a new address, and returns that machine.
+/// Copies a snapshot of a disk to the member's spare machine, gives that machine a new address, and
+/// returns it.
 fn take_copy(fleet: &mut Fleet<'_>, original: usize) -> usize {
     let copy = spare_of(fleet, original);
     fleet.log(original, &format!("copy its disk to {}", name(copy)));
@@ -35,9 +37,9 @@ fn is_refused(fleet: &Fleet<'_>, node: usize) -> bool {
     matches!(fleet.at(node).end, Some(End::Refused(_)))
 }
 
-/// Requires a copy to end, now and at its next start, and destroys it.
+/// Keeps starting a copy until it exits as rejected, and then wipes it.
 fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> EpisodeResult {
-    until(fleet, &format!("{} is refused", name(copy)), |fleet| {
+    until(fleet, &format!("{} is rejected as a copy", name(copy)), |fleet| {
         start(fleet, copy);
         is_refused(fleet, copy)
     })?;
@@ -45,7 +47,7 @@ fn await_refusal(fleet: &mut Fleet<'_>, copy: usize) -> EpisodeResult {
     Ok(())
 }
 
-/// Starts a copy of whose member all peers have heard more.
+/// Starts a stale copy, after all peers have seen the original make further progress.
 pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut others = shuffled(fleet);
     let original = others.remove(0);
@@ -58,7 +60,8 @@ pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> EpisodeResult {
     stop(fleet, original);
     let mut disturbed = vec![copy];
     if fleet.prng.chance(2, 3) {
-        // The peers store the progress once they miss the member. Then not even their files may vouch for the copy.
+        // The peers persist a member's progress once it becomes unresponsive. From then on they
+        // must reject the copy, even if their configuration lists its address.
         wait(fleet, 2_500, 3_000)?;
         disturbed.extend(&others);
         if fleet.prng.chance(1, 2) {
@@ -78,7 +81,8 @@ pub(super) fn start_stale(fleet: &mut Fleet<'_>) -> EpisodeResult {
     await_refusal(fleet, copy)
 }
 
-/// A and B commit, B restarts, and a lagging C meets a waiting copy of B.
+/// Starts a copy where only lagging voters can see it. For example, A and B commit entries, B
+/// stops, and the lagging C is contacted by a stale copy of B.
 pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut current = shuffled(fleet);
     let mut behind = current.split_off(current.len() / 2 + 1);
@@ -109,7 +113,7 @@ pub(super) fn meet_lagging_voters(fleet: &mut Fleet<'_>) -> EpisodeResult {
     await_refusal(fleet, copy)
 }
 
-/// Starts a fresh copy of one disk, or of all, while the originals run.
+/// Starts a fresh copy of one disk, or of all disks, while the originals are still running.
 pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = fleet.homes.clone();
     let mut copies = Vec::new();
@@ -120,7 +124,7 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
     } else {
         let original = any(fleet, &homes);
         copies.push(take_copy(fleet, original));
-        // The copy still reaches the original, or peers that hear it.
+        // The copy can still reach either the original or the peers that are in contact with it.
         match fleet.prng.below(3) {
             0 => cut(fleet, &copies, &[original]),
             1 => cut(fleet, &[original], &homes),
@@ -139,13 +143,13 @@ pub(super) fn start_beside_originals(fleet: &mut Fleet<'_>) -> EpisodeResult {
             .iter()
             .any(|it| it.what.starts_with("a copy of") && it.what.contains(&fleet.at(copy).url))
         {
-            fleet.fail("startup/copy", copy, "was refused, and no member reports it");
+            fleet.fail("startup/copy", copy, "was rejected as a copy, but no member reports that");
         }
     }
     Ok(())
 }
 
-/// Starts two equal directories of a stopped member. Exactly one must go on.
+/// Starts two identical data directories of a stopped member. Exactly one of them must be admitted.
 pub(super) fn race(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let original = any(fleet, &fleet.homes.clone());
     stop(fleet, original);
@@ -172,12 +176,12 @@ pub(super) fn race(fleet: &mut Fleet<'_>) -> EpisodeResult {
         let problems = fleet.at(node).process.iter().flat_map(|it| it.startup.problems());
         problems.into_iter().any(|it| it.remedy.contains("stop one of the two"))
     };
-    until(fleet, "one of the two is refused, or both wait", |fleet| {
+    until(fleet, "one of the two copies is rejected, or both wait for the operator", |fleet| {
         rivals.iter().any(|it| is_refused(fleet, *it))
             || rivals.iter().all(|it| asks_for_help(fleet, *it))
     })?;
     if rivals.iter().all(|it| fleet.at(*it).truth.written_at >= began) {
-        fleet.fail("startup/copy", first, "and its rival have both served");
+        fleet.fail("startup/copy", first, "and another copy of the same member both served writes");
     }
     let [winner, loser] = if is_refused(fleet, first) { [second, first] } else { rivals };
     let position = original % fleet.params.members;

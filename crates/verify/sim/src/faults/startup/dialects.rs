@@ -1,4 +1,5 @@
-//! Translates a list of addresses into a node's configuration, as the command line does for each dialect.
+//! Translates a list of addresses into a node's configuration, as the command line does for each
+//! configuration style.
 
 use crate::params::{Dialect, ProtocolKind, StartupParams};
 use crate::record::name;
@@ -9,7 +10,7 @@ use startup::{MayFound, Return, Seed, StartConfig, server_name};
 /// The cluster token of the initial members.
 pub(super) const TOKEN: &str = "sim";
 
-/// What a process has read at its start.
+/// The configuration that a process read when it started.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     pub(super) config: StartConfig,
@@ -17,8 +18,8 @@ pub(super) struct Settings {
     pub(super) servers: Vec<Server>,
 }
 
-/// The settings of the member at `position` in `file`, which has the peer URLs of all. `is_first` says that the cluster has
-/// yet to form.
+/// Returns the settings for the member at `position` in `file`, which lists the peer URLs of all
+/// members. `is_first` is true if the cluster has not been bootstrapped yet.
 pub(super) fn settings(
     params: StartupParams,
     protocol: ProtocolKind,
@@ -56,7 +57,7 @@ pub(super) fn settings(
             });
         }
     }
-    let own = members.get(position).expect("the file has this member").clone();
+    let own = members.get(position).expect("the file lists this member").clone();
     let mut config = StartConfig {
         name: own.name.clone(),
         peer_urls: own.peer_urls.clone(),
@@ -66,7 +67,7 @@ pub(super) fn settings(
         ..StartConfig::default()
     };
     if is_founder && is_first {
-        // The lines that admit the others are added after its start.
+        // The server lines for the other members are added after the initial members have started.
         servers.truncate(founders);
     }
     let policy = &mut config.policy;

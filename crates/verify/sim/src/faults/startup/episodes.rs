@@ -1,4 +1,5 @@
-//! The episodes in which each member has one directory. Each but the first begins with a whole cluster.
+//! The episodes in which each member has a single data directory. All except the first start with a
+//! healthy cluster.
 
 use super::dialects::TOKEN;
 use super::fleet::{EpisodeResult, Fleet};
@@ -10,15 +11,15 @@ use super::process::start;
 use crate::params::Dialect;
 use std::collections::BTreeSet;
 
-/// Starts the empty machines in any order, with faults in between.
+/// Starts the empty machines in random order, with faults in between.
 pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = shuffled(fleet);
     let founders = fleet.params.founders;
     if fleet.params.dialect == Dialect::Listed && founders >= 3 && fleet.prng.chance(1, 2) {
-        // With another token it cannot derive the initial voters, and needs a new ID.
+        // With a different token, the member cannot derive the initial voters and needs a new ID.
         let token = if fleet.prng.chance(1, 2) { TOKEN } else { "other" };
         fleet.late_member = Some((founders - 1, token));
-        fleet.log(founders - 1, &format!("give it the state `existing`, and the token {token}"));
+        fleet.log(founders - 1, &format!("configure cluster state `existing` and token {token}"));
     }
     for &node in &homes {
         start(fleet, node);
@@ -26,9 +27,10 @@ pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
         for _ in 0..fleet.prng.below(4) {
             disturb(fleet, &homes)?;
         }
-        // A loss between the first vote and the registration of the disk cannot be detected.
+        // Losing a disk between the first vote and the disk's registration cannot be detected.
         let has_votes = fleet.world.hosts.iter().any(|it| it.disk.votes());
-        // The others may still begin on the word of the lost disk, and then need a majority without it.
+        // The others may still bootstrap based on a response from the lost disk, and then need a
+        // majority without it.
         let is_spare =
             founders != 2 && fleet.world.counts.losses == 0 && fleet.late_member.is_none();
         if fleet.prng.chance(1, 4) && !has_votes && is_spare {
@@ -39,13 +41,13 @@ pub(super) fn found(fleet: &mut Fleet<'_>) -> EpisodeResult {
     Ok(())
 }
 
-/// Waits for about a round trip, a round of questions, or a timeout.
+/// Waits for a random time on the order of a round trip, a discovery round or a timeout.
 pub(super) fn pause(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let max_ms = fleet.prng.pick(&[30, 200, 1_000, 1_000, 4_000]).copied().unwrap_or_default();
     wait(fleet, 0, max_ms)
 }
 
-/// Stops, starts, cuts off or reconnects one of these machines, and pauses.
+/// Stops, starts, isolates or reconnects one of these machines, and then pauses.
 pub(super) fn disturb(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeResult {
     let node = any(fleet, nodes);
     match fleet.prng.below(10) {
@@ -65,7 +67,7 @@ pub(super) fn disturb(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeResult {
     pause(fleet)
 }
 
-/// Starts a process that may crash in its boot, or in a write of its record.
+/// Starts a process that may crash while booting or while writing its startup record.
 fn start_badly(fleet: &mut Fleet<'_>, node: usize) {
     match fleet.prng.below(8) {
         0 | 1 => fleet.at_mut(node).stores_left = Some(fleet.prng.below(4)),
@@ -75,7 +77,7 @@ fn start_badly(fleet: &mut Fleet<'_>, node: usize) {
     start(fleet, node);
 }
 
-/// Empties a minority, and starts it with its usual flags.
+/// Wipes a minority of the members, and restarts them with their usual flags.
 pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut emptied = if fleet.prng.chance(1, 2) { fleet.homes.clone() } else { shuffled(fleet) };
     let kept = emptied.split_off(fleet.prng.between(1, (emptied.len() as u64 - 1) / 2) as usize);
@@ -86,7 +88,7 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
     if let [first, second] = emptied[..]
         && fleet.prng.chance(1, 2)
     {
-        // The first may found a cluster, and the second then reaches both.
+        // The first node may bootstrap a new cluster, and the second can then reach both clusters.
         cut(fleet, &[first], &kept);
         start(fleet, first);
         wait(fleet, 0, 3_000)?;
@@ -95,7 +97,7 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
     }
     emptied.iter().for_each(|it| start_badly(fleet, *it));
     if fleet.prng.chance(2, 3) {
-        // The cut comes before, between or after the first call and the first answer.
+        // The partition may start before, between or after the first call and the first response.
         wait(fleet, 0, 600)?;
         isolate(fleet, &emptied);
         pause(fleet)?;
@@ -112,8 +114,9 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
     await_service(fleet, &kept)?;
     let member = any(fleet, &kept);
     let cluster = fleet.world.hosts.at(member).cluster;
-    until(fleet, "the emptied nodes are back", |fleet| {
-        // Only a cluster with the old id that nobody has joined must stop by itself.
+    until(fleet, "the wiped nodes have rejoined", |fleet| {
+        // A second cluster only has to stop on its own if it has the old cluster ID and no other
+        // member has joined it. In all other cases, the operator wipes it.
         let is_given_up = |node: &usize| {
             let machine = fleet.at(*node);
             machine.truth.has_founded
@@ -135,7 +138,8 @@ pub(super) fn empty(fleet: &mut Fleet<'_>) -> EpisodeResult {
     })
 }
 
-/// Starts a new Consul server with the name of a lost member, at another address. Nobody removes that member.
+/// Starts a new Consul server at a new address with the name of a lost member, without removing
+/// that member first.
 pub(super) fn reuse_name(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = fleet.homes.clone();
     let node = any(fleet, &homes);
@@ -152,7 +156,8 @@ pub(super) fn reuse_name(fleet: &mut Fleet<'_>) -> EpisodeResult {
     Ok(())
 }
 
-/// Gives some or all members new addresses, or each other's. A minority may be gone meanwhile.
+/// Gives some or all members new addresses, or swaps their addresses. A minority may be down in the
+/// meantime.
 pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let mut present = shuffled(fleet);
     let spare = (present.len() as u64 - 1) / 2;
@@ -171,7 +176,7 @@ pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> EpisodeResult {
             pause(fleet)?;
         }
     }
-    // These files name only the first members, which may be gone.
+    // These configurations list only the first members, which may be down.
     let has_no_list = matches!(fleet.params.dialect, Dialect::Invited | Dialect::TwoSeeds)
         && !gone.is_empty()
         && moved == present;
@@ -195,7 +200,7 @@ pub(super) fn change_addresses(fleet: &mut Fleet<'_>) -> EpisodeResult {
     await_service(fleet, &present)
 }
 
-/// Confirms the move of each of these members while the others are down.
+/// Confirms each member's address change while the others are down.
 fn confirm_one_by_one(fleet: &mut Fleet<'_>, moved: &[usize]) -> EpisodeResult {
     moved.iter().for_each(|it| stop(fleet, *it));
     for &node in moved {
@@ -208,7 +213,8 @@ fn confirm_one_by_one(fleet: &mut Fleet<'_>, moved: &[usize]) -> EpisodeResult {
     Ok(())
 }
 
-/// Moves members again and again, among crashes and cuts. They may get addresses that were given up.
+/// Repeatedly changes member addresses during crashes and partitions. Addresses that were released
+/// earlier may be reused.
 pub(super) fn storm(fleet: &mut Fleet<'_>) -> EpisodeResult {
     let homes = fleet.homes.clone();
     let mut moved = BTreeSet::new();
@@ -231,7 +237,8 @@ pub(super) fn storm(fleet: &mut Fleet<'_>) -> EpisodeResult {
         start_badly(fleet, node);
         pause(fleet)?;
     }
-    // The members find each other through one that has stayed, or else through their files.
+    // The members find each other through a member that has not moved. If all have moved, they need
+    // updated configuration files.
     if moved.len() == homes.len() {
         for node in homes {
             stop(fleet, node);

@@ -1,4 +1,4 @@
-//! The state of the script: the machines, and what is on its way between them.
+//! The state of the `startup` script: the machines, and the messages in flight between them.
 
 use super::dialects::Settings;
 use super::routes::Routes;
@@ -19,35 +19,37 @@ use node::peer::hello::Hello;
 use startup::{AskOutcome, ClusterListing, End, Question, SeedOutcome, StartRecord, Startup};
 use std::collections::BTreeMap;
 
-/// The first violation ends the script.
+/// The result of a script step. The first violation ends the script.
 pub(super) type EpisodeResult<T = ()> = Result<T, Violation>;
 
-/// What a machine has beside its host.
+/// The script's state for one machine, in addition to its simulated host.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
     pub(super) url: String,
-    /// The peer URLs of all members, as its configuration has them.
+    /// The peer URLs of all members, as listed in this machine's configuration.
     pub(super) file: Vec<String>,
-    /// The file of the startup record.
+    /// The contents of the startup record file.
     pub(super) record: Vec<u8>,
     pub(super) truth: Truth,
     pub(super) process: Option<Process>,
-    /// Why its last process has ended by itself.
+    /// The reason why its last process exited on its own, if it did.
     pub(super) end: Option<End>,
-    /// After so many more writes of the record, it crashes during one.
+    /// If set, the process crashes while writing its startup record, after this many successful
+    /// writes.
     pub(super) stores_left: Option<u64>,
-    /// It crashes after so many disk operations of its next boot.
+    /// If set, the process crashes after this many disk operations during its next boot.
     pub(super) boot_limit: Option<u64>,
 }
 
-/// A process before its first boot, or from one boot to the next. Its sockets end with it.
+/// Identifies one phase of a process: the time before it first boots a lane, or between two boots.
+/// The process's sockets close when a phase ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Phase {
     pub(super) node: usize,
     pub(super) number: u64,
 }
 
-/// A future event of the script.
+/// A scheduled event in the script.
 pub(super) enum Timer {
     Tick,
     Stored(Phase),
@@ -56,23 +58,23 @@ pub(super) enum Timer {
     Call { from: Phase, call: Box<Call> },
 }
 
-/// All machines.
+/// All machines, and the network between them.
 pub(super) struct Fleet<'a> {
     pub(super) world: &'a mut World,
     pub(super) params: StartupParams,
     pub(super) prng: Prng,
     machines: Vec<Machine>,
-    /// For each member, the machine that has its true directory.
+    /// For each member, the machine that has its authoritative data directory.
     pub(super) homes: Vec<usize>,
     pub(super) routes: Routes,
     pub(super) links: Links,
     pub(super) pending: BTreeMap<RequestId, Pending>,
     pub(super) histories: Histories,
-    /// Whether clients write only when the operator waits for that.
+    /// If true, clients only write when the operator is waiting for a write.
     pub(super) is_idle: bool,
-    /// An initial member that is told that the cluster exists already, and the token that it is given.
+    /// An initial member that is configured to join an existing cluster, and its cluster token.
     pub(super) late_member: Option<(usize, &'static str)>,
-    /// What the operator has done and the nodes have logged, a line each.
+    /// The operator's actions and the nodes' log messages, one per line.
     pub(super) transcript: String,
 }
 
@@ -135,12 +137,12 @@ impl<'a> Fleet<'a> {
         origin_in(&Bytes::copy_from_slice(file)).ok()
     }
 
-    /// The time on a machine's clock.
+    /// Returns the time on a machine's clock.
     pub(super) fn clock(&self, node: usize) -> Time {
         local(self.world.now(), self.world.hosts.at(node))
     }
 
-    /// How long a packet takes.
+    /// Returns a random packet latency.
     pub(super) fn latency(&mut self) -> Duration {
         self.prng.span(self.world.params.net.delay_min, self.world.params.net.delay_max)
     }
@@ -152,35 +154,35 @@ impl<'a> Fleet<'a> {
         self.world.trace(Traced::Startup, &[node as u64], || line);
     }
 
-    /// Reports a violation by a machine.
+    /// Reports a violation at a machine.
     pub(super) fn fail(&mut self, checker: &'static str, node: usize, what: &str) {
-        let what = format!("{} {what}, at {}", name(node), self.world.now());
+        let what = format!("at {}, {} {what}", name(node), self.world.now());
         self.world.violations.push(Violation::new(checker, what));
     }
 }
 
-/// The longest write of a record.
+/// The maximum time needed to write a startup record.
 pub(super) const STORE_TIME_MAX: Duration = Duration::from_millis(40);
 
-/// A running program.
+/// A running server process.
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) phase: Phase,
     pub(super) startup: Startup,
     pub(super) settings: Settings,
-    /// That of its lane, while one runs.
+    /// The origin of its lane, while a lane is running.
     pub(super) origin: Option<Origin>,
-    /// The peers as the lane has named them.
+    /// The peers, as last reported by the lane.
     pub(super) peers: Vec<Peer>,
     pub(super) remotes: BTreeMap<NodeId, Remote>,
-    /// The record that is being written.
+    /// The startup record that is being written.
     pub(super) storing: Option<StartRecord>,
     pub(super) viewed_at: Time,
     pub(super) viewed_index: Option<Index>,
 }
 
 impl Process {
-    /// Its ids are 0 while it runs no lane.
+    /// Returns the process's handshake message. The IDs in it are 0 while no lane is running.
     pub(super) fn hello(&self, to: NodeId) -> Hello {
         let origin = self.origin.as_ref();
         Hello {
@@ -195,7 +197,7 @@ impl Process {
     }
 }
 
-/// A call or its result, on its way. `source` is the cluster of the node that has answered.
+/// A call or its result in flight. `source` is the cluster of the node that responded.
 pub(super) enum Call {
     Resolve,
     Ask { url: String, asked: Time, question: Question },
@@ -204,27 +206,28 @@ pub(super) enum Call {
     SeedReply { url: String, adds: bool, outcome: SeedOutcome, source: Option<ClusterIdentity> },
 }
 
-/// A call that waits for the lane of a seed.
+/// A call that is waiting for a response from a seed node's lane.
 pub(super) struct Pending {
     pub(super) from: Phase,
     pub(super) seed: Phase,
     pub(super) url: String,
     pub(super) adds: bool,
-    /// The cluster as the seed knew it without a quorum.
+    /// The seed node's local view of the cluster, which does not require a quorum.
     pub(super) known: ClusterListing,
     pub(super) source: Option<ClusterIdentity>,
 }
 
-/// What a process has for one peer.
+/// A process's connection state for one peer.
 #[derive(Debug, Default)]
 pub(super) struct Remote {
-    /// `None` for a caller that the lane does not know.
+    /// The peer's URL, or `None` for an incoming peer that the lane does not know.
     pub(super) url: Option<String>,
     pub(super) registered: Option<Incarnation>,
     pub(super) outgoing: Option<u64>,
-    /// The disk at the other end of `outgoing`.
+    /// The disk incarnation at the other end of `outgoing`.
     pub(super) answered: Option<Incarnation>,
-    /// Ascending. A frame on one closes those before it.
+    /// The incoming connections, in ascending order. A frame on one connection closes all older
+    /// ones.
     pub(super) incoming: Vec<u64>,
     pub(super) reported: Option<bool>,
     pub(super) next_dial: Time,
@@ -243,37 +246,38 @@ pub(super) struct Connection {
     pub(super) caller: Socket,
     pub(super) callee: Socket,
     pub(super) latency: Duration,
-    /// The frames that a cut holds back.
+    /// The frames held back by a partition.
     pub(super) held: Vec<Bytes>,
-    /// When both ends were last in touch.
+    /// The last time that both ends could reach each other.
     pub(super) alive_at: Time,
 }
 
-/// The connections that are open at one end at least.
+/// The connections that are open on at least one end.
 #[derive(Debug, Default)]
 pub(super) struct Links(pub(super) BTreeMap<u64, Connection>);
 
-/// What a directory is.
+/// Whether a data directory is an original or a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Provenance {
-    /// The only or the newest one of its member. It must not be refused.
+    /// The member's only or newest directory. It must not be rejected.
     #[default]
     Original,
-    /// A copy that can be detected. It must stay fenced.
+    /// A detectable copy. It must stay fenced.
     Copy,
-    /// One of two equal ones. Either may go on.
+    /// One of two identical directories. Either one may be admitted.
     Rival,
 }
 
-/// What the script knows of a directory.
+/// The ground truth about a data directory, which only the script knows.
 #[derive(Debug, Default)]
 pub(super) struct Truth {
     pub(super) provenance: Provenance,
-    /// Whether it has become a voter of a cluster that it has founded.
+    /// Whether the node has become a voter in a cluster that it bootstrapped.
     pub(super) has_founded: bool,
-    /// When its earlier cluster has first called under an id. With `None` a seed or a peer has named its members.
+    /// The time when the node first learned of its earlier cluster, keyed by the cluster ID in the
+    /// incoming call. The key is `None` if a seed node or peer listed the cluster's members.
     pub(super) news: BTreeMap<Option<ClusterId>, Time>,
-    /// When the last write and the last read began that it has served.
+    /// The start time of the last write that the node served. `read_at` is the same for reads.
     pub(super) written_at: Time,
     pub(super) read_at: Time,
 }
@@ -283,7 +287,7 @@ pub(super) enum Operation {
     Write {
         key: u64,
     },
-    /// It must find so many of the acknowledged keys.
+    /// A read that must return the first `keys` acknowledged keys.
     Read {
         keys: usize,
     },
@@ -297,17 +301,18 @@ pub(super) struct Attempt {
     pub(super) operation: Operation,
 }
 
-/// What one cluster has done.
+/// The applied entries and acknowledged keys of one cluster.
 #[derive(Debug, Default)]
 pub(super) struct Lineage {
     pub(super) applied: BTreeMap<GroupId, BTreeMap<Index, Entry>>,
     pub(super) acknowledged: Vec<u64>,
 }
 
-/// What all clusters of a run have done. An emptied founder that hears nobody may begin a second one.
+/// The histories of all clusters in a run. There can be more than one, because a wiped initial
+/// member that cannot reach any peer may bootstrap a new cluster.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
-    /// That of the first cluster, once it is complete.
+    /// The identity of the first cluster, once it has fully formed.
     pub(super) identity: Option<ClusterIdentity>,
     pub(super) clusters: BTreeMap<ClusterIdentity, Lineage>,
     pub(super) disks: BTreeMap<Incarnation, ClusterIdentity>,

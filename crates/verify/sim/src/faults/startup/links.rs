@@ -1,6 +1,8 @@
-//! Dials each peer where the start locates it, and carries frames over the connections that both starts have accepted.
+//! Dials each peer at the address that the startup logic provides, and delivers frames over the
+//! connections that both ends have accepted.
 //!
-//! As in the server, a connection carries frames only from its caller. One stands for those of all classes.
+//! As in the server, a connection only carries frames from the node that dialled it. A single
+//! simulated connection represents all traffic classes.
 
 use super::checks;
 use super::fleet::{Connection, Fleet, Phase, Socket, Timer};
@@ -15,13 +17,13 @@ use core::time::Duration;
 use node::event::{Class, Event};
 use node::peer::hello::Hello;
 
-/// The pause between two attempts doubles within these limits.
+/// The bounds of the exponential backoff between dial attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// After this time the kernel gives up a silent connection.
+/// The time after which the kernel closes an unresponsive connection.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// Notices the ends of connections and of cuts, and dials.
+/// Detects closed connections and healed partitions, and dials the peers that have no connection.
 pub(super) fn on_tick(fleet: &mut Fleet<'_>) {
     for (number, mut connection) in core::mem::take(&mut fleet.links.0) {
         if maintain(fleet, number, &mut connection) {
@@ -46,7 +48,7 @@ pub(super) fn on_tick(fleet: &mut Fleet<'_>) {
     }
 }
 
-/// Returns whether the connection stays.
+/// Updates the state of a connection. Returns false if it has closed.
 fn maintain(fleet: &mut Fleet<'_>, number: u64, connection: &mut Connection) -> bool {
     let now = fleet.world.now();
     let Connection { caller, callee, .. } = &*connection;
@@ -84,7 +86,7 @@ fn maintain(fleet: &mut Fleet<'_>, number: u64, connection: &mut Connection) -> 
     false
 }
 
-/// An attempt to connect arrives.
+/// Handles an incoming connection attempt.
 pub(super) fn on_dial(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId) {
     let remote = remote(fleet, from, peer).filter(|it| it.outgoing.is_none());
     let Some(url) = remote.and_then(|it| it.url.clone()) else { return };
@@ -103,7 +105,7 @@ pub(super) fn on_dial(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId) {
     }
 }
 
-/// `None` if one side refuses.
+/// Performs the peer handshake. Returns `None` if either side rejects the connection.
 fn shake_hands(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> Option<()> {
     let registered = remote(fleet, from, peer)?.registered.map(Into::into);
     let hello = Hello { registered, ..fleet.process(from.node)?.hello(peer) };
@@ -145,7 +147,7 @@ fn shake_hands(fleet: &mut Fleet<'_>, from: Phase, peer: NodeId, to: usize) -> O
     Some(())
 }
 
-/// A frame arrives, unless a cut holds it back.
+/// Delivers a frame, unless a partition holds it back.
 pub(super) fn on_frame(fleet: &mut Fleet<'_>, number: u64, frame: Bytes) {
     let Some(mut connection) = fleet.links.0.remove(&number) else { return };
     connection.held.push(frame);

@@ -1,8 +1,13 @@
-//! The theme `startup`: every process runs the production [`startup::Startup`], and reaches others only by address.
+//! The `startup` theme: every process runs the production [`startup::Startup`] logic, and can reach
+//! other processes only by address.
 //!
-//! The `episodes` found a cluster, and empty and move its members; `copies` copies their disks. Both act through the `operator`, which lets
-//! time pass in the `fleet` of machines. There `process`, `links` and `calls` stand for the server: they perform the actions of
-//! a start, with a configuration from `dialects`, over the `routes`. The `checks` know the truth about each directory.
+//! The `episodes` bootstrap a cluster, wipe its members and change their addresses, and `copies`
+//! clones their disks. Both act through the `operator`, which advances time in the `fleet` of
+//! machines.
+//!
+//! `process`, `links` and `calls` take the place of the server. They perform the startup actions,
+//! using a configuration from `dialects` and the network in `routes`. The `checks` compare the
+//! outcome with the ground truth about each data directory.
 
 mod calls;
 mod checks;
@@ -21,7 +26,8 @@ use crate::world::World;
 use base::prng::Prng;
 use fleet::{EpisodeResult, Fleet};
 
-/// Runs the script in a world whose nodes have not started. A violation lists what has happened.
+/// Runs the script in a world whose nodes have not started yet. A violation includes the transcript
+/// of the run.
 pub(crate) fn run(world: &mut World, params: StartupParams, prng: Prng) {
     let mut fleet = Fleet::new(world, params, prng);
     if let Err(mut violation) = script(&mut fleet) {

@@ -1,4 +1,5 @@
-//! The means of the episodes: it lets time pass, stops and cuts off machines, and waits until members serve.
+//! Helpers for the episodes: advance time, stop and isolate machines, and wait for members to
+//! become available.
 
 use super::fleet::{EpisodeResult, Fleet, Timer, Truth};
 use super::process::Stop;
@@ -12,13 +13,14 @@ use metadata::member::Role;
 use model::servers::{Leaving, Reconfiguration};
 use node::event::MemberChange;
 
-/// The longest time between two looks at the timers of sockets and starts.
+/// The maximum interval between two checks of the socket and startup timers.
 const TICK_MAX: Duration = Duration::from_millis(60);
-/// How often the operator looks at the members for which it waits, and how many times.
+/// The interval at which the operator polls a condition, in milliseconds. It gives up after
+/// `LOOKS_MAX` attempts.
 const LOOK_MS: u64 = 400;
 const LOOKS_MAX: u64 = 150;
 
-/// Lets a time between these two pass.
+/// Advances time by a random duration between `min_ms` and `max_ms`.
 pub(super) fn wait(fleet: &mut Fleet<'_>, min_ms: u64, max_ms: u64) -> EpisodeResult {
     let end = fleet.world.now() + Duration::from_millis(fleet.prng.between(min_ms, max_ms));
     loop {
@@ -68,7 +70,7 @@ fn on_tick(fleet: &mut Fleet<'_>) {
     }
 }
 
-/// The machines of the members, in a random order.
+/// Returns the members' machines in random order.
 pub(super) fn shuffled(fleet: &mut Fleet<'_>) -> Vec<usize> {
     let mut homes = fleet.homes.clone();
     homes.sort_by_cached_key(|_| fleet.prng.next());
@@ -76,10 +78,10 @@ pub(super) fn shuffled(fleet: &mut Fleet<'_>) -> Vec<usize> {
 }
 
 pub(super) fn any(fleet: &mut Fleet<'_>, nodes: &[usize]) -> usize {
-    fleet.prng.pick(nodes).copied().expect("there is a machine")
+    fleet.prng.pick(nodes).copied().expect("the list of machines is not empty")
 }
 
-/// Ends a process in any way.
+/// Stops a process gracefully, by killing it, or by cutting its power.
 pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize) {
     let how = fleet.prng.pick(&[Stop::Orderly, Stop::Kill, Stop::Power]).copied();
     process::stop(fleet, node, how.unwrap_or(Stop::Kill));
@@ -87,7 +89,7 @@ pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize) {
 
 pub(super) fn wipe(fleet: &mut Fleet<'_>, node: usize) {
     stop(fleet, node);
-    fleet.log(node, "empty its disk");
+    fleet.log(node, "wipe its disk");
     fleet.world.empty(node);
     let machine = fleet.at_mut(node);
     machine.record.clear();
@@ -96,16 +98,17 @@ pub(super) fn wipe(fleet: &mut Fleet<'_>, node: usize) {
     update_file(fleet, node);
 }
 
-/// Writes the present addresses into a machine's configuration, for its next start.
+/// Writes the current addresses to a machine's configuration, which takes effect at its next start.
 pub(super) fn update_file(fleet: &mut Fleet<'_>, node: usize) {
     let file: Vec<String> = fleet.homes.iter().map(|it| fleet.at(*it).url.clone()).collect();
     if fleet.at(node).file != file {
-        fleet.log(node, "update its file");
+        fleet.log(node, "update its configuration");
         fleet.at_mut(node).file = file;
     }
 }
 
-/// Gives a stopped machine this address. Its old one refuses connections or is silent.
+/// Gives a stopped machine a new address. Connections to the old address are either refused or time
+/// out.
 pub(super) fn readdress(fleet: &mut Fleet<'_>, node: usize, url: String) {
     let old = core::mem::replace(&mut fleet.at_mut(node).url, url);
     let reach = if fleet.prng.chance(1, 2) { Reach::Refused } else { Reach::Silent };
@@ -113,7 +116,7 @@ pub(super) fn readdress(fleet: &mut Fleet<'_>, node: usize, url: String) {
     fleet.world.counts.new_addresses += 1;
 }
 
-/// Cuts these machines off from all others.
+/// Isolates these machines from all others.
 pub(super) fn isolate(fleet: &mut Fleet<'_>, side: &[usize]) {
     let others = Vec::from_iter((0..fleet.world.size()).filter(|it| !side.contains(it)));
     cut(fleet, side, &others);
@@ -122,18 +125,18 @@ pub(super) fn isolate(fleet: &mut Fleet<'_>, side: &[usize]) {
 pub(super) fn cut(fleet: &mut Fleet<'_>, side: &[usize], others: &[usize]) {
     fleet.routes.cuts_refuse = fleet.prng.chance(1, 4);
     fleet.world.counts.partitions += 1;
-    let how = if fleet.routes.cuts_refuse { "refusals" } else { "silence" };
+    let how = if fleet.routes.cuts_refuse { "refused" } else { "dropped" };
     for node in side {
-        fleet.log(*node, &format!("cut it off from {}, by {how}", names(others)));
+        fleet.log(*node, &format!("partition it from {} (connections are {how})", names(others)));
         for other in others {
             fleet.routes.cut(*node, *other);
         }
     }
 }
 
-/// Ends all cuts, and cancels the crashes that are planned.
+/// Heals all partitions, and cancels all scheduled crashes.
 pub(super) fn heal(fleet: &mut Fleet<'_>) {
-    fleet.transcript += &format!("\n  {} heal", fleet.world.now());
+    fleet.transcript += &format!("\n  {} heal all partitions", fleet.world.now());
     fleet.routes.heal();
     for node in 0..fleet.world.size() {
         fleet.at_mut(node).stores_left = None;
@@ -145,7 +148,7 @@ fn names(nodes: &[usize]) -> String {
     Vec::from_iter(nodes.iter().copied().map(name)).join(" ")
 }
 
-/// Repeats `look` until it returns true, which must happen.
+/// Polls `look` until it returns true. A timeout is a violation.
 pub(super) fn until(
     fleet: &mut Fleet<'_>,
     what: &str,
@@ -158,13 +161,14 @@ pub(super) fn until(
         }
         wait(fleet, LOOK_MS, LOOK_MS)?;
     }
-    Err(Violation::new("startup/live", format!("the operator waits in vain until {what}")))
+    Err(Violation::new("startup/live", format!("timed out waiting until {what}")))
 }
 
-/// Keeps these members running until each has served a write and a read. It confirms moves only while others are missing.
+/// Keeps these members running until each has served a write and a read. Address changes are only
+/// confirmed while other members are missing.
 pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeResult {
     let began = fleet.world.now();
-    until(fleet, &format!("{} serve", names(nodes)), |fleet| {
+    until(fleet, &format!("these nodes serve requests: {}", names(nodes)), |fleet| {
         let mut is_done = true;
         for &node in nodes {
             process::start(fleet, node);
@@ -181,7 +185,7 @@ pub(super) fn await_service(fleet: &mut Fleet<'_>, nodes: &[usize]) -> EpisodeRe
     })
 }
 
-/// Performs the `member update` that a waiting node prints.
+/// Runs the `member update` command that a waiting node suggests, if any.
 pub(super) fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
     let id = fleet.world.hosts.at(node).id;
     let url = fleet.at(node).url.clone();
@@ -189,24 +193,26 @@ pub(super) fn maybe_confirm(fleet: &mut Fleet<'_>, node: usize) {
     if process.startup.problems().iter().any(|it| advises_update(&it.remedy, id.0, &url))
         && process.startup.confirm_move(id, &[url])
     {
-        fleet.log(node, "confirm its move");
+        fleet.log(node, "confirm its new address");
         fleet.world.counts.confirmed_moves += 1;
         process::poll(fleet, node);
     }
 }
 
-/// Whether a remedy has a `member update` of this member to this URL. Like the command, it reads the id as a number.
+/// Returns true if a hint suggests `member update` for this member and URL. Like the command, it
+/// parses the ID as a number.
 fn advises_update(remedy: &str, id: u64, url: &str) -> bool {
     let Some((_, arguments)) = remedy.split_once("member update ") else { return false };
     let Some((member, urls)) = arguments.split_once(" --peer-urls ") else { return false };
     u64::from_str_radix(member, 16) == Ok(id) && urls.starts_with(url)
 }
 
-/// Ends all faults, and requires the first cluster to become whole without a command.
+/// Ends all faults, and waits for the original cluster to recover fully without any operator
+/// command.
 pub(super) fn settle(fleet: &mut Fleet<'_>) -> EpisodeResult {
     heal(fleet);
     let homes = fleet.homes.clone();
-    until(fleet, "all members vote, and know each other's addresses", |fleet| {
+    until(fleet, "all members are voters and know each other's addresses", |fleet| {
         for node in &homes {
             process::start(fleet, *node);
             take_own_line(fleet, *node);
@@ -217,7 +223,8 @@ pub(super) fn settle(fleet: &mut Fleet<'_>) -> EpisodeResult {
     await_service(fleet, &homes)
 }
 
-/// A server that its peers have added as a learner asks for the vote that its `zoo.cfg` gives it.
+/// If the peers have added this server as a learner, requests the vote that its `zoo.cfg` assigns
+/// to it.
 fn take_own_line(fleet: &mut Fleet<'_>, node: usize) {
     let id = fleet.world.hosts.at(node).id;
     let position = node % fleet.params.members;

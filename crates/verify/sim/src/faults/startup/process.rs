@@ -1,10 +1,11 @@
-//! Drives the start and the lane of one process, as the server's runtime does.
+//! Drives the startup logic and the lane of one process, as the server's runtime does.
 
 use super::fleet::{Call, Fleet, Phase, Process, STORE_TIME_MAX, Timer};
 use super::routes::Reach;
 use super::sockets::{relocate, send, send_frame};
 use super::{checks, dialects};
 use crate::hardware::disk::{Crash, Moment};
+use crate::record::describe;
 use crate::record::name;
 use crate::record::trace::Traced;
 use base::{GroupId, Time};
@@ -15,20 +16,20 @@ use node::lane::boot::Origin;
 use startup::{BootPlan, FoundDirectory, LaneView, StartAction, StartRecord, Startup};
 use std::collections::BTreeMap;
 
-/// How far the wall clocks of two starts may differ.
+/// The maximum wall clock skew between two process starts, in milliseconds.
 const WALL_SKEW_MS: u64 = 20_000;
 
-/// How a process ends.
+/// The way in which a process stops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stop {
-    /// It stores its record first.
+    /// A graceful shutdown, which persists the startup record first.
     Orderly,
     Kill,
-    /// Its address falls silent too.
+    /// A power loss, after which connections to the address time out.
     Power,
 }
 
-/// Starts a process, unless one runs.
+/// Starts a process, unless one is already running.
 pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     if fleet.phase(node).is_some() {
         return;
@@ -37,7 +38,7 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     let url = fleet.at(node).url.clone();
     let mut file = fleet.at(node).file.clone();
     file.splice(position..=position, [url.clone()]);
-    fleet.log(node, &format!("start it at {url}"));
+    fleet.log(node, &format!("starts at {url}"));
     let is_first = fleet.histories.identity.is_none();
     let mut settings =
         dialects::settings(fleet.params, fleet.world.params.protocol, &file, position, is_first);
@@ -76,10 +77,15 @@ pub(super) fn start(fleet: &mut Fleet<'_>, node: usize) {
     poll(fleet, node);
 }
 
-/// Ends the process, if one runs.
+/// Stops the process, if one is running.
 pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize, how: Stop) {
     let Some(process) = fleet.at_mut(node).process.take() else { return };
-    fleet.log(node, &format!("stops: {how:?}"));
+    let event = match how {
+        Stop::Orderly => "shuts down",
+        Stop::Kill => "is killed",
+        Stop::Power => "loses power",
+    };
+    fleet.log(node, event);
     if how == Stop::Orderly && process.origin.is_some() {
         fleet.at_mut(node).record = process.startup.record().encode();
     } else if let Some(record) = process.storing.filter(|_| fleet.prng.chance(1, 2)) {
@@ -92,7 +98,7 @@ pub(super) fn stop(fleet: &mut Fleet<'_>, node: usize, how: Stop) {
     checks::on_stopped(fleet, node);
 }
 
-/// Gives the start an input. The caller then calls [`poll`].
+/// Passes an input to the startup logic. The caller must call [`poll`] afterwards.
 pub(super) fn input<T>(
     fleet: &mut Fleet<'_>,
     node: usize,
@@ -102,7 +108,7 @@ pub(super) fn input<T>(
     Some(input(&mut fleet.process(node)?.startup, now))
 }
 
-/// Performs what the start asks for now.
+/// Performs the pending startup actions.
 pub(super) fn poll(fleet: &mut Fleet<'_>, node: usize) {
     let Some(phase) = fleet.phase(node) else { return };
     for action in input(fleet, node, Startup::poll).unwrap_or_default() {
@@ -125,13 +131,14 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
         StartAction::List(url) => send(fleet, phase, Call::Seed { url, adds: false }),
         StartAction::Add(url) => send(fleet, phase, Call::Seed { url, adds: true }),
         StartAction::Store(record) => {
-            fleet.process(node).expect("it runs").storing = Some(record);
+            fleet.process(node).expect("the process is running").storing = Some(record);
             let time = fleet.prng.span(Duration::ZERO, STORE_TIME_MAX);
             fleet.world.set_timer(time, Timer::Stored(phase));
         }
         StartAction::UpdateLane(it) => fleet.world.deliver(node, Event::StartStatus(it.into())),
         StartAction::Relink => {
-            for remote in fleet.process(node).expect("it runs").remotes.values_mut() {
+            for remote in fleet.process(node).expect("the process is running").remotes.values_mut()
+            {
                 remote.url = None;
             }
             relocate(fleet, node);
@@ -140,7 +147,7 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
         StartAction::Log(_, line) => fleet.log(node, &line),
         StartAction::Boot(plan) => boot(fleet, node, plan),
         StartAction::End(end) => {
-            fleet.log(node, &format!("ends: {end:?}"));
+            fleet.log(node, &format!("exits: {}", checks::describe_end(&end)));
             checks::on_end(fleet, node, &end);
             stop(fleet, node, Stop::Orderly);
             fleet.at_mut(node).end = Some(end);
@@ -148,14 +155,14 @@ fn perform(fleet: &mut Fleet<'_>, phase: Phase, action: StartAction) {
     }
 }
 
-/// Ends the write of the record, or the process.
+/// Completes the write of the startup record, or crashes the process if a crash is scheduled.
 pub(super) fn finish_store(fleet: &mut Fleet<'_>, node: usize) {
     let machine = fleet.at_mut(node);
     let crashes = machine.stores_left == Some(0);
     machine.stores_left = machine.stores_left.and_then(|it| it.checked_sub(1));
     if crashes {
         fleet.world.counts.in_sync += 1;
-        fleet.log(node, "crashes while it writes its record");
+        fleet.log(node, "crashes while writing its startup record");
         stop(fleet, node, Stop::Power);
     } else if let Some(process) = &mut machine.process
         && let Some(record) = process.storing.take()
@@ -169,7 +176,7 @@ fn boot(fleet: &mut Fleet<'_>, node: usize, plan: BootPlan) {
     let phase = Phase { node, number: fleet.world.number() };
     let machine = fleet.at_mut(node);
     let limit = machine.boot_limit.take();
-    let process = machine.process.as_mut().expect("it runs");
+    let process = machine.process.as_mut().expect("the process is running");
     process.phase = phase;
     process.remotes.clear();
     if process.origin.take().is_some() {
@@ -181,7 +188,7 @@ fn boot(fleet: &mut Fleet<'_>, node: usize, plan: BootPlan) {
     options.known_peers = known_peers;
     match plan {
         BootPlan::AsConfigured => {}
-        BootPlan::At(_) => unreachable!("no file has a wildcard"),
+        BootPlan::At(_) => unreachable!("simulated configurations have no wildcard addresses"),
         BootPlan::Found { members, listed_as } => {
             options.members = members;
             options.listed_as = Some(listed_as);
@@ -200,18 +207,24 @@ fn boot(fleet: &mut Fleet<'_>, node: usize, plan: BootPlan) {
     }
 }
 
-/// Shows a new lane to the start. As in the server, the first records are written before the lane has a turn.
+/// Hands a newly booted lane to the startup logic. As in the server, the first startup records are
+/// written before the lane's first turn.
 fn clear(fleet: &mut Fleet<'_>, phase: Phase, origin: Origin) {
     let node = phase.node;
-    let role = if origin.has_joined { "joiner" } else { "founder" };
-    fleet.log(node, &format!("boots as the {role} {} of {}", origin.node, origin.cluster));
+    let role = if origin.has_joined { "joining member" } else { "initial member" };
+    fleet.log(node, &format!("boots as {role} {} of cluster {}", origin.node, origin.cluster));
     let now = fleet.clock(node);
     let mut out = Vec::new();
-    let mut process = fleet.at_mut(node).process.take().expect("it runs");
+    let mut process = fleet.at_mut(node).process.take().expect("the process is running");
     let host = fleet.world.hosts.at_mut(node);
     process.peers = origin.members.iter().filter(|it| it.id != origin.node).cloned().collect();
     process.origin = Some(origin.clone());
-    process.startup.on_booted(now, origin, host.lane.as_mut().expect("it has booted"), &mut out);
+    process.startup.on_booted(
+        now,
+        origin,
+        host.lane.as_mut().expect("the lane has booted"),
+        &mut out,
+    );
     fleet.at_mut(node).process = Some(process);
     let mut later = vec![StartAction::Redial];
     while let Some(actions) = input(fleet, node, Startup::poll).filter(|it| !it.is_empty()) {
@@ -219,7 +232,7 @@ fn clear(fleet: &mut Fleet<'_>, phase: Phase, origin: Origin) {
             let Some(lane) = &mut fleet.world.hosts.at_mut(node).lane else { return };
             match action {
                 StartAction::Store(record) => {
-                    fleet.process(node).expect("it runs").storing = Some(record);
+                    fleet.process(node).expect("the process is running").storing = Some(record);
                     finish_store(fleet, node);
                 }
                 StartAction::UpdateLane(it) => {
@@ -237,7 +250,7 @@ fn clear(fleet: &mut Fleet<'_>, phase: Phase, origin: Origin) {
     }
 }
 
-/// Performs what the world has left of a turn.
+/// Performs the actions of a turn that the world has left to the script.
 pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Action>) {
     let now = fleet.clock(node);
     let Some(lane) = fleet.lane(node) else { return };
@@ -247,7 +260,7 @@ pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Ac
     let mut has_input = fleet.at(node).process.as_ref().is_some_and(is_due);
     if has_input {
         let view = LaneView::of(lane, now);
-        let process = fleet.process(node).expect("it runs");
+        let process = fleet.process(node).expect("the process is running");
         process.viewed_at = now;
         process.viewed_index = applied;
         process.startup.on_view(now, view);
@@ -255,7 +268,7 @@ pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Ac
     checks::after_turn(fleet, node);
     for action in actions {
         has_input |= matches!(action, event::Action::Halt(_));
-        let process = fleet.process(node).expect("it runs");
+        let process = fleet.process(node).expect("the process is running");
         match action {
             event::Action::Send { to, frame, .. } => send_frame(fleet, node, to, frame),
             event::Action::Peers(peers) => {
@@ -264,11 +277,14 @@ pub(super) fn on_turn(fleet: &mut Fleet<'_>, node: usize, actions: Vec<event::Ac
             }
             event::Action::Halt(Halt::Rejoin(joining)) => process.startup.on_replaced(*joining),
             event::Action::Halt(Halt::Removed) => process.startup.on_removed(),
-            event::Action::Halt(why) => fleet.fail("halt", node, &format!("stopped: {why:?}")),
+            event::Action::Halt(why) => {
+                fleet.fail("halt", node, &format!("halted unexpectedly: {}", describe::halt(&why)))
+            }
             event::Action::Note(note) => fleet
                 .world
                 .trace(Traced::Note, &[node as u64], || format!("note  {} {note:?}", name(node))),
-            // A connection resumes as soon as its cut ends, so none needs a standby.
+            // Standby connections are not simulated, because a connection resumes as soon as its
+            // partition heals.
             _ => {}
         }
     }

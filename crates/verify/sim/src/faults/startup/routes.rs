@@ -1,11 +1,11 @@
-//! Decides where a packet for an address ends.
+//! Routes connection attempts by address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a connection to an address meets.
+/// The result of connecting to an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reach {
-    /// The process on this machine.
+    /// The connection reaches the process on this machine.
     Process(usize),
     Refused,
     Silent,
@@ -13,22 +13,22 @@ pub(super) enum Reach {
 
 #[derive(Debug)]
 struct Port {
-    /// The machine that has had the address last.
+    /// The machine that most recently had this address.
     node: usize,
     reach: Reach,
 }
 
-/// The addresses and the partitions. A peer URL also stands for the client address beside it.
+/// The addresses and partitions. A peer URL also represents the same machine's client address.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     ports: BTreeMap<String, Port>,
     cuts: BTreeSet<[usize; 2]>,
-    /// Whether a cut refuses connections, as a firewall may. Otherwise it drops packets.
+    /// If true, a partition refuses connections, as a firewall might. Otherwise it drops packets.
     pub(super) cuts_refuse: bool,
 }
 
 impl Routes {
-    /// An address that nobody has had.
+    /// Allocates an address that has never been used.
     pub(super) fn allocate(&mut self, node: usize) -> String {
         let url = format!("http://10.0.0.{}:2380", self.ports.len() + 1);
         self.set(&url, node, Reach::Refused);

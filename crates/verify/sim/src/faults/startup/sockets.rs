@@ -1,4 +1,4 @@
-//! Sends the calls and the frames of a process. `calls` and `links` handle their arrival.
+//! Sends a process's calls and frames. `calls` and `links` handle their arrival.
 
 use super::fleet::{Call, Connection, Fleet, Phase, Remote, Timer};
 use base::NodeId;
@@ -6,10 +6,10 @@ use bytes::Bytes;
 use core::time::Duration;
 use node::event::{Event, Peer};
 
-/// What the loss of a packet adds to a call, which later ones then overtake.
+/// The maximum delay that packet loss adds to a call. Later calls may overtake the delayed one.
 const RETRANSMISSION_MAX: Duration = Duration::from_millis(700);
 
-/// Sends a call of the process `from`, or a result to it.
+/// Sends a call from the process `from`, or a result back to it.
 pub(super) fn send(fleet: &mut Fleet<'_>, from: Phase, call: Call) {
     let mut time = fleet.latency() * 2;
     if fleet.prng.chance(1, 30) {
@@ -30,7 +30,7 @@ pub(super) fn remote<'a>(
     fleet.process(at.node).filter(|it| it.phase == at)?.remotes.get_mut(&peer)
 }
 
-/// Tells the lane if a link has changed.
+/// Notifies the lane if the state of a link has changed.
 pub(super) fn report(fleet: &mut Fleet<'_>, at: Phase, peer: NodeId, up: bool) {
     let Some(remote) = remote(fleet, at, peer) else { return };
     let is_whole = remote.outgoing.is_some() && !remote.incoming.is_empty();
@@ -39,7 +39,7 @@ pub(super) fn report(fleet: &mut Fleet<'_>, at: Phase, peer: NodeId, up: bool) {
     }
 }
 
-/// Drops the connections of the peers that are gone or elsewhere.
+/// Drops the connections to peers that have been removed or have changed their address.
 pub(super) fn relocate(fleet: &mut Fleet<'_>, node: usize) {
     let Some(process) = fleet.process(node) else { return };
     let mut before = core::mem::take(&mut process.remotes);
@@ -58,7 +58,7 @@ pub(super) fn relocate(fleet: &mut Fleet<'_>, node: usize) {
     }
 }
 
-/// Sends a frame. It is lost without a connection.
+/// Sends a frame. The frame is lost if there is no connection.
 pub(super) fn send_frame(fleet: &mut Fleet<'_>, node: usize, to: NodeId, frame: Bytes) {
     fleet.world.counts.frames += 1;
     if let Some(connection) = fleet.process(node).and_then(|it| it.remotes.get(&to)?.outgoing)

@@ -1,30 +1,35 @@
-//! Injects silent log corruption. It targets only data that another record, a header or the durable position proves
-//! durable, so recovery must not mistake it for a torn write.
+//! Injects silent corruption into the log.
+//!
+//! Recovery can only distinguish damage from a torn write if something proves that the data was
+//! durable: a later record, a segment header or the durable position. This module therefore
+//! corrupts only such data, and the node is required to report it.
 
 use crate::hardware::disk::SimDisk;
 use base::prng::Prng;
+use core::fmt;
 use core::ops::Range;
 use journal::disk::{Disk, DiskOp};
 use journal::memory::{LogExtent, SECTOR_BYTES};
 
-/// The file that says where the log begins.
+/// The floor file, which records where the log starts.
 const FLOOR: &str = "wal-0.floor";
 
-/// The most sectors that one fault corrupts.
+/// The maximum number of sectors that one fault corrupts.
 const SECTORS_MAX: u64 = 8;
 
-/// What happens to the bytes.
+/// The way in which bytes are corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Pattern {
     /// One bit is flipped.
     Bit,
-    /// Whole sectors are zeros.
+    /// Whole sectors are zeroed.
     Zeros,
-    /// Whole sectors hold what belongs to others: a write went to the wrong place.
+    /// Whole sectors are overwritten with other sectors, as by a misdirected write.
     Misplaced,
 }
 
-/// Corrupts durable data and returns a description.
+/// Corrupts durable log data, and returns a description. Returns `None` if nothing suitable was
+/// corrupted.
 pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let memory = disk.memory();
     let floor = memory.content(FLOOR).map(<[u8]>::len);
@@ -60,11 +65,11 @@ pub(super) fn corrupt(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         memory.put(&file, &was);
         return None;
     }
-    Some(format!("{how:?} at {begin} of {file}"))
+    Some(format!("{how} at byte {begin} of {file}"))
 }
 
-/// Truncates, zeroes or deletes the newest segment from a record on that the durable position covers. Returns a
-/// description.
+/// Removes the tail of the log, starting at a record that is known to be durable. The newest
+/// segment is truncated, zeroed or deleted. Returns a description.
 pub(super) fn lose_tail(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let memory = disk.memory();
     let position = memory.durable_position(0)?;
@@ -76,16 +81,17 @@ pub(super) fn lose_tail(disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
     let how = prng.below(3);
     if how == 0 {
         memory.sync(DiskOp::remove(&file)).ok()?;
-        return Some(format!("all of {file}"));
+        return Some(format!("{file} was deleted"));
     }
     let size = if how == 1 { begin } else { content.len() };
     content.truncate(begin);
     content.resize(size, 0);
     memory.put(&file, &content);
-    Some(format!("from {lsn} on, at {begin} of {file}"))
+    Some(format!("record {lsn} and later, from byte {begin} of {file}"))
 }
 
-/// Which bytes go bad, of this piece or from its first sector on.
+/// Chooses the byte range to corrupt: one byte of the extent, or whole sectors starting at its
+/// first sector.
 fn range(piece: &LogExtent, how: Pattern, prng: &mut Prng) -> (usize, usize) {
     let sector = SECTOR_BYTES as usize;
     match how {
@@ -100,14 +106,24 @@ fn range(piece: &LogExtent, how: Pattern, prng: &mut Prng) -> (usize, usize) {
     }
 }
 
-/// Whether an untouched piece proves that a now unreadable one was durable. A piece that was hit may still be valid,
-/// because a record ends in padding.
+/// Returns true if an untouched record proves that a now unreadable record was durable. A record
+/// that was hit may still be valid, because records end with padding.
 fn is_vouched(before: &[LogExtent], after: &[LogExtent], file: &str, bytes: Range<usize>) -> bool {
     let hit = |it: &&LogExtent| it.file == file && it.begin < bytes.end && bytes.start < it.end;
     let vouched = before.iter().filter(|it| !hit(it)).map(|it| it.durable).max();
     let lost = before.iter().filter(|it| hit(it) && !after.contains(it));
     let first = lost.map(|it| it.lsn).min();
     first.is_some_and(|first| vouched >= Some(first))
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Bit => "flipped bit",
+            Self::Zeros => "zeroed sectors",
+            Self::Misplaced => "misdirected write",
+        })
+    }
 }
 
 #[cfg(test)]
@@ -120,8 +136,8 @@ mod tests {
         LogExtent { file: "log".into(), begin, end: begin + 100, lsn, durable, entry: None }
     }
 
-    /// The last bytes of record 4 were hit and it is whole; that record 5 was durable
-    /// nobody says, so a start may take it for a torn end.
+    /// Only the padding of record 4 was hit, so it is still valid. No intact record proves that
+    /// record 5 was durable, so recovery may treat it as a torn write.
     #[test]
     fn corruption_that_changes_nothing_need_not_be_reported() {
         let before = [piece(4, 3, 0), piece(5, 4, 100), piece(6, 4, 200)];
@@ -129,7 +145,7 @@ mod tests {
         assert!(!is_vouched(&before, &before[..1], "log", 90..150));
         assert!(
             is_vouched(&before, &[], "log", 90..150),
-            "record 6 says that record 4 was durable"
+            "record 6 proves that record 4 was durable"
         );
     }
 }

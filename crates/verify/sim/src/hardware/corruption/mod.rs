@@ -1,5 +1,5 @@
-//! Injects silent corruption into checkpoints and logs. Checks that a node reports it at startup, and tracks whether
-//! the node is repaired.
+//! Injects silent corruption into checkpoints and logs. It also checks that a node reports the
+//! damage at startup, and tracks whether the node has been repaired.
 
 mod log;
 mod shards;
@@ -8,42 +8,48 @@ use crate::hardware::disk::{CheckpointSwitch, SimDisk};
 use crate::record::Violation;
 use base::prng::Prng;
 use base::{GroupId, Index};
+use core::fmt;
 use std::collections::BTreeMap;
 
-/// What is corrupted.
+/// The data to corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Corruption {
-    /// The newest checkpoint. The node must fall back to the older one and report that.
+    /// The newest checkpoint. The node must report the damage and fall back to the older
+    /// checkpoint.
     Newest,
-    /// The older checkpoint, which is not needed.
+    /// The older checkpoint, which the node does not need.
     Older,
-    /// Both checkpoints. The node loses data unless its log reaches back before them.
+    /// Both checkpoints. The node loses data unless its log starts before them.
     Both,
-    /// The newest checkpoint of the default group, if it may have no fallback, as after an install. The node may lose data.
+    /// The newest checkpoint of the default group, at a time when there may be no fallback, such as
+    /// after an install. The node may lose data.
     WithoutFallback,
-    /// All checkpoint files of some shards are moved away. The node must rebuild those shards from its log, or stop until the
-    /// files are put back.
+    /// All checkpoint files of some shards are moved away. The node must either rebuild those
+    /// shards from its log, or stop until the files are restored.
     ShardsMissing,
-    /// All checkpoints of some shards. The node loses data unless its log starts at their first entries.
+    /// All checkpoints of some shards. The node loses data unless its log still has all entries of
+    /// those shards.
     Shards,
-    /// Something durable in the log.
+    /// Durable records in the log.
     Log,
-    /// The end of the log, with every record that vouches for it.
+    /// The tail of the log, including every record that proves that the tail was durable.
     Tail,
 }
 
-/// What is known of the checkpoints on one disk.
+/// The simulator's own record of the checkpoints on one disk, and of the damage that it has
+/// injected.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Checkpoints {
     groups: BTreeMap<GroupId, GroupCheckpoints>,
-    /// Acknowledged data may be lost, and no repair has been reported yet.
+    /// Whether acknowledged data may have been lost, with no repair reported yet.
     pub(crate) lost_data: bool,
-    /// The disk went back to an older copy, so a leader may send the node into repair at any time.
+    /// Whether the disk was rolled back. If so, a leader may tell the node to start a repair at any
+    /// time.
     pub(crate) rolled_back: bool,
-    /// Set to the last reported checkpoint index when the default group loses its only checkpoint. A checkpoint at or
-    /// after that index clears it.
+    /// Set to the last reported checkpoint index when the default group loses its only checkpoint.
+    /// A checkpoint at or after that index clears it.
     pub(crate) lost_checkpoint: Option<Index>,
-    /// The next start must report log corruption.
+    /// Whether the next startup must report log corruption.
     reported: bool,
     /// The files that [`Corruption::ShardsMissing`] moved away, by shard.
     moved_away: BTreeMap<GroupId, Vec<(String, Vec<u8>)>>,
@@ -51,20 +57,22 @@ pub(crate) struct Checkpoints {
 
 #[derive(Clone, Debug, Default)]
 struct GroupCheckpoints {
-    /// The manifest of the newest.
+    /// The manifest of the newest checkpoint.
     newest: Option<CheckpointSwitch>,
-    /// The index of the newest checkpoint. `same_index` is set if the other one has the same index, so that either will
-    /// do.
+    /// The index of the newest checkpoint. `same_index` is set if the other checkpoint has the same
+    /// index, in which case the node can use either.
     index: Index,
     same_index: bool,
-    /// The log reaches back to the other one, and nothing of it is damaged.
+    /// Whether the older checkpoint is a usable fallback: it is undamaged, and the log reaches back
+    /// to it.
     spare: bool,
-    /// Corruption by slot file prefix. A new checkpoint clears only that of its own slot.
+    /// The injected damage, keyed by the slot's file prefix. A new checkpoint clears only the
+    /// damage in its own slot.
     damaged: BTreeMap<String, Damaged>,
 }
 
 impl GroupCheckpoints {
-    /// Whether the node is known to lose nothing with the checkpoint that `switch` wrote.
+    /// Returns true if the node can lose the checkpoint written by `switch` without losing data.
     fn has_fallback(&self, switch: Option<&CheckpointSwitch>) -> bool {
         self.spare && self.newest.as_ref() == switch
     }
@@ -74,25 +82,28 @@ impl GroupCheckpoints {
     }
 }
 
-/// Whether startup must report a slot as corrupt.
+/// Whether the next startup must report a checkpoint slot as damaged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Damaged {
     #[default]
     Nothing,
-    /// It must be reported.
+    /// The damage must be reported.
     Observed,
-    /// It may have been overwritten, or not read.
+    /// The damage may or may not be reported, because the slot may have been overwritten or may not
+    /// be read.
     Perhaps,
 }
 
 impl Checkpoints {
-    /// Whether a replica may hold less than it has acknowledged. A restarted node acknowledges the committed entries of an
-    /// installed checkpoint before its restore record is durable, so it may lose them without noticing.
+    /// Returns true if a replica may hold fewer entries than it has acknowledged. A restarted node
+    /// acknowledges the committed entries of an installed checkpoint before its restore record is
+    /// durable, so it may lose them without noticing.
     pub(crate) fn may_be_older(&self, group: GroupId) -> bool {
         self.rolled_back || group == GroupId::DEFAULT && self.lost_checkpoint.is_some()
     }
 
-    /// Records a new current checkpoint, written locally or installed from a peer. No log precedes an installed one.
+    /// Records a new current checkpoint, either written locally or installed from a peer. An
+    /// installed checkpoint has no fallback, because no log precedes it.
     pub(crate) fn on_current(&mut self, group: GroupId, index: Index, own: bool, disk: &SimDisk) {
         self.lost_checkpoint.take_if(|lost| group == GroupId::DEFAULT && *lost <= index);
         self.moved_away.remove(&group);
@@ -107,7 +118,8 @@ impl Checkpoints {
             .insert(group, GroupCheckpoints { newest, index, same_index, spare: own, damaged });
     }
 
-    /// Corrupts checkpoints and returns the affected files. Does nothing if the node could not know what it lost.
+    /// Corrupts checkpoints, and returns the affected files. Does nothing if the node would be
+    /// unable to detect what it has lost.
     pub(crate) fn corrupt(
         &mut self,
         disk: &mut SimDisk,
@@ -160,7 +172,7 @@ impl Checkpoints {
         Some(file)
     }
 
-    /// Something durable in the log changes; says what.
+    /// Corrupts durable records in the log, and returns a description.
     pub(crate) fn corrupt_log(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         let what = log::corrupt(disk, prng)?;
         self.lost_data = true;
@@ -168,7 +180,7 @@ impl Checkpoints {
         Some(what)
     }
 
-    /// The log loses records at its end that were durable; says which.
+    /// Removes durable records from the tail of the log, and returns a description.
     pub(crate) fn lose_tail(&mut self, disk: &mut SimDisk, prng: &mut Prng) -> Option<String> {
         let what = log::lose_tail(disk, prng)?;
         self.lost_data = true;
@@ -176,21 +188,21 @@ impl Checkpoints {
         Some(what)
     }
 
-    /// A node has started although a read failed. That was of an older checkpoint, which it does not count on.
+    /// Records that a node started despite a read error. The failed read was from an older
+    /// checkpoint, which the node no longer uses as a fallback.
     pub(crate) fn on_misread(&mut self) {
         self.groups.values_mut().for_each(|group| group.spare = false);
     }
 
-    /// A node has started, and this is what it found. It must have noticed that
-    /// its newest checkpoint or its log is damaged, and may not find damage where
-    /// none is.
+    /// Checks a node's startup report. The node must report damage to its newest checkpoint or its
+    /// log, and must not report damage that was never injected.
     pub(crate) fn on_start(&mut self, report: &str) -> Option<Violation> {
         let heals = report.contains("will be repaired from peers");
         let noticed = report.contains("the log was damaged") || heals;
         let blind = core::mem::take(&mut self.reported) && !noticed;
-        // Two faults, one per slot, can do what `Corruption::Both` does at once.
+        // Two separate faults, one per slot, can have the same effect as `Corruption::Both`.
         self.lost_data |= noticed && self.groups.values().any(|group| group.damaged.len() == 2);
-        // A node that discards a replica for lack of space marks its log for repair itself.
+        // A node that discards a replica to free space marks its own log for repair.
         let is_discard = report.contains("was discarded to make room");
         let unwritten = noticed && !self.lost_data && !is_discard;
         self.lost_data &= heals;
@@ -202,8 +214,15 @@ impl Checkpoints {
             group.spare &= !report.contains(&format!("the log of {id} now begins there"));
         }
         if blind || unwritten {
-            let what = if blind { "is not noticed" } else { "is reported where none was injected" };
-            return Some(Violation::new("corruption", format!("damage {what}: {report}")));
+            let what = if blind {
+                "was injected, but not reported"
+            } else {
+                "was reported, but none was injected"
+            };
+            return Some(Violation::new(
+                "corruption",
+                format!("log damage {what}; startup report: {report}"),
+            ));
         }
         self.checkpoints_on_start(report)
     }
@@ -222,7 +241,7 @@ impl Checkpoints {
     }
 }
 
-/// Checks a startup report for missed or falsely reported corruption.
+/// Checks a startup report for checkpoint damage that was missed or falsely reported.
 fn wrong(known: &GroupCheckpoints, group: GroupId, report: &str) -> Option<Violation> {
     let prefix = format!("a damaged checkpoint of {group} was passed over, ");
     let named: Vec<&str> = report.split("; ").filter_map(|it| it.strip_prefix(&prefix)).collect();
@@ -238,31 +257,53 @@ fn wrong(known: &GroupCheckpoints, group: GroupId, report: &str) -> Option<Viola
         }
     };
     let what = match (nowhere, slots.iter().find(is_wrong)) {
-        (Some(named), _) => format!("no file of {group} is {named:?}: {report}"),
+        (Some(named), _) => format!(
+            "{named:?} was reported as damaged, but is not a file of {group}; startup report: \
+             {report}"
+        ),
         (None, Some(slot)) => {
-            format!("{:?} of {slot}, and the start says: {report}", known.damaged(slot))
+            let mistake = match known.damaged(slot) {
+                Damaged::Nothing => "was reported as damaged, but is intact",
+                Damaged::Observed | Damaged::Perhaps => "is damaged, but that was not reported",
+            };
+            format!("checkpoint {slot} {mistake}; startup report: {report}")
         }
         (None, None) => return None,
     };
     Some(Violation::new("corruption", what))
 }
 
-/// The index of the checkpoint that a node started from.
+/// Parses from a startup report the index of the checkpoint that the node loaded.
 fn place(report: &str, group: GroupId) -> Option<Index> {
     let from = format!("{group} from a checkpoint at i");
     report.split("; ").find_map(|it| it.strip_prefix(&from)?.parse().ok().map(Index))
 }
 
-/// The beginning of the names of the files in a manifest's slot.
+/// Returns the common prefix of the file names in a manifest's slot.
 fn slot_of(switch: &CheckpointSwitch) -> Option<&str> {
     switch.file.strip_suffix(".manifest")
 }
 
-/// The beginning of the names of the files in a group's other slot.
+/// Returns the file name prefix of the group's other slot.
 fn other_slot(begin: &str) -> Option<String> {
     match begin.split_at_checked(begin.len().checked_sub(1)?)? {
         (group, "a") => Some(format!("{group}b")),
         (group, _) => Some(format!("{group}a")),
+    }
+}
+
+impl fmt::Display for Corruption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Newest => "the newest checkpoint is corrupted",
+            Self::Older => "the older checkpoint is corrupted",
+            Self::Both => "both checkpoints are corrupted",
+            Self::WithoutFallback => "a checkpoint without a fallback is corrupted",
+            Self::ShardsMissing => "the checkpoint files of some shards go missing",
+            Self::Shards => "all checkpoints of some shards are corrupted",
+            Self::Log => "the log is corrupted",
+            Self::Tail => "the tail of the log is lost",
+        })
     }
 }
 
@@ -307,14 +348,18 @@ mod tests {
         assert!(known(Damaged::Observed).on_start(silent).is_some());
         for damaged in [Damaged::Nothing, Damaged::Observed, Damaged::Perhaps] {
             assert!(known(damaged).on_start(other).is_some(), "that slot is not damaged");
-            assert!(known(damaged).on_start(&passed_over(&["x"])).is_some(), "x is no file of it");
+            assert!(
+                known(damaged).on_start(&passed_over(&["x"])).is_some(),
+                "x is not a checkpoint file"
+            );
         }
         let mut damaged = known(Damaged::Observed);
         assert!(damaged.on_start(reported).is_none() && damaged.on_start(silent).is_none());
         assert_eq!(damaged.groups.get(&G0).map(|group| group.index), Some(Index(9)));
     }
 
-    /// Both went bad. The node is healed, and makes a checkpoint: over one of them.
+    /// Both checkpoints are damaged. After the repair, the node writes a new checkpoint, which
+    /// overwrites only one of them.
     #[test]
     fn a_checkpoint_repairs_only_its_own_slot() {
         let mut disk = disk();
@@ -334,20 +379,26 @@ mod tests {
         };
         assert!(
             known.clone().on_start(&reported(&["state-0-a"])).is_some(),
-            "b is worse than nothing"
+            "the damage in slot b must be reported"
         );
         assert!(known.on_start(&reported(&["state-0-a", "state-0-b"])).is_none());
         write(&mut disk, "a");
         known.on_current(G0, Index(6), true, &disk);
-        assert!(known.clone().on_start(&reported(&["state-0-b"])).is_none(), "it is there still");
-        assert!(known.clone().on_start(&reported(&["state-0-a"])).is_some(), "it is new");
+        assert!(
+            known.clone().on_start(&reported(&["state-0-b"])).is_none(),
+            "slot b is still damaged"
+        );
+        assert!(
+            known.clone().on_start(&reported(&["state-0-a"])).is_some(),
+            "slot a was overwritten"
+        );
         write(&mut disk, "b");
         known.on_current(G0, Index(7), true, &disk);
-        assert!(known.on_start(&reported(&["state-0-b"])).is_some(), "both are new");
+        assert!(known.on_start(&reported(&["state-0-b"])).is_some(), "both slots were overwritten");
     }
 
-    /// A node died after it wrote a checkpoint and before it said so, and once more: the
-    /// files that the world knew are in the slot of one that it does not know.
+    /// A node can crash after writing a checkpoint but before reporting it. If that happens twice,
+    /// the slot that the simulator knows about holds a checkpoint that it does not know about.
     #[test]
     fn only_known_checkpoints_are_corrupted() {
         let mut prng = Prng::new(1);
@@ -364,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_checkpoint_excuses_only_its_group_until_it_is_replaced() {
+    fn a_lost_checkpoint_allows_rollback_only_in_its_group_until_replaced() {
         let mut known = Checkpoints { lost_checkpoint: Some(Index(5)), ..Checkpoints::default() };
         known.on_current(G0, Index(9), true, &disk());
         known.on_current(GroupId::DEFAULT, Index(4), true, &disk());

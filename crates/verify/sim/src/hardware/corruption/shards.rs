@@ -1,8 +1,11 @@
-//! Destroys all checkpoints of a shard at once. Unlike the metadata group and `default`, a shard then leaves no trace of its
-//! data model or its members on the disk, so the node could mistake it for a new, empty replica.
+//! Destroys all checkpoints of a shard at once.
+//!
+//! Unlike the metadata group and `default`, such a shard leaves no record of its data model or
+//! members on the disk. The risk is that the node mistakes it for a new, empty replica.
 
 use super::Checkpoints;
 use crate::hardware::disk::SimDisk;
+use crate::record::describe;
 use base::GroupId;
 use base::prng::Prng;
 use journal::checkpoint::{Slot, manifest_name};
@@ -30,11 +33,12 @@ impl Checkpoints {
             self.moved_away.insert(*group, files);
             self.groups.remove(group);
         }
-        Some(format!("{shards:?}"))
+        Some(describe::list(&shards))
     }
 
-    /// Follows the guide for a node that stopped because of `group`: puts back the files of every shard that has none
-    /// and `is_assigned` to the node. Returns `false` if the files of `group` were never moved away.
+    /// Restores moved checkpoint files, as the operator's guide recommends for a node that stopped
+    /// because of `group`. It restores every shard that has no files and for which `is_assigned`
+    /// returns true. Returns false if the files of `group` were never moved away.
     pub(crate) fn put_back(
         &mut self,
         disk: &mut SimDisk,
@@ -68,11 +72,11 @@ impl Checkpoints {
             self.groups.remove(group);
         }
         self.lost_data = true;
-        Some(format!("{shards:?}"))
+        Some(describe::list(&shards))
     }
 }
 
-/// Picks one shard that has an intact checkpoint on the disk, or all of them.
+/// Chooses either one or all of the shards that have an intact checkpoint on the disk.
 fn choose_shards(disk: &SimDisk, prng: &mut Prng) -> Option<Vec<GroupId>> {
     let mut shards = Vec::from_iter(disk.held().checkpoints);
     shards.retain(|group| *group > GroupId::DEFAULT && disk.has_manifest(*group));

@@ -1,8 +1,9 @@
-//! Simulates TCP between nodes: three connections in each direction, which share the bandwidth of their link.
+//! Simulates TCP between nodes. There are three connections in each direction, which share the
+//! bandwidth of their link.
 //!
-//! A live connection delivers everything once and in order, however late. Unsent data waits in a bounded queue at the
-//! sender. Both ends, one end or neither may notice that a connection broke, the last as when a firewall drops its
-//! state.
+//! A live connection delivers every frame exactly once and in order, possibly after a long delay.
+//! Unsent data waits in a bounded queue at the sender. When a connection breaks, both ends, one end
+//! or neither end may notice. The last case models a firewall that drops its connection state.
 
 mod peer_status;
 
@@ -13,21 +14,22 @@ use crate::record::timeline::FrameEvents;
 use base::Time;
 use base::prng::Prng;
 use bytes::Bytes;
+use core::fmt;
 use core::time::Duration;
 use node::event::Class;
 use peer_status::PeerStatus;
 use std::collections::{BTreeMap, VecDeque};
 
-/// What happens to a connection.
+/// A scheduled event on a connection.
 #[derive(Debug)]
 pub(crate) enum TcpEvent {
-    /// What waits for a link may be sent.
+    /// The link is free to send more queued data.
     Free { route: Link },
-    /// What was lost is sent again, if packets arrive by now.
+    /// Lost data is retransmitted, which succeeds if packets get through again.
     Resend { key: ConnectionKey, number: u64, since: Time, pause: Duration },
-    /// The sender learns that its connection has ended.
+    /// The sender learns that the connection has closed.
     Closed { key: ConnectionKey, number: u64 },
-    /// The receiver learns that the connection has ended.
+    /// The receiver learns that the connection has closed.
     Left { key: ConnectionKey },
     /// A connection is dialled.
     Dial { key: ConnectionKey, call: u64 },
@@ -37,34 +39,34 @@ pub(crate) enum TcpEvent {
     Standby { route: Link, attempt: u64 },
 }
 
-/// What a connection may send before it is another one's turn: at least so much, and what
-/// its link carries in a few milliseconds.
+/// The minimum number of bytes that a connection sends before the next one gets the link. On a fast
+/// link it sends a few milliseconds' worth, as set by `PIECES_PER_SECOND`.
 const PIECE_BYTES_MIN: u64 = 4 << 10;
 const PIECES_PER_SECOND: u64 = 200;
 /// The high and low watermarks of unsent bytes, as in the server.
 const FULL_BYTES: usize = 1 << 20;
 const FREE_BYTES: usize = 256 << 10;
-/// Bytes that are on their way without an acknowledgement, at most.
+/// The maximum number of unacknowledged bytes in flight.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// Sender, receiver and traffic class.
+/// Identifies a connection by its sender, receiver and traffic class.
 pub(crate) type ConnectionKey = (usize, usize, Class);
 
-/// Which ends are notified when a connection breaks.
+/// The ends that notice when a connection breaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NotifiedEnds {
-    /// Both ends, soon.
+    /// Both ends notice.
     Both,
-    /// The node that sends.
+    /// Only the sender notices.
     Sender,
-    /// The node that receives.
+    /// Only the receiver notices.
     Receiver,
-    /// Neither: sent data is silently lost.
+    /// Neither end notices, so sent data is silently lost.
     Nobody,
 }
 
 impl NotifiedEnds {
-    /// Every way in which a connection may end.
+    /// All variants.
     pub const ALL: &[Self] = &[Self::Both, Self::Sender, Self::Receiver, Self::Nobody];
 
     pub(crate) const fn sender(self) -> bool {
@@ -76,7 +78,7 @@ impl NotifiedEnds {
     }
 }
 
-/// A frame that waits or is on its way.
+/// A frame that is queued or in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct TcpFrame {
     pub(crate) route: FrameRoute,
@@ -84,50 +86,50 @@ pub(crate) struct TcpFrame {
     pub(crate) frame_events: FrameEvents,
 }
 
-/// What became of a frame that was to be sent.
+/// The result of trying to send a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SendResult {
-    /// It is sent when its turn comes.
+    /// The frame was added to the send queue.
     Queued,
-    /// There is no connection.
+    /// The frame was dropped because the connection is not open.
     NotConnected,
-    /// The send queue is full.
+    /// The frame was dropped because the send queue is full.
     Full,
 }
 
 /// A notification about a send queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum QueueEvent {
-    /// Earlier frames may be lost; new ones are accepted again.
+    /// Earlier frames may have been lost, and new frames are accepted again.
     Lost,
-    /// Whether more may be sent.
+    /// Reports whether the queue has capacity for more frames.
     Capacity(bool),
 }
 
-/// One connection, in its direction.
+/// A one-way connection.
 #[derive(Debug, Default)]
 struct TcpConnection {
-    /// Which connection this is: the first has the number 1, and each further one the next.
+    /// Starts at 1, and is incremented each time the connection is reopened.
     number: u64,
-    /// Whether the sender believes that it is open.
+    /// Whether the sender considers the connection open.
     open: bool,
-    /// Whether nothing that is sent arrives.
+    /// Whether the connection silently drops everything.
     dead: bool,
-    /// What was not sent yet; of the first frame, so many bytes were.
+    /// The send queue. `sent` bytes of the first frame have already been transmitted.
     waits: VecDeque<TcpFrame>,
     sent: usize,
     bytes: usize,
-    /// Frames were dropped since the last loss notification.
+    /// Whether frames were dropped since the last loss notification.
     gap: bool,
-    /// The sender was notified of backpressure.
+    /// Whether the sender has been notified of backpressure.
     full: bool,
-    /// What arrived nowhere because packets are lost at present: sent again, in order.
+    /// Frames held up by packet loss. They will be retransmitted in order.
     stalled: VecDeque<TcpFrame>,
-    /// Bytes that arrived and whose acknowledgement did not.
+    /// The number of delivered bytes whose acknowledgement was lost.
     unacked_bytes: usize,
-    /// When the last frame arrives that has left.
+    /// The arrival time of the last frame that was transmitted.
     last: Time,
-    /// The id of the current dial attempt. Older attempts are ignored.
+    /// The ID of the current dial attempt. Older attempts are ignored.
     call: u64,
 }
 
@@ -137,46 +139,46 @@ impl TcpConnection {
     }
 }
 
-/// What all connections from one node to another share.
+/// The state shared by all connections from one node to another.
 #[derive(Debug)]
 struct SharedLink {
-    /// From one end to the other.
+    /// The one-way propagation delay.
     delay: Duration,
-    /// When what was taken has left.
+    /// The time when the link finishes its current transmission.
     free: Time,
     /// Whether an event is scheduled for when the link is free.
     armed: bool,
-    /// Whose turn was last.
+    /// The traffic class that transmitted last, for round-robin scheduling.
     turn: usize,
 }
 
-/// All connections.
+/// The TCP connections between all nodes.
 #[derive(Debug)]
 pub(crate) struct Tcp {
     params: TcpParams,
     prng: Prng,
     nodes: usize,
     links: BTreeMap<Link, SharedLink>,
-    /// All that may be, in the order of their keys.
+    /// Every possible connection, ordered by key.
     connections: Vec<TcpConnection>,
-    /// What the first node knows of the second one.
+    /// The first node's view of its link to the second node.
     peer_status: BTreeMap<(usize, usize), PeerStatus>,
     /// Standby connections, dialled because the current ones may be dead.
     standby: BTreeMap<Link, Standby>,
     attempts: u64,
 }
 
-/// New connections beside those from one node to another.
+/// A set of standby connections from one node to another.
 #[derive(Clone, Copy, Debug, Default)]
 struct Standby {
     attempt: u64,
     greeted: bool,
-    /// They are to take the place of the old ones.
+    /// Whether the node has asked to replace the current connections with these.
     replaces: bool,
 }
 
 impl Tcp {
-    /// No connection is open.
+    /// Creates the network with all connections closed.
     pub(crate) fn new(params: TcpParams, nodes: usize, mut prng: Prng) -> Self {
         let mut links = BTreeMap::new();
         for (one, other) in (0..nodes).flat_map(|it| (0..it).map(move |other| (it, other))) {
@@ -192,7 +194,8 @@ impl Tcp {
         Self { params, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
     }
 
-    /// Ends the loss of packets. Two retransmissions on a long link can take more than an election timeout.
+    /// Stops random packet loss. On a high-latency link, two retransmissions could otherwise take
+    /// longer than an election timeout.
     pub(crate) const fn heal(&mut self) {
         self.params.late = 0;
     }
@@ -210,39 +213,39 @@ impl Tcp {
         self.connections.get_mut(place).expect("the node exists")
     }
 
-    /// The connections of which this is true.
+    /// Returns the connections that match a predicate.
     fn which(&self, is: impl Fn(&TcpConnection) -> bool) -> Vec<ConnectionKey> {
         let routes = (0..self.nodes).flat_map(|from| (0..self.nodes).map(move |to| (from, to)));
         let keys = routes.flat_map(|(from, to)| Class::ALL.map(|class| (from, to, class)));
         keys.filter(|key| is(self.connection(*key))).collect()
     }
 
-    /// How long a frame is on its way from one node to another, and its answer back.
+    /// Returns the round-trip time between two nodes.
     pub(crate) fn trip(&self, from: usize, to: usize) -> Duration {
         self.links.get(&Link { from, to }).map_or(Duration::ZERO, |link| link.delay * 2)
     }
 
-    /// How long a link needs for so many bytes.
+    /// Returns the time that a link needs to transmit `bytes`.
     pub(crate) fn takes(&self, bytes: u64) -> Duration {
         took(usize::try_from(bytes).unwrap_or(usize::MAX), self.params.rate.max(1))
     }
 
-    /// The first pause after which the kernel sends again what was not acknowledged.
+    /// Returns the initial retransmission timeout.
     pub(crate) fn resend_after(&self) -> Duration {
         self.params.unit / 5
     }
 
-    /// The longest pause between two attempts to open a connection.
+    /// Returns the maximum delay between two dial attempts.
     pub(crate) fn dial_again(&self) -> Duration {
         self.params.unit / 2
     }
 
-    /// How soon a connection that broke is dialled again.
+    /// Returns the delay before a broken connection is first redialled.
     pub(crate) fn dial_soon(&self) -> Duration {
         self.params.unit / 50
     }
 
-    /// New connections are dialled beside the old ones; returns the number of this attempt.
+    /// Starts dialling standby connections, and returns the ID of this attempt.
     pub(crate) fn dial_standby(&mut self, route: Link) -> u64 {
         self.attempts += 1;
         self.standby.insert(route, Standby { attempt: self.attempts, ..Standby::default() });
@@ -254,12 +257,13 @@ impl Tcp {
         self.standby.remove(&route);
     }
 
-    /// Whether this attempt to dial beside the old connections goes on.
+    /// Returns true if this attempt to dial standby connections is still in progress.
     pub(crate) fn is_dialling_standby(&self, route: Link, attempt: u64) -> bool {
         self.standby.get(&route).is_some_and(|it| it.attempt == attempt && !it.greeted)
     }
 
-    /// Records a completed handshake or a replacement request. Returns `true` once both have happened.
+    /// Records a completed handshake or a replacement request. Returns `true` once both have
+    /// happened.
     pub(crate) fn standby(&mut self, route: Link, greeted: bool, replaces: bool) -> bool {
         let Some(standby) = self.standby.get_mut(&route) else { return false };
         standby.greeted |= greeted;
@@ -271,12 +275,12 @@ impl Tcp {
         now
     }
 
-    /// How long a connection goes on though nothing that it sends is acknowledged.
+    /// Returns how long a connection stays open while its data is not acknowledged.
     pub(crate) const fn timeout(&self) -> Duration {
         self.params.timeout
     }
 
-    /// A frame is to be sent.
+    /// Adds a frame to its connection's send queue.
     pub(crate) fn push(&mut self, mut tcp_frame: TcpFrame) -> SendResult {
         let FrameRoute { from, to, class, .. } = tcp_frame.route;
         let queue_bytes = self.params.queue_bytes;
@@ -294,8 +298,9 @@ impl Tcp {
         SendResult::Queued
     }
 
-    /// Transmits what the link accepts now, round-robin over its connections. Returns the fully sent frames with
-    /// their arrival times, and the time of the next call if one must be scheduled.
+    /// Transmits as much as the link accepts now, round-robin over its connections. Returns the
+    /// completely transmitted frames with their arrival times, and the time of the next call if one
+    /// must be scheduled.
     pub(crate) fn pump(
         &mut self,
         now: Time,
@@ -348,7 +353,7 @@ impl Tcp {
         self.links.get_mut(&route).into_iter().for_each(|link| link.armed = false);
     }
 
-    /// What is new about the queue of a connection, in its order.
+    /// Returns the pending notifications about a connection's send queue, in order.
     pub(crate) fn queue(&mut self, key: ConnectionKey) -> Vec<QueueEvent> {
         let connection = self.connection_mut(key);
         if connection.open && !connection.full && connection.bytes > FULL_BYTES {
@@ -363,8 +368,9 @@ impl Tcp {
         lost.into_iter().chain([QueueEvent::Capacity(true)]).collect()
     }
 
-    /// Handles an arriving frame. It stalls, with all later ones, if packets are being lost, or if acknowledgements
-    /// are being lost and the window is full. Returns the delivered frame, and whether to schedule a retransmission.
+    /// Handles an arriving frame. The frame and all later ones stall if packets are being lost, or
+    /// if acknowledgements are being lost and the window is full. Returns the frame if it is
+    /// delivered, and whether to schedule a retransmission.
     pub(crate) fn on_arrival(
         &mut self,
         tcp_frame: TcpFrame,
@@ -386,32 +392,32 @@ impl Tcp {
         (Some(tcp_frame), first && !back)
     }
 
-    /// Whether what was sent over its connection then still arrives.
+    /// Returns true if the connection on which a frame was sent still delivers data.
     pub(crate) fn arrives(&self, route: &FrameRoute) -> bool {
         let connection = self.connection((route.from, route.to, route.class));
         !connection.dead && connection.number == route.connection
     }
 
-    /// The number of the newest connection.
+    /// Returns the number of the current connection.
     pub(crate) fn number(&self, key: ConnectionKey) -> u64 {
         self.connection(key).number
     }
 
-    /// Whether the connection has this number and the sender considers it open.
+    /// Returns true if the connection has this number and the sender considers it open.
     pub(crate) fn is_current(&self, key: ConnectionKey, number: u64) -> bool {
         let connection = self.connection(key);
         connection.open && connection.number == number
     }
 
-    /// Packets arrive again, and so does all that was sent.
+    /// Resumes a stalled connection, and returns the frames to deliver.
     pub(crate) fn resume(&mut self, key: ConnectionKey) -> VecDeque<TcpFrame> {
         let connection = self.connection_mut(key);
         connection.unacked_bytes = 0;
         core::mem::take(&mut connection.stalled)
     }
 
-    /// Nothing that is sent over the connection arrives from now on. Says which one it was,
-    /// if there was one.
+    /// Makes a connection silently drop all data. Returns its number, or `None` if it was already
+    /// closed or dead.
     pub(crate) fn kill(&mut self, key: ConnectionKey) -> Option<u64> {
         let connection = Some(self.connection_mut(key))
             .filter(|connection| connection.open && !connection.dead)?;
@@ -420,8 +426,8 @@ impl Tcp {
         Some(connection.number)
     }
 
-    /// The sender closes the connection, or learns that it is closed: what waits is lost,
-    /// and what has left may still arrive.
+    /// Closes the sender's end of a connection, and returns the queued frames, which are lost.
+    /// Frames that are already in flight may still arrive.
     pub(crate) fn shut(&mut self, key: ConnectionKey) -> Vec<TcpFrame> {
         let connection = self.connection_mut(key);
         connection.open = false;
@@ -430,7 +436,7 @@ impl Tcp {
         connection.waits.drain(..).collect()
     }
 
-    /// A new connection is open.
+    /// Opens a new connection.
     pub(crate) fn open(&mut self, key: ConnectionKey) {
         let connection = self.connection_mut(key);
         let number = connection.number + 1;
@@ -439,48 +445,49 @@ impl Tcp {
         *connection = TcpConnection { number, last, call, open: true, ..TcpConnection::default() };
     }
 
-    /// A connection is to be opened: the number of this attempt, which ends all others.
+    /// Starts a dial attempt and returns its ID. This cancels all earlier attempts.
     pub(crate) fn call(&mut self, key: ConnectionKey) -> u64 {
         let connection = self.connection_mut(key);
         connection.call += 1;
         connection.call
     }
 
-    /// Whether this attempt to open a connection goes on.
+    /// Returns true if this dial attempt is still in progress.
     pub(crate) fn is_dialling(&self, key: ConnectionKey, call: u64) -> bool {
         let connection = self.connection(key);
         !connection.open && connection.call == call
     }
 
-    /// What a node knows of another one.
+    /// Returns `node`'s view of its link to the peer `of`.
     pub(crate) fn peer_status(&mut self, node: usize, of: usize) -> &mut PeerStatus {
         self.peer_status.entry((node, of)).or_default()
     }
 
-    /// A process has ended, and all that it knew.
+    /// Discards the connection state of a process that has exited.
     pub(crate) fn forget(&mut self, node: usize) {
         self.peer_status.retain(|(knows, _), _| *knows != node);
         self.standby.retain(|link, _| link.from != node);
     }
 
-    /// Whether there is a connection, as the sender believes.
+    /// Returns true if the sender considers the connection open.
     pub(crate) fn is_open(&self, key: ConnectionKey) -> bool {
         self.connection(key).open
     }
 
-    /// Which connections wait for packets that were lost.
+    /// Returns the connections that are stalled by packet loss.
     pub(crate) fn stalled(&self) -> Vec<ConnectionKey> {
         self.which(|connection| {
             connection.open && (!connection.stalled.is_empty() || connection.unacked_bytes > 0)
         })
     }
 
-    /// Which connections are open though nothing arrives over them.
+    /// Returns the connections that appear open, but silently drop all data.
     pub(crate) fn dead(&self) -> Vec<ConnectionKey> {
         self.which(|connection| connection.open && connection.dead)
     }
 
-    /// Whether two nodes can write to each other: what is sent arrives.
+    /// Returns true if the urgent and bulk connections between two nodes deliver data in both
+    /// directions.
     pub(crate) fn carries(&self, one: usize, other: usize) -> bool {
         let flows = |connection: &TcpConnection| {
             connection.open && !connection.dead && connection.stalled.is_empty()
@@ -498,6 +505,17 @@ fn took(bytes: usize, rate: u64) -> Duration {
     Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / rate)
 }
 
+impl fmt::Display for NotifiedEnds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Both => "both ends notice",
+            Self::Sender => "only the sender notices",
+            Self::Receiver => "only the receiver notices",
+            Self::Nobody => "neither end notices",
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -506,7 +524,7 @@ mod tests {
     const BULK: ConnectionKey = (0, 1, Class::Bulk);
     const URGENT: ConnectionKey = (0, 1, Class::Urgent);
 
-    /// Two nodes with a megabyte a second between them, and connections that are open.
+    /// Creates two nodes with open connections over a 1 MB/s link.
     fn tcp() -> Tcp {
         let second = Duration::from_secs(1);
         let trip = Duration::from_millis(100);
@@ -523,7 +541,7 @@ mod tests {
         TcpFrame { route, frame: Bytes::from(vec![0; bytes]), frame_events: FrameEvents::default() }
     }
 
-    /// Everything that waits is sent; when each frame arrives.
+    /// Transmits all queued frames, and returns their arrival times.
     fn drain(tcp: &mut Tcp) -> Vec<(Class, Duration)> {
         let mut now = Time::ZERO;
         let mut all = Vec::new();
@@ -579,10 +597,10 @@ mod tests {
             ]
         );
         assert_eq!(tcp.queue(BULK), [QueueEvent::Capacity(false)]);
-        assert_eq!(tcp.queue(BULK), [], "said once");
+        assert_eq!(tcp.queue(BULK), [], "reported only once");
         assert_eq!(drain(&mut tcp).len(), 4);
         assert_eq!(tcp.queue(BULK), [QueueEvent::Lost, QueueEvent::Capacity(true)]);
-        assert_eq!(tcp.queue(BULK), [], "said once");
+        assert_eq!(tcp.queue(BULK), [], "reported only once");
     }
 
     #[test]
@@ -595,11 +613,11 @@ mod tests {
             (read.map(|it| it.frame.len()), stalls)
         };
         assert_eq!(arrives(&mut tcp, 1, true), (Some(1), false));
-        assert_eq!(arrives(&mut tcp, 2, false), (None, true), "somebody tries again");
-        assert_eq!(arrives(&mut tcp, 3, true), (None, false), "it is behind that");
+        assert_eq!(arrives(&mut tcp, 2, false), (None, true), "a retransmission is scheduled");
+        assert_eq!(arrives(&mut tcp, 3, true), (None, false), "queued behind the lost frame");
         let sizes: Vec<usize> = tcp.resume(BULK).iter().map(|it| it.frame.len()).collect();
         assert_eq!(sizes, [2, 3]);
         tcp.open(BULK);
-        assert_eq!(arrives(&mut tcp, 4, true), (None, false), "of an older connection");
+        assert_eq!(arrives(&mut tcp, 4, true), (None, false), "sent on an older connection");
     }
 }

@@ -1,9 +1,10 @@
-//! Derives a peer's status from its connections: up when both directions are open, down as soon as one is not, and
-//! down again when the last incoming connection closes.
+//! Derives a peer's status from its connections. The peer is reported as up when both directions
+//! are open, and as down as soon as either direction closes. It is reported as down once more when
+//! the last incoming connection closes.
 
 use node::event::Class;
 
-/// What one node knows of another one.
+/// One node's view of its connections to a peer.
 #[derive(Debug, Default)]
 pub(crate) struct PeerStatus {
     outgoing: bool,
@@ -12,7 +13,8 @@ pub(crate) struct PeerStatus {
 }
 
 impl PeerStatus {
-    /// Records the state of an outgoing connection. Returns the status to report to the lane, if any.
+    /// Records the state of an outgoing connection. Returns the status to report to the lane, if
+    /// any.
     pub(crate) fn outgoing(&mut self, class: Class, open: bool) -> Option<bool> {
         if class != Class::Urgent {
             return None;
@@ -21,7 +23,8 @@ impl PeerStatus {
         self.report_if_changed(if open { self.urgent().then_some(true) } else { Some(false) })
     }
 
-    /// The same for an incoming connection.
+    /// Records the state of an incoming connection. Returns the status to report to the lane, if
+    /// any.
     pub(crate) fn incoming(&mut self, class: Class, open: bool) -> Option<bool> {
         self.incoming.get_mut(class as usize).into_iter().for_each(|it| *it = open);
         if open {

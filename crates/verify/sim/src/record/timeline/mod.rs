@@ -1,12 +1,13 @@
-//! Records the events of a run that diagrams show.
+//! Records the events of a run for diagrams and for `sim replay`.
 
+mod notes;
 mod paxos;
 mod raft;
 mod zab;
 
 use crate::record::Link;
 use crate::record::history::{History, Outcome};
-use crate::record::{history, name};
+use crate::record::{describe, history};
 use base::{GroupId, NodeId, Time};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
@@ -24,10 +25,10 @@ macro_rules! kinds {
         }
 
         impl EventKind {
-            /// Every kind, in order.
+            /// All kinds, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
 
-            /// Its name in legends and tables.
+            /// Returns the name used in legends and tables.
             #[must_use]
             pub const fn word(self) -> &'static str {
                 match self {
@@ -39,35 +40,35 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// Replicated entries and their responses.
+    /// Log replication messages and their responses.
     Append "AppendEntries",
-    /// AppendEntries without entries, and the answer.
+    /// Heartbeats and their responses.
     Heartbeat "heartbeats",
-    /// Election requests and votes.
+    /// Vote requests and their responses.
     Vote "RequestVote",
-    /// From which index on a read may be served.
+    /// Read index requests and their responses.
     Read "reads",
-    /// A client's command on its way to the leader.
+    /// A client command forwarded to the leader.
     Forward "forwards",
     /// A checkpoint transfer to a lagging replica.
     Transfer "InstallSnapshot",
     /// Any other message.
     Other "other messages",
-    /// A node leads.
+    /// A node becomes the leader.
     Lead "leaderships",
-    /// A node follows, or knows no leader.
+    /// A node starts following a leader, or loses its leader.
     Follow "followers",
-    /// A node has applied committed entries.
+    /// A node applies committed entries.
     Commit "commits",
-    /// A disk operation of the log.
+    /// A disk operation on the log.
     Sync "disk syncs",
-    /// A checkpoint was made or taken over.
+    /// A node writes or installs a checkpoint.
     Checkpoint "checkpoints",
-    /// What a client asked.
+    /// A client request.
     Call "client calls",
     /// A process is killed.
     Crash "crashes",
-    /// The power goes.
+    /// A node loses power.
     Power "power losses",
     /// A process starts.
     Start "starts",
@@ -75,41 +76,42 @@ kinds! {
     Pause "pauses",
     /// A network fault.
     Cut "partitions",
-    /// Something is wrong with a disk.
+    /// A disk fault.
     Disk "disk faults",
     /// An informational note or error.
     Note "notes",
 }
 
-/// One recorded event.
+/// An event on the timeline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TimelineEvent {
-    /// What it is.
+    /// The kind of event.
     pub kind: EventKind,
-    /// When it was or began.
+    /// The time when the event happened or started.
     pub at: Time,
-    /// When it ended or arrived; `None`: at once, or never.
+    /// The time when the event ended or the message arrived. `None` if the event is instantaneous
+    /// or never ended.
     pub end: Option<Time>,
-    /// It did not arrive, or did not go well.
+    /// Whether the message was lost or the operation failed.
     pub lost: bool,
-    /// At which node.
+    /// The node where the event happened, or the sender of a message.
     pub node: Option<usize>,
-    /// For which node.
+    /// The receiver of a message.
     pub to: Option<usize>,
-    /// Of which group.
+    /// The consensus group that the event belongs to, if any.
     pub group: Option<GroupId>,
-    /// In which term; 0 is none.
+    /// The term of the event, or 0 if it has none.
     pub term: u64,
-    /// The bytes of a message.
+    /// The size of a message, in bytes.
     pub bytes: usize,
-    /// A client's change that was acknowledged.
+    /// Whether this is an acknowledged client write.
     pub wrote: bool,
-    /// Its description.
+    /// A human-readable description.
     pub content: String,
 }
 
 impl TimelineEvent {
-    /// Something at a node.
+    /// Creates an instantaneous event that belongs to no group.
     #[must_use]
     pub const fn new(kind: EventKind, at: Time, node: Option<usize>, content: String) -> Self {
         Self {
@@ -127,27 +129,27 @@ impl TimelineEvent {
         }
     }
 
-    /// Whether it is of the keyspace, or of no group.
+    /// Returns true if the event belongs to the default keyspace or to no group.
     #[must_use]
     pub fn is_of_default_group(&self) -> bool {
         self.group.is_none_or(|group| group == GroupId::DEFAULT)
     }
 }
 
-/// A stretch in which a node leads the keyspace, as far as it knows.
+/// A period during which a node considers itself the leader of the default keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// Which node.
+    /// The leader.
     pub node: usize,
-    /// In which term.
+    /// The leader's term.
     pub term: u64,
-    /// When it began to lead.
+    /// The time when the node became the leader.
     pub from: Time,
-    /// When it led no more; `None`: to the end.
+    /// The time when the leadership ended, or `None` if it lasted until the end of the run.
     pub to: Option<Time>,
 }
 
-/// The keyspace's leaderships, ordered by start time.
+/// Returns the leaderships of the default keyspace, ordered by start time.
 #[must_use]
 pub fn leaderships(timeline: &[TimelineEvent]) -> Vec<Leadership> {
     let ours = timeline
@@ -168,7 +170,7 @@ pub fn leaderships(timeline: &[TimelineEvent]) -> Vec<Leadership> {
     led.collect()
 }
 
-/// A protocol's word for the number of a leadership.
+/// Returns the protocol's name for a term: term, ballot or epoch.
 #[must_use]
 pub const fn term_word(protocol: ProtocolKind) -> &'static str {
     match protocol {
@@ -178,14 +180,14 @@ pub const fn term_word(protocol: ProtocolKind) -> &'static str {
     }
 }
 
-/// The range of events recorded for one frame, used to mark them as lost.
+/// The range of timeline events that belong to one frame. It is used to mark them as lost later.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FrameEvents {
     from: usize,
     to: usize,
 }
 
-/// The recording of a run, if one is made.
+/// The timeline of a run. It records nothing unless it is enabled.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
     events: Option<Vec<TimelineEvent>>,
@@ -193,7 +195,7 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// Creates a recording, which stores events only if `enabled`.
+    /// Creates a timeline, which stores events only if `enabled` is true.
     #[must_use]
     pub fn new(enabled: bool, protocol: ProtocolKind) -> Self {
         Self { events: enabled.then(Vec::new), protocol }
@@ -206,7 +208,7 @@ impl Timeline {
         }
     }
 
-    /// Records a note of the node with this id. `nodes` maps ids to nodes.
+    /// Records a note emitted by the node with ID `id`. `nodes` maps node IDs to node indexes.
     pub fn note(
         &mut self,
         now: Time,
@@ -216,49 +218,28 @@ impl Timeline {
         nodes: &BTreeMap<NodeId, usize>,
     ) {
         let word = term_word(self.protocol);
-        let known = |id: &NodeId| nodes.get(id).copied();
-        // The timeline shows its steps.
+        // The timeline already shows the individual steps of a failover.
         if matches!(note, Note::Failover(_)) {
             return;
         }
         self.add(|| {
-            let at = |kind, content: String| TimelineEvent::new(kind, now, Some(node), content);
-            match note {
-                Note::Lead { group, term, leader } => {
-                    let (kind, content) = match leader {
-                        Some(leader) if *leader == id => {
-                            (EventKind::Lead, format!("leads {word} {term}"))
-                        }
-                        Some(leader) => {
-                            let leader = known(leader).map(name);
-                            let leader = leader.unwrap_or_default();
-                            (EventKind::Follow, format!("follows {leader} in {word} {term}"))
-                        }
-                        None => (EventKind::Follow, format!("knows no leader in {word} {term}")),
-                    };
-                    TimelineEvent { group: Some(*group), term: *term, ..at(kind, content) }
+            let (kind, group, term) = match note {
+                Note::Lead { group, term, leader } if *leader == Some(id) => {
+                    (EventKind::Lead, Some(*group), *term)
                 }
-                Note::Checkpoint { group, index, bytes, .. } => {
-                    let content = format!("has a checkpoint of index {}, {bytes} bytes", index.0);
-                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
+                Note::Lead { group, term, .. } => (EventKind::Follow, Some(*group), *term),
+                Note::Checkpoint { group, .. } | Note::Installed { group, .. } => {
+                    (EventKind::Checkpoint, Some(*group), 0)
                 }
-                Note::Installed { group, index, .. } => {
-                    let content = format!("has installed a checkpoint of index {}", index.0);
-                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
-                }
-                Note::Dropped { from, why } => {
-                    let from = known(from).map(name).unwrap_or_default();
-                    at(EventKind::Note, format!("drops a message of {from}: {why}"))
-                }
-                Note::Ready => {
-                    at(EventKind::Note, "every group has a leader: clients are served".into())
-                }
-                note => at(EventKind::Note, format!("{note:?}")),
-            }
+                _ => (EventKind::Note, None, 0),
+            };
+            let content = notes::text(note, id, word, nodes);
+            TimelineEvent { group, term, ..TimelineEvent::new(kind, now, Some(node), content) }
         });
     }
 
-    /// A frame leaves; `arrives` is `None` if it is lost at once.
+    /// Records the messages in a frame that is being sent. `arrives` is `None` if the frame is
+    /// dropped immediately.
     pub fn sent(
         &mut self,
         Link { from, to }: Link,
@@ -283,30 +264,32 @@ impl Timeline {
         FrameEvents { from: begin, to: events.len() }
     }
 
-    /// A frame is lost on its way.
+    /// Marks the messages of a frame as lost in transit.
     pub fn lost(&mut self, frame_events: FrameEvents) {
         let events =
             self.events.iter_mut().flat_map(|all| all.get_mut(frame_events.from..frame_events.to));
         events.flatten().for_each(|event| event.lost = true);
     }
 
-    /// Records the requests of clients.
+    /// Adds the client requests from `history`.
     pub fn add_calls(&mut self, history: &History) {
         let Some(events) = &mut self.events else { return };
         events.extend(history.ops.iter().map(|op| {
             let (lost, came) = match &op.outcome {
                 Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) => match &reply.result
                 {
-                    Ok(_) => (false, format!("done, revision {}", reply.revision.0)),
-                    Err(why) => (true, format!("refused: {why:?}")),
+                    Ok(_) => (false, format!("ok, revision {}", reply.revision.0)),
+                    Err(why) => (true, format!("rejected: {}", describe::kv_error(*why))),
                 },
-                Outcome::Ok(_) => (false, "answered".into()),
-                Outcome::Failed(why) => (true, format!("not done: {why:?}")),
-                Outcome::Unknown => (true, "the outcome is unknown".into()),
+                Outcome::Ok(_) => (false, "ok".into()),
+                Outcome::Failed(why) => {
+                    (true, format!("failed: {}", describe::request_error(*why)))
+                }
+                Outcome::Unknown => (true, "outcome unknown".into()),
             };
             let content = match op.client {
                 usize::MAX => format!("{} → {came}", op.what),
-                client => format!("caller {}: {} → {came}", client + 1, op.what),
+                client => format!("client {}: {} → {came}", client + 1, op.what),
             };
             TimelineEvent {
                 end: op.complete.map(|at| at.time),
@@ -333,36 +316,36 @@ fn described(frame_summary: &MessageSummary) -> (EventKind, u64, String) {
         What::ProtocolMessage(ProtocolMessage::Paxos(message)) => paxos::message(message),
         What::ProtocolMessage(ProtocolMessage::Zab(message)) => zab::message(message),
         What::Forward { bytes } => {
-            (EventKind::Forward, 0, format!("a client's command for the leader, {bytes} bytes"))
+            (EventKind::Forward, 0, format!("forwarded command, {bytes} bytes"))
         }
         What::Forwarded(Some(index)) => {
-            (EventKind::Forward, 0, format!("the command is at index {}", index.0))
+            (EventKind::Forward, 0, format!("forward reply: appended at index {}", index.0))
         }
         What::Forwarded(None) => {
-            (EventKind::Forward, 0, "this message did not get the command proposed".into())
+            (EventKind::Forward, 0, "forward reply: not proposed by this attempt".into())
         }
         What::NotProposed => {
-            (EventKind::Forward, 0, "the command is not proposed and never will be".into())
+            (EventKind::Forward, 0, "forward reply: will never be proposed".into())
         }
-        What::QuiescentRead => (EventKind::Forward, 0, "about quiescent shards".into()),
-        What::Lease => (EventKind::Forward, 0, "about a lease".into()),
+        What::QuiescentRead => (EventKind::Forward, 0, "quiescence check".into()),
+        What::Lease => (EventKind::Forward, 0, "lease request or response".into()),
         What::Offer(index) => {
-            (EventKind::Transfer, 0, format!("take my checkpoint of index {}", index.0))
+            (EventKind::Transfer, 0, format!("checkpoint offer: index {}", index.0))
         }
-        What::Want => (EventKind::Transfer, 0, "send me a part of the checkpoint".into()),
-        What::Part { bytes } => {
-            (EventKind::Transfer, 0, format!("a part of the checkpoint, {bytes} bytes"))
-        }
-        What::Gone => (EventKind::Transfer, 0, "that part is not here any more".into()),
+        What::Want => (EventKind::Transfer, 0, "checkpoint part request".into()),
+        What::Part { bytes } => (EventKind::Transfer, 0, format!("checkpoint part: {bytes} bytes")),
+        What::Gone => (EventKind::Transfer, 0, "checkpoint part no longer available".into()),
         What::Heartbeat => {
-            (EventKind::Heartbeat, 0, "heartbeat: whom I hear, and whom I follow".into())
+            (EventKind::Heartbeat, 0, "heartbeat: reachable peers and known leaders".into())
         }
-        What::Healing => (EventKind::Other, 0, "how far are you?".into()),
-        What::Eligibility => (EventKind::Other, 0, "whose disk is this?".into()),
+        What::Healing => {
+            (EventKind::Other, 0, "log position query or response, for a repair".into())
+        }
+        What::Eligibility => (EventKind::Other, 0, "incarnation query or response".into()),
         What::RemoteRequest { bytes } => {
-            (EventKind::Other, 0, format!("for a client elsewhere, {bytes} bytes"))
+            (EventKind::Other, 0, format!("remote request or response, {bytes} bytes"))
         }
-        What::Membership => (EventKind::Other, 0, "about who belongs to the cluster".into()),
+        What::Membership => (EventKind::Other, 0, "membership notice".into()),
     }
 }
 
@@ -377,7 +360,7 @@ mod tests {
     #[test]
     fn a_disabled_timeline_records_nothing() {
         let mut timeline = Timeline::default();
-        timeline.add(|| unreachable!("nobody looks"));
+        timeline.add(|| unreachable!("a disabled timeline must not build events"));
         assert!(timeline.into_events().is_empty());
     }
 
@@ -387,9 +370,9 @@ mod tests {
         let content = |content| message(&Message { term: 3, non_voting: false, content });
         let (kind, term, text) = content(Content::Vote { last: place });
         assert_eq!((kind, term), (EventKind::Vote, 3));
-        assert_eq!(text, "RequestVote: my log ends at 7 (term 0)");
+        assert_eq!(text, "RequestVote: last index 7 (term 0)");
         let append = Content::Append { prev: place, commit: Index(6), entries: Vec::new() };
-        assert_eq!(content(append).2, "AppendEntries: no entries behind 7 (term 0), commit 6");
+        assert_eq!(content(append).2, "AppendEntries: no entries after index 7 (term 0), commit 6");
     }
 
     #[test]

@@ -1,47 +1,47 @@
-//! Describes Raft messages for diagrams, with their names from the paper.
+//! Describes Raft messages for diagrams, using the names from the paper.
 
 use super::EventKind;
 use consensus::entry::{Entry, Place};
 use consensus::message::raft::{Content, Message};
 
-/// What kind of message it is, its term, and what it says.
+/// Returns the kind, term and description of a message.
 pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
     let Message { term, non_voting, content } = message;
     let (kind, text) = match content {
-        Content::PreVote { last } => {
-            (EventKind::Vote, format!("PreVote: would you vote for me? My log {}", ends(*last)))
-        }
+        Content::PreVote { last } => (EventKind::Vote, format!("PreVote: {}", ends(*last))),
         Content::PreVoteResponse { granted, last } => {
-            (EventKind::Vote, format!("PreVote reply: {}; my log {}", yes(*granted), ends(*last)))
+            (EventKind::Vote, format!("PreVote reply: {}, {}", yes(*granted), ends(*last)))
         }
-        Content::Vote { last } => (EventKind::Vote, format!("RequestVote: my log {}", ends(*last))),
+        Content::Vote { last } => (EventKind::Vote, format!("RequestVote: {}", ends(*last))),
         Content::VoteForced { last } => {
-            (EventKind::Vote, format!("RequestVote: leadership transfer, my log {}", ends(*last)))
+            (EventKind::Vote, format!("RequestVote: leadership transfer, {}", ends(*last)))
         }
-        Content::VoteResponse { granted, last } => (
-            EventKind::Vote,
-            format!("RequestVote reply: {}; my log {}", yes(*granted), ends(*last)),
-        ),
+        Content::VoteResponse { granted, last } => {
+            (EventKind::Vote, format!("RequestVote reply: {}, {}", yes(*granted), ends(*last)))
+        }
         Content::Append { prev, commit, entries } => {
             let what = which(entries);
             let index = prev.index.0;
             let round = prev.ballot.round;
             (
                 EventKind::Append,
-                format!("AppendEntries: {what} behind {index} (term {round}), commit {}", commit.0),
+                format!(
+                    "AppendEntries: {what} after index {index} (term {round}), commit {}",
+                    commit.0
+                ),
             )
         }
         Content::Commit { place } => {
-            (EventKind::Append, format!("AppendEntries: only commit {}", place.index.0))
+            (EventKind::Append, format!("AppendEntries: advance commit to index {}", place.index.0))
         }
         Content::AppendResponse { matched } => (
             EventKind::Append,
-            format!("AppendEntries reply: success, on my disk up to {}", matched.0),
+            format!("AppendEntries reply: success, durable up to index {}", matched.0),
         ),
         Content::Reject { tried, near } => (
             EventKind::Append,
             format!(
-                "AppendEntries reply: no entry like yours at {}, try {}",
+                "AppendEntries reply: log mismatch at index {}, retry from {}",
                 tried.0, near.index.0
             ),
         ),
@@ -51,26 +51,27 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
         ),
         Content::HeartbeatResponse { held, matched, .. } => (
             EventKind::Heartbeat,
-            format!("heartbeat reply: I hold up to {}, on disk up to {}", held.0, matched.0),
+            format!(
+                "heartbeat reply: received up to index {}, durable up to {}",
+                held.0, matched.0
+            ),
         ),
-        Content::ReadRequest { .. } => {
-            (EventKind::Read, "ReadIndex: from which index on may I read?".into())
-        }
+        Content::ReadRequest { .. } => (EventKind::Read, "ReadIndex: request".into()),
         Content::ReadResponse { index, .. } => {
-            (EventKind::Read, format!("ReadIndex reply: from index {}", index.0))
+            (EventKind::Read, format!("ReadIndex reply: index {}", index.0))
         }
         Content::Pull { near } => {
-            (EventKind::Vote, format!("Pull: what do you have behind {}?", near.index.0))
+            (EventKind::Vote, format!("Pull: request entries after index {}", near.index.0))
         }
         Content::Pulled { prev, entries, .. } => {
             let count = entries.len();
             let index = prev.index.0;
-            (EventKind::Append, format!("Pull reply: {count} entries behind {index}"))
+            (EventKind::Append, format!("Pull reply: {count} entries after index {index}"))
         }
-        Content::TermOver => (EventKind::Other, "TermOver: mine is newer".into()),
-        Content::TimeoutNow => (EventKind::Vote, "TimeoutNow: campaign at once".into()),
+        Content::TermOver => (EventKind::Other, "TermOver: a newer term has started".into()),
+        Content::TimeoutNow => (EventKind::Vote, "TimeoutNow: start an election now".into()),
     };
-    let non_voting = if *non_voting { " (from a node without a vote)" } else { "" };
+    let non_voting = if *non_voting { " (from a non-voting node)" } else { "" };
     (kind, *term, format!("{text}{non_voting}"))
 }
 
@@ -85,9 +86,9 @@ fn which(entries: &[Entry]) -> String {
 }
 
 fn ends(last: Place) -> String {
-    format!("ends at {} (term {})", last.index.0, last.ballot.round)
+    format!("last index {} (term {})", last.index.0, last.ballot.round)
 }
 
 const fn yes(granted: bool) -> &'static str {
-    if granted { "granted" } else { "refused" }
+    if granted { "granted" } else { "rejected" }
 }

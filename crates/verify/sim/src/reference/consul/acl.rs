@@ -1,4 +1,4 @@
-//! Tokens, roles, policies, and what their rules allow.
+//! ACL tokens, roles and policies, and the evaluation of their rules.
 
 use super::state::{CONFLICT, ConsulModel, require};
 use super::table::Rows;
@@ -9,17 +9,18 @@ use consul::{
 
 const TOKEN_LINKS_MAX: usize = 256;
 
-/// Who sends a request.
+/// The sender of a request.
 #[derive(Debug)]
 pub(super) enum Caller {
-    /// A node, a user, or anybody before the bootstrap.
+    /// A node, an authenticated user, or any caller before ACLs are bootstrapped.
     Unrestricted,
-    /// A token, with the rules of its own policies and identities and of those of its roles.
+    /// A token, with the rules from its own policies and identities and from those of its roles.
     Token { accessor: Uuid, rules: Vec<Rule>, allows_by_default: bool },
 }
 
 impl Caller {
-    /// An exact name wins over a prefix, a longer prefix over a shorter one, then `deny` over `write` over `read`.
+    /// Returns the access level for a resource. An exact match takes precedence over a prefix, and
+    /// a longer prefix over a shorter one. Ties are resolved in the order `deny`, `write`, `read`.
     fn grant(&self, resource: Resource, name: &str) -> Grant {
         let Self::Token { rules, allows_by_default, .. } = self else { return Grant::Write };
         let name = resource.canonical(name);
@@ -52,8 +53,8 @@ impl Caller {
         require(self.writes(resource, name), Refusal::Denied)
     }
 
-    /// Whether every key with this prefix may be written. It tries each name that a rule has, and one below it that
-    /// none has.
+    /// Returns true if the caller may write every key with this prefix. It tests each name that
+    /// appears in a rule, plus a key under that name that appears in no rule.
     pub(super) fn writes_tree(&self, prefix: &str) -> bool {
         let Self::Token { rules, .. } = self else { return true };
         let names = rules.iter().map(|it| it.name.as_str()).filter(|it| it.starts_with(prefix));
@@ -66,7 +67,7 @@ fn rule_for_all(resource: Resource, grant: Grant) -> Rule {
     Rule { resource, is_prefix: true, name: String::new(), grant }
 }
 
-/// The rules that the identities of a token or a role stand for.
+/// Returns the rules implied by the service and node identities of a token or role.
 fn rules_of_identities(of_services: &[String], of_nodes: &[String]) -> Vec<Rule> {
     let own = |resource, name: &String| Rule {
         resource,
@@ -83,7 +84,7 @@ fn rules_of_identities(of_services: &[String], of_nodes: &[String]) -> Vec<Rule>
     of_services.chain(of_nodes).collect()
 }
 
-/// The ids of the policies or roles among `all` that have these ids or names, each once.
+/// Resolves IDs or names to the IDs of policies or roles in `all`, without duplicates.
 fn resolve(given: &[String], all: &Rows) -> Result<Vec<String>, Refusal> {
     let all = || all.iter().filter_map(|row| row.id_and_name());
     let mut ids = Vec::new();
@@ -124,7 +125,7 @@ impl ConsulModel {
         Ok(Caller::Token { accessor: token.accessor, rules, allows_by_default })
     }
 
-    /// A token, its roles, the policies of both, and the default policy.
+    /// Returns the rows of a token, its roles, the policies of both, and the default policy.
     pub(super) fn permit_rows(&self, accessor: Uuid) -> Rows {
         let Some(token) = self.tokens.get(&accessor) else { return Vec::new() };
         let roles = self.role_rows(&token.roles);
@@ -134,7 +135,7 @@ impl ConsulModel {
         [self.tokens.row(&accessor), roles, policies, self.default_policy.row(&())].concat()
     }
 
-    /// Those of these policies that still exist.
+    /// Returns the rows of the given policies, skipping any that have been deleted.
     fn policy_rows(&self, ids: &[String]) -> Rows {
         ids.iter().flat_map(|id| self.policies.rows(|it| it.id.to_string() == *id)).collect()
     }
@@ -153,7 +154,8 @@ impl ConsulModel {
         of_roles.chain(own).flatten().count() <= TOKEN_LINKS_MAX
     }
 
-    /// Every accepted change of the ACLs takes a revision, even one that has no effect.
+    /// Authorizes an ACL change. Every accepted change creates a new revision, even if it has no
+    /// effect.
     fn administer(&mut self, caller: &Caller) -> Result<(), Refusal> {
         require(self.has_acl(), Refusal::AclDisabled)?;
         self.clock.tick();

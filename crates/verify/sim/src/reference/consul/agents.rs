@@ -1,4 +1,4 @@
-//! The agents of nodes.
+//! Models the agents that run on catalog nodes.
 
 use super::acl::Caller;
 use super::state::{CONFLICT, ConsulModel, on_node, require};
@@ -12,7 +12,8 @@ use consul::{
 
 const THREE_DAYS_MS: u64 = 259_200_000;
 
-/// Whether the agent that sent a heartbeat may take the name from `old`, judging without boot IDs.
+/// Returns true if the agent that sent a heartbeat may take over the node name from `old`, ignoring
+/// boot IDs.
 fn is_free(old: &Presence, heartbeat: &Enrollment) -> bool {
     let Enrollment { node, started_ms, .. } = heartbeat;
     let is_same_run = old.id == node.id && old.agent.started_ms == *started_ms;
@@ -40,7 +41,7 @@ impl ConsulModel {
         self.agent(&agent.node).filter(|it| it.agent == *agent && it.liveness != Left)
     }
 
-    /// The right is needed to the name as it is given, and as it is stored.
+    /// Requires write permission for the node name, both as given in the request and as stored.
     pub(super) fn must_write_node(&self, caller: &Caller, name: &str) -> Result<(), Refusal> {
         caller.must_write(Resource::Node, name)?;
         caller.must_write(Resource::Node, self.node(name).map_or(name, |it| &it.name))
@@ -219,7 +220,8 @@ impl ConsulModel {
             Update::Report(reports) => {
                 for report in reports.iter().filter(|it| it.id != "serfHealth") {
                     let key = on_node(node, &report.id);
-                    // A new output alone is shown at once, and has no index.
+                    // A change to only the output is visible immediately, but does not advance the
+                    // index.
                     self.checks.amend(&key, |it| it.output.clone_from(&report.output));
                     let check = self.checks.get(&key).cloned();
                     check

@@ -6,7 +6,7 @@ use super::state::{CONFLICT, ConsulModel, on_node, require};
 use super::table::{OnNode, Rows};
 use consul::{Check, Health, Liveness, Node, Op, Refusal, Resource, Service, Verb};
 
-/// What the rules must allow for a check.
+/// Returns the ACL resource that controls access to a check.
 pub(super) fn subject_of(check: &Check) -> (Resource, &str) {
     if check.service_id.is_empty() {
         (Resource::Node, &check.node)
@@ -15,7 +15,8 @@ pub(super) fn subject_of(check: &Check) -> (Resource, &str) {
     }
 }
 
-/// Checks the rights to a row that exists, and the index. `index` is the row's, or 0.
+/// Checks the permission for an existing row, and the expected index. `index` is the row's index,
+/// or 0 if it does not exist.
 fn admit(
     caller: &Caller,
     op: &Op,
@@ -48,7 +49,8 @@ impl ConsulModel {
     ) -> Result<Rows, Refusal> {
         let key = node.name.to_ascii_lowercase();
         let old = self.nodes.get(&key);
-        // The registration of a service repeats its node, and needs no right to that.
+        // A service registration repeats its node unchanged, which needs no permission for the
+        // node.
         if old.is_some_and(|old| op.verb == Verb::Register || op.verb == Verb::Set && old == node) {
             let is_shown = caller.reads(Resource::Node, &node.name);
             return Ok(if is_shown { self.nodes.row(&key) } else { Vec::new() });
@@ -131,7 +133,7 @@ impl ConsulModel {
         Ok(self.checks.row(&key))
     }
 
-    /// Replaces the fields of a client's check that the state sets.
+    /// Fills in the fields of a client's check that the state machine controls.
     fn complete(&self, check: &Check) -> Result<Check, Refusal> {
         let node = self.node(&check.node).ok_or(CONFLICT)?.name.clone();
         let service = match check.service_id.as_str() {
@@ -212,7 +214,8 @@ impl ConsulModel {
         });
     }
 
-    /// A node with an agent is that agent's business. Of another known one only the address can change.
+    /// Registers a cluster member as a node. A node that has an agent is left to that agent. For
+    /// any other existing node, only the address can change.
     fn register_member(&mut self, member: &Node) {
         let key = member.name.to_ascii_lowercase();
         if self.agents.get(&key).is_none_or(|it| it.liveness == Liveness::Left) {
@@ -230,7 +233,8 @@ impl ConsulModel {
         self.nodes.set(key, node, &mut self.clock);
     }
 
-    /// The node of a former member stays if it has other services, or sessions.
+    /// Synchronizes the catalog with the cluster members. A former member's node is kept if it has
+    /// other services or sessions.
     pub(super) fn set_members(&mut self, members: &[(Node, u64)]) {
         let is_member =
             |node: &str| members.iter().any(|(it, _)| it.name.eq_ignore_ascii_case(node));

@@ -1,4 +1,4 @@
-//! Executes commands, and keeps their timers.
+//! Executes commands, and manages their timers.
 
 use super::acl::Caller;
 use super::state::ConsulModel;
@@ -13,13 +13,14 @@ use std::sync::Arc;
 const EVENTS_KEPT: usize = 256;
 
 impl ConsulModel {
-    /// The newest revision.
+    /// Returns the current revision.
     #[must_use]
     pub const fn revision(&self) -> Revision {
         Revision(self.clock.commands + 1)
     }
 
-    /// Executes a command at this log time, on a copy that is dropped if it fails.
+    /// Executes a command at the given log time. It runs on a copy of the state, which is discarded
+    /// if the command fails.
     pub fn apply(&mut self, command: &Command, log_time: u64) -> Response {
         let mut draft = Self { log_time, ..self.clone() };
         let result = draft.run(command);
@@ -31,7 +32,7 @@ impl ConsulModel {
         self.respond(result)
     }
 
-    /// Restarts the TTL of the session in a response that a client has got again.
+    /// Restarts the TTL of the session in a response that was returned again for a retry.
     pub fn on_repeated(&mut self, response: &Response, log_time: u64) {
         if let Some(session) = response.rows.first().and_then(|row| row.session()) {
             self.timers.renew(session.timer, log_time);
@@ -48,7 +49,7 @@ impl ConsulModel {
     }
 
     fn run(&mut self, Command { token, action }: &Command) -> Result<Rows, Vec<Failure>> {
-        // The bootstrap needs no token.
+        // The ACL bootstrap does not require a token.
         let caller =
             self.identify(token.filter(|_| !matches!(action, Action::Bootstrap { .. })))?;
 
@@ -102,7 +103,7 @@ impl ConsulModel {
         Ok(Vec::new())
     }
 
-    /// Tries all operations, also after a failed one.
+    /// Executes a transaction. All operations are attempted, even after one has failed.
     pub(super) fn transact(&mut self, caller: &Caller, ops: &[Op]) -> Result<Rows, Vec<Failure>> {
         let mut all = Vec::new();
         let mut failures = Vec::new();
@@ -144,7 +145,8 @@ impl ConsulModel {
         Ok(self.events.row(&revision))
     }
 
-    /// Timers are numbered from 1. The time 0 needs none, and gives the number 0.
+    /// Starts a timer and returns its ID. IDs start at 1; a duration of 0 starts no timer and
+    /// returns 0.
     pub(super) fn start_timer(&mut self, ms: u64) -> i64 {
         if ms == 0 {
             return 0;

@@ -1,7 +1,8 @@
-//! The reference model of Consul's data (Consul's HTTP API, and docs/consul/differences.md).
+//! The reference model of the Consul data model, based on the Consul HTTP API documentation and
+//! docs/consul/differences.md.
 //!
-//! It has no indexes of queries, which are only bounded by the revisions at which results change. Only the rows of pairs
-//! have a key, and a [`Refusal::Conflict`] has no text.
+//! The model does not compute query indexes, which are only constrained by the revisions at which
+//! results change. Only key-value rows have a key, and a [`Refusal::Conflict`] has no message.
 
 mod acl;
 mod agents;

@@ -1,4 +1,4 @@
-//! Pairs, their locks, and the sessions that hold those.
+//! Key-value pairs, their locks, and the sessions that hold the locks.
 
 use super::acl::Caller;
 use super::state::{CONFLICT, ConsulModel, on_node, require};
@@ -6,14 +6,15 @@ use super::table::{Rows, Shown};
 use base::Revision;
 use consul::{Health, Op, Pair, Refusal, Resource, Row, Session, Uuid, Verb};
 
-/// Whether a session ends with this check of its node.
+/// Returns true if the session ends when this check on its node fails.
 pub(super) fn depends_on(session: &Session, check: &str) -> bool {
     [&session.node_checks, &session.service_checks]
         .iter()
         .any(|ids| ids.iter().any(|id| id == check))
 }
 
-/// `get-tree` needs no right: it leaves out what the caller may not read.
+/// Returns true if the caller may perform `verb` on `key`. `get-tree` needs no permission, because
+/// it omits the keys that the caller may not read.
 fn may(caller: &Caller, verb: Verb, key: &str) -> bool {
     match verb {
         Verb::GetTree => true,
@@ -28,7 +29,8 @@ fn may(caller: &Caller, verb: Verb, key: &str) -> bool {
 }
 
 impl ConsulModel {
-    /// `sent` has the value, the flags and the session of the request.
+    /// Executes a key-value operation. `sent` contains the value, flags and session from the
+    /// request.
     pub(super) fn on_pair(
         &mut self,
         caller: &Caller,
@@ -125,7 +127,8 @@ impl ConsulModel {
         Ok(())
     }
 
-    /// Releases or deletes the keys of each, and starts one lock delay for them.
+    /// Ends the matching sessions. Each session's keys are released or deleted, and share one lock
+    /// delay.
     pub(super) fn end_sessions(&mut self, ends: impl Fn(&Session) -> bool) {
         for id in self.sessions.keys(ends) {
             let Some(session) = self.sessions.remove(&id, &mut self.clock) else { continue };
@@ -137,7 +140,8 @@ impl ConsulModel {
                 if delay != 0
                     && let Some(earlier) = self.delays.insert(key.clone(), delay)
                 {
-                    // It was over when this session got the key, although a new leader may have restarted it since.
+                    // The earlier lock delay had ended when this session acquired the key, even if
+                    // a new leader has restarted its timer since.
                     self.delays.retain(|_, it| *it != earlier);
                 }
                 match self.pairs.get(&key).filter(|_| !session.deletes_keys) {

@@ -1,4 +1,5 @@
-//! Queries. Those that may return no rows for a known index always return them here.
+//! Evaluates queries. The model always returns the full result, even where the production code may
+//! omit rows for a known index.
 
 use super::acl::Caller;
 use super::catalog::subject_of;
@@ -7,7 +8,7 @@ use super::table::Rows;
 use consul::{Failure, Query, Read, Refusal, Resource, Response, Row, Value};
 
 impl ConsulModel {
-    /// Answers a query. Its index is the newest revision.
+    /// Evaluates a query. The index in the response is always the current revision.
     #[must_use]
     pub fn query(&self, query: &Query) -> Response {
         let visible = self.identify(query.token).map_err(Vec::from).and_then(|caller| {
@@ -123,7 +124,9 @@ impl ConsulModel {
         })
     }
 
-    /// An instance is shown with all its rows or not at all. `select` gets the checks of its node, with an empty id, and its own.
+    /// Returns the instances of a service. Each instance is returned with all its rows or not at
+    /// all. `select` is called with the node's checks, under an empty ID, and with the instance's
+    /// own checks.
     fn instances(&self, caller: &Caller, name: &str, select: impl Fn(&str, Rows) -> Rows) -> Rows {
         let mut all = Vec::new();
         for key in self.services.keys(|it| it.name.eq_ignore_ascii_case(name)) {
@@ -145,7 +148,8 @@ impl ConsulModel {
     }
 }
 
-/// A service or a check also needs the right to its node.
+/// Returns true if the caller may see a row. A service or check also requires read permission for
+/// its node.
 fn is_visible(caller: &Caller, row: &Row) -> bool {
     let sees_node = |name: &str| caller.reads(Resource::Node, name);
     match &row.value {

@@ -1,4 +1,4 @@
-//! The state: one map for each kind of value.
+//! The state of the model, with one map for each kind of value.
 
 use super::table::{Clock, OnNode, Table};
 use crate::reference::timers::Timers;
@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 
 pub(super) const CONFLICT: Refusal = Refusal::Conflict(String::new());
 
-/// The state of a keyspace.
+/// The state of a Consul keyspace.
 #[derive(Clone, Default, Debug)]
 pub struct ConsulModel {
     pub(super) pairs: Table<String, Pair>,
     pub(super) sessions: Table<Uuid, Session>,
-    /// By their names in lower case.
+    /// The nodes, keyed by lowercase name.
     pub(super) nodes: Table<String, Node>,
     pub(super) services: Table<OnNode, Service>,
     pub(super) checks: Table<OnNode, Check>,
@@ -25,13 +25,13 @@ pub struct ConsulModel {
     pub(super) policies: Table<Uuid, AclPolicy>,
     pub(super) roles: Table<Uuid, AclRole>,
     pub(super) default_policy: Table<(), DefaultPolicy>,
-    /// By the names of their nodes in lower case.
+    /// The agents, keyed by lowercase node name.
     pub(super) agents: Table<String, Presence>,
-    /// The boot IDs that those agents have reported.
+    /// The boot IDs reported by the agents.
     pub(super) boot_ids: Table<String, Uuid>,
-    /// When each node was last deleted, by its name in lower case.
+    /// The revision at which each node was last deleted, keyed by lowercase name.
     pub(super) deleted_nodes: BTreeMap<String, Revision>,
-    /// The timer of each key's lock delay.
+    /// The lock delay timer for each key.
     pub(super) delays: BTreeMap<String, i64>,
     pub(super) timers: Timers,
     pub(super) timers_started: i64,

@@ -12,26 +12,27 @@ use std::sync::Arc;
 
 pub(super) type Rows = Vec<Arc<Row>>;
 
-/// The name of a node in lower case, and the id of one of its services or checks.
+/// A lowercase node name, and the ID of a service or check on that node.
 pub(super) type OnNode = (String, String);
 
-/// Counts the commands that have changed something.
+/// Counts the commands that have changed the state.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Clock {
     pub(super) commands: u64,
-    /// Whether the running command has.
+    /// Whether the current command has changed the state.
     pub(super) has_changed: bool,
 }
 
 impl Clock {
-    /// Notes a change, and returns the revision of the running command. That of the empty state is 1.
+    /// Records a change, and returns the revision of the current command. The empty state has
+    /// revision 1.
     pub(super) const fn tick(&mut self) -> Revision {
         self.has_changed = true;
         Revision(self.commands + 2)
     }
 }
 
-/// A clone shares the map until one of the two is written.
+/// A copy-on-write map. Clones share the data until one of them is modified.
 #[derive(Clone, Debug)]
 pub(super) struct Table<K, V>(Rc<BTreeMap<K, Stamped<V>>>);
 
@@ -42,7 +43,7 @@ struct Stamped<V> {
     modified: Revision,
 }
 
-/// How a value appears in a response.
+/// Converts a stored value to its representation in a response.
 pub(super) trait Shown<K>: Clone + PartialEq {
     fn show(&self) -> Value;
 
@@ -94,7 +95,7 @@ impl<K: Ord + Clone, V: Shown<K>> Table<K, V> {
         self.0.get(key).map(|it| &it.value)
     }
 
-    /// `ModifyIndex`; 0 for a missing key.
+    /// Returns the `ModifyIndex` of a key, or 0 if the key does not exist.
     pub(super) fn index(&self, key: &K) -> u64 {
         self.0.get(key).map_or(0, |it| it.modified.0)
     }
@@ -107,7 +108,7 @@ impl<K: Ord + Clone, V: Shown<K>> Table<K, V> {
         self.0.iter().filter(|(_, it)| wants(&it.value)).map(|(key, _)| key.clone()).collect()
     }
 
-    /// One row or none.
+    /// Returns the row for a key, or no rows if the key does not exist.
     pub(super) fn row(&self, key: &K) -> Rows {
         let row = |it: &Stamped<V>| Row {
             key: V::row_key(key),
@@ -122,7 +123,7 @@ impl<K: Ord + Clone, V: Shown<K>> Table<K, V> {
         self.keys(wants).iter().flat_map(|key| self.row(key)).collect()
     }
 
-    /// Writing the same value again is no change.
+    /// Sets a value. Writing the same value again does not count as a change.
     pub(super) fn set(&mut self, key: K, value: V, clock: &mut Clock) {
         if self.get(&key) != Some(&value) {
             let modified = clock.tick();
@@ -131,7 +132,7 @@ impl<K: Ord + Clone, V: Shown<K>> Table<K, V> {
         }
     }
 
-    /// Changes a value without a new index.
+    /// Modifies a value without advancing its index.
     pub(super) fn amend(&mut self, key: &K, change: impl FnOnce(&mut V)) {
         if let Some(it) = Rc::make_mut(&mut self.0).get_mut(key) {
             change(&mut it.value);

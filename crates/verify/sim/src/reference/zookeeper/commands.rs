@@ -1,4 +1,4 @@
-//! Executes commands: all but the operations of transactions.
+//! Executes commands. The operations within a transaction are in `write`.
 
 use super::rules::{self, below, parent_of};
 use super::state::{CONFIG, Session, Znode, ZooKeeperModel};
@@ -8,19 +8,19 @@ use bytes::Bytes;
 use zookeeper::{Attachment, Change, Code, Command, Event, Mode, Outcome, Reply, Response, Stat};
 
 impl ZooKeeperModel {
-    /// The newest zxid.
+    /// Returns the current zxid.
     #[must_use]
     pub const fn zxid(&self) -> Revision {
         Revision(self.zxid.cast_unsigned())
     }
 
-    /// The changes after this zxid, in order.
+    /// Returns the changes after `zxid`, in order.
     #[must_use]
     pub fn changes_after(&self, zxid: Revision) -> &[Change] {
         self.changes.split_at(self.changes.partition_point(|it| it.zxid <= zxid)).1
     }
 
-    /// Executes a command at this log time.
+    /// Executes a command at the given log time.
     pub fn apply(&mut self, command: &Command, log_time: u64) -> Response {
         self.log_time = log_time;
         let mut result = Ok(Outcome::Done);
@@ -96,7 +96,8 @@ impl ZooKeeperModel {
         let timeout_ms = self.sessions.get(&id).map_or(timeout_ms, |it| it.timeout_ms);
         let owner = self.zxid().next();
         self.sessions.insert(id, Session { secret: secret.clone(), timeout_ms, owner });
-        // The leader adds an eighth, at most a second (docs/decisions/0061-zookeeper.md).
+        // The leader extends the timeout by an eighth, up to one second
+        // (docs/decisions/0061-zookeeper.md).
         self.timers.start(id, timeout_ms + (timeout_ms / 8).min(1000), self.log_time);
         self.notify(Event::Detached { id }, "/");
         Ok(Outcome::Connected { id, timeout_ms })
@@ -110,7 +111,8 @@ impl ZooKeeperModel {
         }
     }
 
-    /// ZooKeeper leaves the order of the deletions open. Here the sessions take turns.
+    /// Ends sessions and deletes their ephemeral znodes. ZooKeeper does not specify the order of
+    /// the deletions; here they alternate between the sessions.
     fn end_sessions(&mut self, ids: &[i64], event: fn(i64) -> Event) {
         let mut doomed = Vec::new();
         for id in ids {
@@ -134,7 +136,7 @@ impl ZooKeeperModel {
         paths
     }
 
-    /// Deletes containers and znodes with a TTL, those first that were due first.
+    /// Deletes expired container and TTL znodes, in order of expiry.
     fn clean(&mut self) {
         loop {
             let due = self.znodes.iter().filter_map(|(path, it)| Some((it.due?, path)));
@@ -171,7 +173,7 @@ impl ZooKeeperModel {
         self.notify(Event::Children, parent_of(path));
     }
 
-    /// The descendants of a znode, with their paths relative to it.
+    /// Returns the descendants of a znode, with paths relative to that znode.
     pub(super) fn descendants(&self, path: &str) -> impl Iterator<Item = (&str, &Znode)> {
         let prefix = below(path);
         let rest = self.znodes.range(prefix.clone()..);
@@ -183,7 +185,8 @@ impl ZooKeeperModel {
         self.descendants(path).map(|(name, _)| name).filter(|name| !name.contains('/')).collect()
     }
 
-    /// `cversion` counts creations and deletions: each child that was created and is missing was deleted.
+    /// Returns the stat of a znode. `cversion` counts both creations and deletions of children, and
+    /// every created child that no longer exists must have been deleted.
     pub(super) fn stat(&self, path: &str) -> Stat {
         let Some(znode) = self.znodes.get(path) else { return Stat::default() };
         let num_children = self.children(path).len() as i32;

@@ -1,4 +1,5 @@
-//! The reference model of ZooKeeper's data (ZooKeeper Programmer's Guide, and docs/zookeeper/differences.md).
+//! The reference model of the ZooKeeper data model, based on the ZooKeeper Programmer's Guide and
+//! docs/zookeeper/differences.md.
 
 mod commands;
 mod read;

@@ -1,4 +1,5 @@
-//! Queries. The model has no watches: it only says what one that is set again has missed.
+//! Evaluates queries. The model does not track watches; it only reports the changes that a
+//! re-registered watch has missed.
 
 use super::rules::{allows, below, parent_of, text};
 use super::state::ZooKeeperModel;
@@ -16,7 +17,7 @@ fn owned(name: &str) -> Bytes {
 }
 
 impl ZooKeeperModel {
-    /// Answers a query.
+    /// Evaluates a query.
     #[must_use]
     pub fn query(&self, query: &Query) -> Response {
         let outcomes = match query {
@@ -156,7 +157,7 @@ impl ZooKeeperModel {
     }
 }
 
-/// Without the permission `ADMIN`, a digest reads `user:x`.
+/// Masks digest identities as `user:x`, for callers without the `ADMIN` permission.
 fn hide_digest(acl: &Acl) -> Acl {
     let mut acl = acl.clone();
     let id = String::from_utf8_lossy(&acl.identity.id).into_owned();

@@ -4,7 +4,7 @@ use super::state::{Znode, ZooKeeperModel};
 use core::net::Ipv4Addr;
 use zookeeper::{Acl, Code, Identity, Path, Scheme};
 
-/// Bytes that are not UTF-8 become U+FFFD, which no legal path has.
+/// Converts a path to a string. Invalid UTF-8 becomes U+FFFD, which is not allowed in a valid path.
 pub(super) fn text(path: &Path) -> String {
     String::from_utf8_lossy(path.bytes()).into()
 }
@@ -17,12 +17,12 @@ pub(super) fn parent_of(path: &str) -> &str {
     }
 }
 
-/// The prefix of the paths of all descendants.
+/// Returns the path prefix shared by all descendants of a znode.
 pub(super) fn below(path: &str) -> String {
     if path == "/" { path.into() } else { format!("{path}/") }
 }
 
-/// Lists of paths are sorted by directory, and then by name.
+/// Returns the sort key for path listings, which are ordered by parent and then by name.
 pub(super) fn listing_order(path: &str) -> (String, String) {
     (below(parent_of(path)), path.into())
 }
@@ -39,7 +39,7 @@ pub(super) fn require_legal(path: &str) -> Result<(), Code> {
         .ok_or(Code::BadArguments)
 }
 
-/// Whether the caller has one of these permissions.
+/// Returns true if the caller has at least one of the given permissions.
 pub(super) fn allows(znode: &Znode, caller: &[Identity], permissions: i32) -> bool {
     let means = |acl: &Acl, own: &Identity| match (acl.identity.scheme, own.scheme) {
         (Scheme::Ip, Scheme::Ip) => is_in_network(&own.id, &acl.identity.id).unwrap_or(false),
@@ -52,7 +52,7 @@ pub(super) fn allows(znode: &Znode, caller: &[Identity], permissions: i32) -> bo
         || znode.acls.iter().any(|acl| acl.permissions & permissions != 0 && means_caller(acl))
 }
 
-/// Knows only IPv4.
+/// Checks whether an address is in a network. Only IPv4 is supported.
 fn is_in_network(address: &[u8], network: &[u8]) -> Option<bool> {
     let bits = |text: &str| Some(format!("{:032b}", text.parse::<Ipv4Addr>().ok()?.to_bits()));
     let network = str::from_utf8(network).ok()?;
@@ -61,7 +61,7 @@ fn is_in_network(address: &[u8], network: &[u8]) -> Option<bool> {
     Some(own.starts_with(bits(network)?.get(..width.parse().ok()?)?))
 }
 
-/// The size of a subtree, or what is added to it.
+/// The size of a subtree, or an amount added to it.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Usage {
     pub(super) count: u64,
@@ -69,7 +69,7 @@ pub(super) struct Usage {
 }
 
 impl ZooKeeperModel {
-    /// A znode on which the caller has one of these permissions.
+    /// Returns a znode if the caller has at least one of the given permissions on it.
     pub(super) fn open(
         &self,
         path: &str,
@@ -83,14 +83,15 @@ impl ZooKeeperModel {
         }
     }
 
-    /// That of a znode and its descendants.
+    /// Returns the total size of a znode and its descendants.
     pub(super) fn usage(&self, path: &str) -> Usage {
         let Some(top) = self.znodes.get(path) else { return Usage::default() };
         let lengths: Vec<u64> = self.descendants(path).map(|(_, it)| it.length()).collect();
         Usage { count: 1 + lengths.len() as u64, bytes: top.length() + lengths.iter().sum::<u64>() }
     }
 
-    /// Refuses to add this at or below an existing znode, if that exceeds a hard limit of it or of an ancestor.
+    /// Fails if adding `added` at or below an existing znode would exceed a hard quota on that
+    /// znode or one of its ancestors.
     pub(super) fn require_quota(&self, path: &str, added: Usage) -> Result<(), Code> {
         if path == "/" {
             return Ok(());

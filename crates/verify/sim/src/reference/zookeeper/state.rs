@@ -1,4 +1,4 @@
-//! The znodes and the sessions.
+//! The state of the model: znodes and sessions.
 
 use crate::reference::timers::Timers;
 use base::Revision;
@@ -10,13 +10,13 @@ use zookeeper::{Acl, Acls, Change, Mode, Stat};
 pub(super) const FIXED: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
 pub(super) const CONFIG: &str = "/zookeeper/config";
 
-/// The state of a keyspace.
+/// The state of a ZooKeeper keyspace.
 #[derive(Clone, Debug)]
 pub struct ZooKeeperModel {
     pub(super) znodes: BTreeMap<String, Znode>,
     pub(super) sessions: BTreeMap<i64, Session>,
     pub(super) timers: Timers,
-    /// All changes so far. A transaction that has any takes the next zxid.
+    /// All changes so far. Each transaction that changes something gets the next zxid.
     pub(super) changes: Vec<Change>,
     pub(super) zxid: i64,
     pub(super) log_time: u64,
@@ -27,10 +27,10 @@ pub(super) struct Znode {
     pub(super) data: Option<Bytes>,
     pub(super) acls: Acls,
     pub(super) mode: Mode,
-    /// Without what [`ZooKeeperModel::stat`] derives.
+    /// The stored stat fields. [`ZooKeeperModel::stat`] computes the others.
     pub(super) stat: Stat,
     pub(super) children_created: i32,
-    /// The log time from which it may be deleted, if it has no children.
+    /// The log time after which the znode may be deleted if it has no children.
     pub(super) due: Option<u64>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Znode {
 pub(super) struct Session {
     pub(super) secret: Bytes,
     pub(super) timeout_ms: u64,
-    /// The zxid at which its current connection took it up.
+    /// The zxid at which the current connection attached to the session.
     pub(super) owner: Revision,
 }
 

@@ -1,4 +1,4 @@
-//! Transactions. The checks of each operation are in the order in which ZooKeeper makes them.
+//! Executes transactions. Each operation performs its checks in the same order as ZooKeeper.
 
 use super::rules::{Usage, parent_of, require_legal, text};
 use super::state::{FIXED, Znode, ZooKeeperModel};
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use zookeeper::permission::{ADMIN, CREATE, DELETE, READ, WRITE};
 use zookeeper::{Attachment, Code, Event, Identity, Mode, Op, Outcome, Stat};
 
-/// Who writes, and at which Unix time.
+/// The sender of a transaction, and its Unix timestamp.
 pub(super) struct Writer<'a> {
     pub(super) session: Attachment,
     pub(super) credentials: &'a [Identity],
@@ -18,7 +18,8 @@ fn require_version(current: i32, expected: i32) -> Result<(), Code> {
     [-1, current].contains(&expected).then_some(()).ok_or(Code::BadVersion)
 }
 
-/// A znode with a TTL goes when more than that has passed since its data was written.
+/// Returns the expiry time of a TTL znode that was just written. It expires once more than its TTL
+/// has passed since the write.
 const fn due_after_write(mode: Mode, log_time: u64) -> Option<u64> {
     if let Mode::Ttl { ms } = mode { Some(log_time + ms + 1) } else { None }
 }
@@ -28,7 +29,8 @@ impl ZooKeeperModel {
         if let Err(code) = self.require_session(writer.session) {
             return vec![Outcome::Failed { code }];
         }
-        // Each operation checks before it writes, so a single one needs no copy.
+        // Each operation validates before it writes, so a single operation needs no copy for
+        // rollback.
         let before = (ops.len() > 1).then(|| self.znodes.clone());
         let changes = self.changes.len();
         let mut outcomes = Vec::new();
@@ -104,7 +106,8 @@ impl ZooKeeperModel {
         }
     }
 
-    /// A write under `/zookeeper/quota` needs `ADMIN` on the root of its subtree, and writing limits needs it on the whole subtree.
+    /// Checks the permissions for a write under `/zookeeper/quota`. It requires `ADMIN` on the root
+    /// of the affected subtree, and setting limits requires `ADMIN` on the whole subtree.
     fn require_quota_admin(&self, caller: &[Identity], op: &Op) -> Result<(), Code> {
         let exists = |path: &str| self.znodes.contains_key(path);
         let (path, writes_data) = match op {

@@ -1,8 +1,10 @@
-//! An application: it registers a service, keeps a session, contends for a lock, writes keys, and falls silent.
+//! Simulates an application that registers a service, keeps a session, contends for a lock, writes
+//! keys, and sometimes stops responding.
 //!
-//! It trusts its session for twice the TTL from the start of the last acknowledged renewal. If the session depends on a
-//! check, that trust also ends with the first gap between heartbeats: a later one revives the check, but not the session. The
-//! same holds for the heartbeats of its host's agent.
+//! The application trusts its session for twice the TTL, counted from the start of the last
+//! acknowledged renewal. If the session depends on a check, that trust also ends at the first gap
+//! between heartbeats, because a later heartbeat revives the check but not the session. The same
+//! applies to the heartbeats of its host's agent.
 
 use super::requests::{Asked, Terms, check_of};
 use crate::check::consul::{History, LockHold, Renewal};
@@ -16,42 +18,42 @@ use core::time::Duration;
 const LOCKS: usize = 2;
 const KEYS: u64 = 3;
 
-/// The log counts whole milliseconds.
+/// A margin for log time, which is rounded to whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
 
 const NEVER: Time = Time(u64::MAX);
 
-/// What a caller is doing.
+/// The phase of a caller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
     Random,
-    /// It only keeps its service and its session.
+    /// The caller only keeps its service and session alive.
     Calm,
-    /// It must take its lock once more.
+    /// The caller must acquire its lock once more.
     LastLock,
-    /// It has left its session and its check to expire.
+    /// The caller has stopped, and lets its session and check expire.
     Done,
 }
 
-/// One caller.
+/// A simulated Consul client application.
 #[derive(Debug)]
 pub(super) struct Caller {
     prng: Prng,
     pub(super) phase: Phase,
     lock: usize,
-    /// That of its sessions. Its checks have twice this, and so last as long.
+    /// The TTL of its sessions. Its checks use twice this TTL, so that both last equally long.
     ttl: Duration,
-    /// See [`Params::clocks`].
+    /// The maximum clock drift. See [`Params::clocks`].
     drift: u32,
     service: Option<Service>,
-    /// The services that get no more heartbeats, and are to be deregistered.
+    /// The services that no longer get heartbeats and still have to be deregistered.
     retired: Vec<u64>,
     session: Option<Session>,
     next_renewal: Time,
     silent_until: Time,
-    /// Its host's agent does not fail before this.
+    /// The earliest time at which its host's agent can be declared failed.
     host_lives_until: Time,
-    /// The requests to send.
+    /// The requests that are waiting to be sent.
     pub(super) outbox: Vec<Asked>,
 }
 
@@ -59,14 +61,15 @@ pub(super) struct Caller {
 struct Service {
     id: u64,
     is_registered: bool,
-    /// Its check is not critical before this. After a gap it stays: the catalog may learn of that at any time.
+    /// The earliest time at which its check can become critical. It is not extended after a gap,
+    /// because the catalog may learn of the gap at any time.
     passes_until: Time,
 }
 
 #[derive(Debug)]
 struct Session {
     terms: Terms,
-    /// `None` while it is being created.
+    /// The session ID, or `None` while the session is being created.
     id: Option<String>,
     lives_until: Time,
     lock: Lock,
@@ -75,19 +78,20 @@ struct Session {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Lock {
     Free,
-    /// A request to acquire or release it is in flight.
+    /// A request to acquire or release the lock is in flight.
     Changing,
     HeldSince(Time),
 }
 
-/// The least true time in which a node counts so much. `drift`: see [`Params::clocks`].
+/// Returns the shortest simulated time in which a node's clock can advance by `time`. For `drift`,
+/// see [`Params::clocks`].
 pub(super) fn shortest_real_duration(time: Duration, drift: u32) -> Duration {
     (time * 1_000 / (1_000 + drift)).saturating_sub(ROUNDING)
 }
 
 impl Caller {
     pub(super) fn new(index: usize, mut prng: Prng, params: &Params) -> Self {
-        // A heartbeat needs up to three requests of two round trips each.
+        // A heartbeat needs up to three requests, each of which takes two round trips.
         let least = params.tcp.as_ref().map_or(Duration::ZERO, |it| it.trip * 6);
         let ttl = prng.span(params.election / 2, params.election * 2).max(least);
         Self {
@@ -119,7 +123,7 @@ impl Caller {
                 self.acquire();
             }
         }
-        // A service that has had a gap is replaced.
+        // Replace a service whose heartbeats have had a gap.
         let has_lapsed = |it: &mut Service| it.is_registered && it.passes_until <= now;
         self.retired.extend(self.service.take_if(has_lapsed).map(|it| it.id));
         self.maybe_create_session(world);
@@ -142,7 +146,7 @@ impl Caller {
             46..=119 => self.acquire(),
             120..=122 => self.outbox.push(Asked::Delete { key: None }),
             123..=134 => self.outbox.push(Asked::Delete { key: Some(key) }),
-            // Some writes change nothing.
+            // Use only a few values, so that some writes change nothing.
             135..=164 => self.outbox.push(Asked::Put { key, value: self.prng.below(4) }),
             _ => {}
         }
@@ -199,7 +203,8 @@ impl Caller {
         }
     }
 
-    /// Gives up a session that may have ended. One without a lock and without a gap is kept: a late renewal may save it.
+    /// Gives up a session that may have expired. A session without a lock and without a heartbeat
+    /// gap is kept, because a late renewal may still save it.
     fn maybe_give_up(&mut self, history: &mut History, world: &mut World) {
         let Some(session) = &self.session else { return };
         let service = self.service.as_ref().filter(|_| session.terms.service.is_some());
@@ -213,7 +218,8 @@ impl Caller {
         }
     }
 
-    /// Destroys the session or leaves it to end. A service that it depends on is given up with it.
+    /// Destroys the session or lets it expire. Any service that the session depends on is also
+    /// given up.
     fn abandon_session(&mut self, until: Time, history: &mut History) {
         let Some(Session { terms, id, lock, .. }) = self.session.take() else { return };
         if let Lock::HeldSince(from) = lock {
@@ -228,7 +234,7 @@ impl Caller {
         }
     }
 
-    /// Takes the reply to a request that was sent at `sent`.
+    /// Handles the reply to a request that was sent at `sent`.
     pub(super) fn on_reply(
         &mut self,
         asked: &Asked,
@@ -262,7 +268,7 @@ impl Caller {
             Asked::Release { session, .. } if self.has(session) && is_ok => {
                 self.set_lock(Lock::Free)
             }
-            // The release may still take effect, at any time.
+            // The release may still take effect at any time.
             Asked::Release { session, .. } if self.has(session) => {
                 self.abandon_session(now, history)
             }
@@ -279,13 +285,14 @@ impl Caller {
         }
     }
 
-    /// Learns that the servers have taken a heartbeat of its host's agent.
+    /// Records that the servers have accepted a heartbeat from this caller's agent.
     pub(super) fn on_host_heard(&mut self, until: Time, history: &mut History, world: &mut World) {
         self.maybe_give_up(history, world);
         self.host_lives_until = self.host_lives_until.max(until);
     }
 
-    /// Dies with its host, and starts again without its session. It waits for the host's agent before it creates one.
+    /// Restarts the caller without its session after its host reboots. It waits for the host's
+    /// agent before creating a new session.
     pub(super) fn on_reboot(&mut self, history: &mut History, world: &mut World) {
         self.host_lives_until = self.host_lives_until.min(world.now());
         let queued = self.outbox.len();

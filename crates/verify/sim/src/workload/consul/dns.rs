@@ -1,8 +1,10 @@
-//! A DNS client, which asks random nodes for the addresses of the service. The production code answers its packets.
+//! A DNS client that queries random nodes for the service's addresses. The production code answers
+//! its packets.
 
 use super::frontend::KEYSPACE;
 use crate::check::consul::{DnsAnswer, History};
 use crate::record::Violation;
+use crate::record::describe;
 use crate::workload::generate;
 use crate::workload::pending::Pending;
 use crate::world::{Observed, World};
@@ -16,17 +18,17 @@ use model::{BadRequest, Consistency, RequestError};
 use node::event::{Body, Response, ServiceResponse};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A header with one question, and the question for the A records of `web.service.consul`.
+/// A DNS packet with a single question, for the A records of `web.service.consul`.
 const QUESTION: &[u8] = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x03web\x07service\x06consul\0\0\x01\0\x01";
 
-/// An A record whose name points to that of the question.
+/// The size of an A record whose name is a pointer to the question's name.
 const RECORD_BYTES: usize = 16;
 
-/// The questions in flight, at most one at each node.
+/// The DNS client, which has at most one query in flight per node.
 #[derive(Default)]
 pub(super) struct DnsClient {
     pending: Pending<()>,
-    /// The revision from which each node has answered last.
+    /// The revision of each node's last answer.
     answered: BTreeMap<usize, Revision>,
 }
 
@@ -40,7 +42,8 @@ impl DnsClient {
         let resolution = Resolution::begin(&mut packet, Transport::Udp, &settings).ok();
         let lookup = resolution.and_then(|it| it.next_lookup(&Findings::new(0)));
         let Some(lookup @ Lookup::Instances(_)) = lookup else {
-            let what = "the question does not look up the instances of a service".to_owned();
+            let what =
+                "the DNS query was not translated into a lookup of service instances".to_owned();
             return world.violations.push(Violation::new("consul/dns", what));
         };
         let query = Query::from(lookup.read());
@@ -48,7 +51,8 @@ impl DnsClient {
         self.pending.send(node, node, (), request.with(Consistency::EVENTUAL), world);
     }
 
-    /// The nodes that have yet to answer from this revision or a later one. One that waits for a new disk need not.
+    /// Returns the nodes that have not answered at `revision` or later yet. Nodes that are waiting
+    /// for a new disk are exempt.
     pub(super) fn behind(&self, revision: Revision, world: &World) -> Vec<usize> {
         let is_behind = |node: &usize| self.answered.get(node).is_none_or(|it| *it < revision);
         let serves = |node: &usize| world.hosts.at(*node).lost_as.is_none();
@@ -73,7 +77,10 @@ impl DnsClient {
             _ => None,
         };
         let Some(answer) = answer else {
-            let what = format!("no answer was made of {response:?}");
+            let what = format!(
+                "failed to build a DNS answer from this response: {}",
+                describe::response(response)
+            );
             return world.violations.push(Violation::new("consul/dns", what));
         };
         world.counts.dns_answers += u64::from(answer.revision.is_some());
@@ -83,11 +90,11 @@ impl DnsClient {
     }
 }
 
-/// Lets the production code answer the question from the result of a read, and decodes the packet.
+/// Builds a DNS answer from a read result using the production code, and decodes the packet.
 fn answer(result: Result<consul::Response, RequestError>, seed: u64) -> Option<DnsAnswer> {
     let revision = match &result {
         Ok(response) => Some(response.revision),
-        // The node's copy is from before the keyspace.
+        // The node has not learned about the keyspace yet.
         Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Some(Revision::ZERO),
         Err(_) => None,
     };

@@ -1,9 +1,11 @@
-//! The front ends of all nodes: they pass the steps of each exchange to its node, and collect the replies.
+//! Simulates the HTTP front ends of all nodes. They pass the steps of each request to its node, and
+//! collect the replies.
 
 use super::requests::{Asked, id_of};
 use crate::check::consul::Wait;
 use crate::hardware::host::local;
 use crate::record::Violation;
+use crate::record::describe;
 use crate::workload::generate;
 use crate::workload::pending::Pending;
 use crate::world::{Observed, World};
@@ -20,26 +22,26 @@ use std::collections::BTreeMap;
 
 pub(super) const KEYSPACE: &str = "consul";
 
-/// The timers of the exchange with this number.
+/// A timer for the exchange with the given number.
 pub(super) enum Timer {
-    /// The time limit of a blocking query.
+    /// A blocking query times out.
     Deadline(usize),
-    /// The pause before this wait is over.
+    /// The delay before a wait has ended, so its watch can be opened.
     Watch(usize, WatchKey, api::consul::Wait),
-    /// The node seems to have lost its leader.
+    /// The node appears to have lost its leader.
     Interrupt(usize),
 }
 
-/// A request that has no reply yet.
+/// A request that has not received a reply yet.
 pub(super) struct Open {
     pub(super) caller: usize,
     pub(super) asked: Asked,
     pub(super) sent: Time,
-    /// Its time limit has passed.
+    /// Whether its timeout has passed.
     pub(super) is_due: bool,
     /// See [`Exchange::result_of_client`].
     pub(super) compared: Option<u64>,
-    /// The wall clock of its node when it was sent.
+    /// The wall clock of its node when it was sent, in milliseconds.
     pub(super) wall_ms: u64,
     /// See [`crate::check::consul::TokenUse`].
     pub(super) is_unchecked: bool,
@@ -48,43 +50,44 @@ pub(super) struct Open {
     waiting: Option<Waiting>,
 }
 
-/// A [`Step::Wait`] that has not ended.
+/// A [`Step::Wait`] that is still in progress.
 #[derive(Clone, Copy)]
 struct Waiting {
     key: WatchKey,
-    /// Its watch reports the changes after this revision.
+    /// The revision after which its watch reports changes.
     after: Revision,
-    /// False during the pause.
+    /// Whether the watch is open. This is false during the initial delay.
     is_open: bool,
 }
 
-/// The step that a request to a node is for.
+/// The purpose of a request to a node.
 enum Purpose {
     Result,
     Contact,
-    /// The lookup of a token at this level.
+    /// A token lookup at the given consistency level.
     Token(Box<Admission>, Consistency),
 }
 
-/// The check of a token, and the first step of the exchange that waits for it.
+/// A pending token check, and the first step of the exchange that is waiting for it.
 struct Admission {
     check: TokenCheck,
     first: Step,
 }
 
-/// The requests that nodes are serving.
+/// The requests that the nodes are currently serving.
 #[derive(Default)]
 pub(super) struct Frontend {
     open: BTreeMap<usize, Open>,
-    /// The actor is the number of the exchange.
+    /// The requests to the lanes. The actor is the number of the exchange.
     pending: Pending<Purpose>,
-    /// What the process of each node remembers of tokens.
+    /// The token cache of each node's process.
     tokens: BTreeMap<usize, Tokens>,
-    /// By node and secret: whether the last answer to a lookup was from before ACLs were enabled.
+    /// For each node and secret, whether the last lookup was served from a state in which ACLs were
+    /// not enabled yet.
     lacked_acls: BTreeMap<(usize, [u8; 32]), bool>,
-    /// The waits that a change has ended.
+    /// The waits that were ended by a change.
     woken: Vec<Wait>,
-    /// The replies that callers have yet to take.
+    /// The replies that have not been delivered to their callers yet.
     pub(super) replies: Vec<(Open, Reply)>,
 }
 
@@ -96,12 +99,12 @@ impl Open {
 }
 
 impl Frontend {
-    /// Whether only queries and the calls of agents are open.
+    /// Returns true if only queries and agent calls are in progress.
     pub(super) fn has_only_queries(&self) -> bool {
         self.open.values().all(|it| matches!(it.asked, Asked::Get { .. } | Asked::OfAgent { .. }))
     }
 
-    /// The waits that a change has ended, and those that go on.
+    /// Returns the waits that were ended by a change, and those that are still in progress.
     pub(super) fn waits(&self) -> Vec<Wait> {
         let waiting = self.open.values().filter_map(|it| it.wait(it.waiting?.after, None));
         self.woken.iter().copied().chain(waiting).collect()
@@ -120,7 +123,7 @@ impl Frontend {
             &world.params,
         );
         let Ok((exchange, step)) = call.map(Exchange::begin) else {
-            return fail(world, format!("refused: {asked:?}"));
+            return fail(world, format!("the server rejected valid request {}", asked.target()));
         };
         if let Some(limit) = exchange.time_limit() {
             world.set_timer(limit, Timer::Deadline(number));
@@ -149,14 +152,14 @@ impl Frontend {
             waiting: None,
         };
         self.open.insert(number, open);
-        // The other requests have a token that never ends.
+        // All other requests use a token that never expires.
         let Some(secret) = secret else { return self.perform(number, step, world) };
         let check = TokenCheck { secret, writes: true, requires_users: false, now, wall_ms };
         let token_step = self.tokens.entry(node).or_default().begin(&check);
         self.admit(number, Admission { check, first: step }.into(), token_step, world);
     }
 
-    /// Performs a step of the check of a token.
+    /// Performs one step of a token check.
     fn admit(
         &mut self,
         number: usize,
@@ -208,13 +211,16 @@ impl Frontend {
                     false => world.set_timer(wait.pause, Timer::Watch(number, key, wait)),
                 };
             }
-            // No simulated host is a server.
+            // Simulated hosts are never servers.
             Step::RemoveServer(_) => {
                 let next = open.exchange.on_removed(Ok(false));
                 return self.perform(number, next, world);
             }
             Step::DescribeCluster => {
-                return fail(world, "no caller asks about the cluster".into());
+                return fail(
+                    world,
+                    "unexpected cluster status request from a simulated client".into(),
+                );
             }
             Step::Reply(reply) => {
                 return self.replies.extend(self.open.remove(&number).map(|it| (it, reply)));
@@ -266,7 +272,7 @@ impl Frontend {
                         let result = match response {
                             Response::Service(ServiceResponse::Consul(it)) => Ok(it.clone()),
                             Response::Error(why) => Err(*why),
-                            other => return fail(world, format!("got {other:?}")),
+                            other => return fail(world, describe::unexpected(other)),
                         };
                         let lookup = (sent.node, admission.check.secret.0);
                         self.lacked_acls.extend(lacks_acls(&result).map(|it| (lookup, it)));
@@ -285,7 +291,7 @@ impl Frontend {
                         }))
                     }
                     (Purpose::Contact, Response::Error(_)) => exchange.on_contact(None),
-                    (_, other) => return fail(world, format!("got {other:?}")),
+                    (_, other) => return fail(world, describe::unexpected(other)),
                 };
                 self.perform(sent.actor, step, world);
             }
@@ -320,7 +326,7 @@ impl Frontend {
         self.perform(number, step, world);
     }
 
-    /// The callers of this node lose their connections.
+    /// Breaks the connections of all callers to a node that went down.
     fn on_down(&mut self, node: usize) {
         self.pending.take_lost(node);
         self.tokens.remove(&node);
@@ -333,7 +339,8 @@ impl Frontend {
     }
 }
 
-/// Whether the lookup of a token was served from before ACLs were enabled; `None` if it was not served.
+/// Returns whether a token lookup was served from a state in which ACLs were not enabled yet, or
+/// `None` if the lookup failed.
 fn lacks_acls(result: &Result<consul::Response, RequestError>) -> Option<bool> {
     match result {
         Ok(response) => Some(response.refusal() == Some(&Refusal::AclDisabled)),

@@ -1,4 +1,5 @@
-//! A host with the production agent. It crashes, reboots, changes its address, is cut off, and answers its probes at random.
+//! Simulates a host that runs the production Consul agent. The host crashes, reboots, changes its
+//! address and gets isolated, and its health probes return random results.
 
 use super::requests::{Asked, HOSTS_OF_CALLERS, context, node_of};
 use crate::check::consul::LateHeartbeat;
@@ -15,36 +16,37 @@ use consul::{Check, Health, NODE_CHECK, Node, Permit, Response, Uuid};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// The time limit of a call, in intervals of heartbeats.
+/// The timeout of a call, in heartbeat intervals.
 const CALL_INTERVALS: u32 = 6;
-/// How many services with probes a host without callers has at most.
+/// The maximum number of probed services on a host without callers.
 const PROBED_SERVICES: u64 = 4;
 
-/// One host.
+/// A simulated host.
 pub(super) struct Host {
     index: usize,
     prng: Prng,
     interval: Duration,
-    /// `None` while it is down.
+    /// The agent, or `None` while it is down.
     agent: Option<Agent>,
-    /// Counts its starts.
+    /// The number of times that the agent has started.
     run: u64,
-    /// When each of its earlier runs stopped.
+    /// The time when each earlier run of the agent stopped.
     stopped: BTreeMap<u64, Time>,
-    /// Counts its boots, and serves as their ID.
+    /// The number of times that the host has booted, which also serves as its boot ID.
     pub(super) boot: u128,
     node: Node,
     /// A copy of a heartbeat that the network may deliver at any later time.
     delayed: Option<Asked>,
-    /// What its disk has.
+    /// The agent's registry, as stored on disk.
     registry: Vec<u8>,
     statuses: Vec<SavedStatus>,
-    /// It is down or cut off until then.
+    /// The time until which the host is down or isolated.
     away_until: Time,
-    /// The ends of the time limits of its calls, and of its attempts.
+    /// The deadline of each pending call.
     calls: BTreeMap<CallId, Time>,
+    /// The deadline of each pending attempt.
     attempts: BTreeMap<AttemptId, Time>,
-    /// The requests to send.
+    /// The requests that are waiting to be sent.
     pub(super) outbox: Vec<Asked>,
 }
 
@@ -75,7 +77,8 @@ impl Host {
         }
     }
 
-    /// Now and then begins a fault, shorter or longer than the agent's sessions last. Returns whether it is a reboot.
+    /// Occasionally starts a fault, which may or may not outlast the agent's sessions. Returns true
+    /// if the host reboots.
     pub(super) fn maybe_fail(&mut self, world: &mut World) -> bool {
         let now = world.now();
         if now < self.away_until || !self.prng.chance(1, 150) {
@@ -86,7 +89,7 @@ impl Host {
         world.counts.hosts_failed += 1;
         if let Some(agent) = self.agent.take_if(|_| self.prng.chance(1, 2)) {
             self.statuses = agent.statuses(now, millis(now));
-            // Callers count on the TTLs of their checks.
+            // Callers rely on the TTLs of their checks, so only other hosts lose check statuses.
             self.statuses.retain(|_| self.index < HOSTS_OF_CALLERS || self.prng.chance(3, 4));
             self.stopped.insert(self.run, now);
             if self.prng.chance(1, 2) {
@@ -97,7 +100,8 @@ impl Host {
         false
     }
 
-    /// Now and then delivers an old heartbeat. Without callers, it may also get a new address or be forced to leave.
+    /// Occasionally redelivers an old heartbeat. A host without callers may also get a new address
+    /// or be forced to leave.
     pub(super) fn maybe_disrupt(&mut self, now: Time) {
         let is_away = now < self.away_until;
         if self.prng.chance(1, if is_away { 8 } else { 60 }) {
@@ -119,12 +123,13 @@ impl Host {
         }
     }
 
-    /// Ends its fault.
+    /// Ends the current fault.
     pub(super) const fn heal(&mut self) {
         self.away_until = Time::ZERO;
     }
 
-    /// Now and then registers or removes a service with probes, or changes its node behind the agent's back.
+    /// Occasionally registers or removes a probed service, or changes the node in the catalog
+    /// without the agent's knowledge.
     pub(super) fn maybe_churn(&mut self, now: Time) {
         let service = self.prng.below(PROBED_SERVICES);
         let asked = match self.prng.below(40) {
@@ -146,7 +151,8 @@ impl Host {
         self.serve(&asked, now);
     }
 
-    /// Starts the agent if that is due, and does what it asks for. If `is_calm`, every probe passes.
+    /// Starts the agent if it is due, and performs its actions. If `is_calm` is true, every probe
+    /// passes.
     pub(super) fn step(&mut self, is_calm: bool, now: Time) {
         if self.agent.is_none() && self.away_until <= now {
             self.start(now);
@@ -196,7 +202,7 @@ impl Host {
         let options = Options {
             node: self.node.clone(),
             started_ms: self.run,
-            // It is sometimes unreadable.
+            // The boot ID is sometimes unreadable.
             boot_id: self.prng.chance(7, 8).then_some(Uuid(self.boot)),
             interval: self.interval,
             probes_max: 64,
@@ -210,7 +216,8 @@ impl Host {
         self.agent = Some(agent);
     }
 
-    /// Takes the reply to a call of this run. Returns whether the agent has got a heartbeat's acknowledgement.
+    /// Handles the reply to a call from the given agent run. Returns true if the agent received an
+    /// acknowledgement of a heartbeat.
     pub(super) fn on_reply(
         &mut self,
         run: u64,
@@ -226,7 +233,8 @@ impl Host {
         accepted_heartbeat(call, reply).is_some()
     }
 
-    /// Describes a call of this run if it is a heartbeat that was accepted although the run has stopped.
+    /// Returns a record of the call if it is a heartbeat that was accepted after its agent run had
+    /// stopped.
     pub(super) fn late_heartbeat(
         &self,
         run: u64,
@@ -238,7 +246,7 @@ impl Host {
         Some(LateHeartbeat { node: self.node.name.clone(), agent_stopped, revision })
     }
 
-    /// Serves a request of one of its own programs.
+    /// Serves a request from an application on this host.
     pub(super) fn serve(&mut self, asked: &Asked, now: Time) -> Reply {
         let local = route_local(
             "PUT",
@@ -252,7 +260,7 @@ impl Host {
             Ok(Local::Update { id, outcome }) => agent
                 .update(&id, outcome, &Permit::default(), now)
                 .map_or_else(Reply::from, |_| Reply::done()),
-            Ok(_) => Reply::error(400, "no program asks for this"),
+            Ok(_) => Reply::error(400, "unexpected request from a simulated application"),
             Err(reply) => reply,
         }
     }
@@ -267,7 +275,8 @@ impl Host {
         })
     }
 
-    /// Whether the rows of its node are those that its agent holds, and say that the agent is heard.
+    /// Returns true if the node's catalog rows match the agent's state, and show the agent as
+    /// alive.
     pub(super) fn is_equal_to(&self, node: &Response) -> bool {
         let Some(agent) = &self.agent else { return false };
         let view = agent.view(&Permit::default(), &|_| true);
@@ -280,7 +289,7 @@ impl Host {
     }
 }
 
-/// The response to a call, if it is a heartbeat and the servers have accepted it.
+/// Returns the response to a call if it is a heartbeat that the servers accepted.
 fn accepted_heartbeat(call: &Call, reply: &Reply) -> Option<Response> {
     let Call::Heartbeat { .. } = call else { return None };
     let response: Response = link::decode(reply.status, reply.body.clone().into()).ok()?;

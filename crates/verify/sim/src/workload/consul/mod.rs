@@ -1,6 +1,8 @@
-//! The workload of the theme `consul`: callers with sessions, locks, TTL checks and blocking queries. After the healing
-//! each must take its lock once more. Then all leave, their sessions and checks must expire, and the catalog must be
-//! equal to what the agents of the hosts hold. In the theme `consul`, a DNS client and an administrator of tokens run beside them.
+//! The Consul workload: callers that use sessions, locks, TTL checks and blocking queries.
+//!
+//! After the faults end, each caller must acquire its lock once more. All callers then stop, their
+//! sessions and checks must expire, and the catalog must match the state of the agents. The
+//! `consul` theme also runs a DNS client and a token administrator.
 
 mod caller;
 mod dns;
@@ -17,6 +19,8 @@ use crate::check::consul::{History, Log, check, check_missed};
 use crate::check::consul::{Renewal, agent_of};
 use crate::params::Theme;
 use crate::record::Violation;
+use crate::record::describe;
+use crate::record::name;
 use crate::world::{Message, Observed, World};
 use api::consul::{Call, Reply};
 use base::prng::Prng;
@@ -35,24 +39,26 @@ use tokens::TokenClient;
 
 const CALLERS: usize = 6;
 
-/// The sessions of an agent last so many intervals after the start of a heartbeat that was acknowledged.
+/// The number of heartbeat intervals for which an agent's sessions last after the start of an
+/// acknowledged heartbeat.
 const AGENT_INTERVALS: u32 = 20;
-/// The deadline of each final phase, in election timeouts. A session lasts a few of them.
+/// The deadline for each final phase, in election timeouts. A session lasts for a few election
+/// timeouts.
 const ELECTIONS_MAX: u32 = 100;
 
-/// The timer of a caller's next action.
+/// The timer for a caller's next action.
 struct CallerDue(usize);
 
-/// The timer of a host's next step.
+/// The timer for a host's next step.
 struct HostDue(usize);
 
-/// The timer of the next request that belongs to no caller.
+/// The timer for the next administrative request.
 struct AdminDue;
 
-/// The timer of the next DNS question, and of the next request about tokens.
+/// The timer for the next DNS query and the next token request.
 struct ClientsDue;
 
-/// The workload of the theme `consul`.
+/// The Consul workload.
 pub(crate) struct ConsulWorkload {
     prng: Prng,
     callers: Vec<(Caller, Poller)>,
@@ -61,14 +67,15 @@ pub(crate) struct ConsulWorkload {
     tokens: TokenClient,
     /// Whether the faults have ended.
     is_stopped: bool,
-    /// The newest revision that a read of `remains` has seen.
+    /// The newest revision observed by one of the reads in `remains`.
     revision: Revision,
     frontend: Frontend,
     history: History,
-    /// The callers begin once it exists.
+    /// The keyspace. The callers start once it exists.
     keyspace: OwnKeyspace,
     pending: Pending<()>,
-    /// The reads that have yet to show that nothing is alive after all callers have left, and that each node is what its agent holds.
+    /// The final reads that have not passed yet. They must show that all sessions and checks have
+    /// expired, and that each node matches its agent.
     remains: Vec<Read>,
 }
 
@@ -115,7 +122,8 @@ impl Workload for ConsulWorkload {
         if !driver.run_until(self, end, |it, _| it.remains.is_empty()) {
             let phases: Vec<Phase> = self.callers.iter().map(|(it, _)| it.phase).collect();
             let what = format!(
-                "{:?} remain in the healed cluster; the callers are at {phases:?}",
+                "the catalog did not reach its expected final state after the faults ended\n    \
+                 unmet checks: {:?}\n    caller phases: {phases:?}",
                 self.remains
             );
             driver.world.violations.push(Violation::new("consul/progress", what));
@@ -124,15 +132,18 @@ impl Workload for ConsulWorkload {
         let is_current = |it: &Self, world: &World| it.dns.behind(it.revision, world).is_empty();
         if driver.world.params.theme == Theme::Consul && !driver.run_until(self, end, is_current) {
             let nodes = self.dns.behind(self.revision, &driver.world);
-            let what =
-                format!("the DNS answers of the nodes {nodes:?} stay behind {}", self.revision);
+            let nodes = describe::list(nodes.into_iter().map(name));
+            let what = format!(
+                "the DNS answers from {nodes} did not catch up to revision {}",
+                self.revision
+            );
             driver.world.violations.push(Violation::new("consul/progress", what));
         }
     }
 
     fn check_history(&mut self, driver: &mut Driver) {
         let mut log = self.replay(&driver.world);
-        // The last changes may still be on their way to the queries that wait.
+        // The last changes may not have reached the blocking queries yet.
         for _ in 0..ELECTIONS_MAX {
             if !log.as_ref().is_ok_and(|log| check_missed(&self.history, log).is_err()) {
                 break;
@@ -161,7 +172,7 @@ impl ConsulWorkload {
         let callers = (0..CALLERS).map(new).collect();
         let interval = heartbeat_interval(&world.params);
         let hosts = (0..HOSTS).map(|index| Host::new(index, prng.fork(), interval)).collect();
-        // They are taken from the end.
+        // The reads are popped from the end of the list.
         let nodes = (0..HOSTS).map(|index| Read::Node(node_of(index).name));
         let remains = nodes.chain([Read::Sessions(None), Read::Checks]).collect();
         Self {
@@ -270,7 +281,8 @@ impl ConsulWorkload {
         }
     }
 
-    /// Creates the keyspace at the beginning, and looks for sessions and checks at the end.
+    /// Creates the keyspace at the start of the run, and checks for remaining sessions and checks
+    /// at the end.
     fn on_admin_timer(&mut self, world: &mut World) {
         let have_left = self.frontend.has_only_queries()
             && self.callers.iter().all(|(it, _)| it.phase == Phase::Done);
@@ -317,7 +329,7 @@ impl ConsulWorkload {
         }
     }
 
-    /// Brings the history up to date, and replays the log for it.
+    /// Updates the history, and replays the log to check it against.
     fn replay(&mut self, world: &World) -> Result<Log, String> {
         self.history.waits = self.frontend.waits();
         let known = Revision::ZERO;
@@ -329,7 +341,7 @@ impl ConsulWorkload {
             &world.params,
         ) {
             Ok(Call::Read { query, render, .. }) => Ok((query, render)),
-            _ => Err(format!("resource {resource} cannot be read")),
+            _ => Err(format!("failed to build a query for resource {resource}")),
         };
         let resources = (0..RESOURCES.len()).map(read).collect::<Result<Vec<_>, _>>()?;
         let entries = self.keyspace.group.map(|group| world.invariants.logs.of(group));
@@ -337,7 +349,7 @@ impl ConsulWorkload {
     }
 }
 
-/// Counts a reply, and refuses one that no correct request gets.
+/// Counts a reply, and reports a violation if its status is one that no valid request should get.
 fn count(asked: &Asked, reply: &Reply, world: &mut World) {
     match reply.status {
         200 | 404 => world.counts.ok += 1,
@@ -345,11 +357,15 @@ fn count(asked: &Asked, reply: &Reply, world: &mut World) {
             world.counts.unknown += 1
         }
         403 if matches!(asked, Asked::Bootstrap | Asked::UseToken { .. }) => world.counts.ok += 1,
-        // The update was overtaken, or its run has lost its place.
+        // The update was superseded, or a newer agent run has taken over the node.
         409 | 422 if matches!(asked, Asked::OfAgent { .. }) => world.counts.failed += 1,
         429 | 500 | 507 => world.counts.failed += 1,
         status => {
-            let what = format!("{asked:?} got {status}: {}", String::from_utf8_lossy(&reply.body));
+            let what = format!(
+                "request {} returned unexpected status {status}: {}",
+                asked.target(),
+                String::from_utf8_lossy(&reply.body)
+            );
             world.violations.push(Violation::new("consul/api", what));
         }
     }

@@ -1,4 +1,5 @@
-//! A loop of blocking queries, as Consul's watches run it: each carries the index of the last result.
+//! Runs a loop of blocking queries, as a Consul watch does. Each query carries the index of the
+//! previous result.
 
 use super::frontend::Open;
 use super::requests::{Asked, RESOURCES};
@@ -10,20 +11,21 @@ use base::prng::Prng;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// Consul's longest wait. It outlasts a run, so only a change ends such a query.
+/// The maximum wait time that Consul allows. It outlasts a run, so only a change can end such a
+/// query.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// The queries of one caller, one at a time.
+/// The blocking queries of one caller, which has one in flight at a time.
 #[derive(Default, Debug)]
 pub(super) struct Poller {
     resource: usize,
-    /// The last index of each resource.
+    /// The last index returned for each resource.
     known: BTreeMap<usize, Revision>,
     is_busy: bool,
 }
 
 impl Poller {
-    /// The next query, unless one is open.
+    /// Returns the next query, or `None` if one is still in flight.
     pub(super) fn next(&mut self, prng: &mut Prng, election: Duration) -> Option<Asked> {
         if core::mem::replace(&mut self.is_busy, true) {
             return None;
@@ -40,7 +42,7 @@ impl Poller {
         Some(Asked::Get { resource: self.resource, known, is_stale: prng.chance(1, 2), wait })
     }
 
-    /// Takes the reply to a query. Returns what to record, if the reply has a result.
+    /// Handles the reply to a query. Returns a record for the history if the reply has a result.
     pub(super) fn on_reply(
         &mut self,
         open: &Open,

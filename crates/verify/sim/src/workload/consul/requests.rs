@@ -1,4 +1,4 @@
-//! The requests of callers, and their HTTP form, which the production code parses.
+//! The requests that callers send, and their HTTP encoding, which the production code parses.
 
 use crate::params::Params;
 use agent::CallId;
@@ -9,7 +9,8 @@ use core::cell::Cell;
 
 use core::time::Duration;
 
-/// The paths that callers query. The indexes of the last two also rise while their results stay the same.
+/// The paths that callers query. The indexes of the last two can increase while their results stay
+/// the same.
 pub(super) const RESOURCES: [&str; 7] = [
     "kv/data/0?",
     "kv/data/?recurse&",
@@ -20,32 +21,34 @@ pub(super) const RESOURCES: [&str; 7] = [
     "session/node/host-0?",
 ];
 
-/// The number of the token that the bootstrap makes. Callers always send it: it is ignored until then.
+/// The number of the management token that the ACL bootstrap creates. Callers always send it,
+/// because it is ignored before the bootstrap.
 const MANAGEMENT: u64 = 0;
 
-/// Callers share so many hosts. The others have services with probes.
+/// The number of hosts that the callers share. The other hosts run probed services.
 pub(super) const HOSTS_OF_CALLERS: usize = 3;
 pub(super) const HOSTS: usize = 5;
 
 thread_local! {
-    /// What [`Context::random`] returns. That is a plain function, which cannot hold a generator.
+    /// The value that [`Context::random`] returns. It is stored here because that is a plain
+    /// function pointer, which cannot hold a generator.
     static RANDOM: Cell<u128> = const { Cell::new(0) };
 }
 
 /// The definition of a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Terms {
-    /// Unique in a run.
+    /// The session's name, which is unique within a run.
     pub(super) name: u64,
-    /// Zero is none.
+    /// The session's TTL, or zero if it has none.
     pub(super) ttl: Duration,
-    /// The service whose check it depends on.
+    /// The service whose check the session depends on, if any.
     pub(super) service: Option<u64>,
     pub(super) lock_delay: Duration,
     pub(super) deletes_keys: bool,
 }
 
-/// A request. Services, locks, keys and tokens are named by numbers.
+/// A Consul request. Services, locks, keys and tokens are identified by numbers.
 #[derive(Clone, Debug)]
 pub(super) enum Asked {
     Create(Terms),
@@ -68,7 +71,7 @@ pub(super) enum Asked {
         key: u64,
         value: u64,
     },
-    /// Without a key: all of them.
+    /// Deletes a key, or all keys if none is given.
     Delete {
         key: Option<u64>,
     },
@@ -84,13 +87,13 @@ pub(super) enum Asked {
     Deregister {
         service: u64,
     },
-    /// A service with so many probes.
+    /// Registers a service with the given number of probes.
     RegisterProbed {
         service: u64,
         checks: u64,
         port: u64,
     },
-    /// A change of the catalog that the agent of this host has to undo.
+    /// Changes the catalog in a way that this host's agent has to undo.
     Disturb {
         host: usize,
         service: u64,
@@ -100,7 +103,7 @@ pub(super) enum Asked {
         host: usize,
         prunes: bool,
     },
-    /// A call of this run of a host's agent.
+    /// A call from one run of a host's agent.
     OfAgent {
         host: usize,
         run: u64,
@@ -121,28 +124,29 @@ pub(super) enum Asked {
     DeleteToken {
         token: u64,
     },
-    /// A write with this token.
+    /// A write that uses the given token.
     UseToken {
         token: u64,
     },
 }
 
-/// The accessor of a token, and also its secret.
+/// Returns a token's accessor ID, which is also used as its secret.
 pub(super) fn id_of(token: u64) -> String {
     Uuid(1 << 64 | u128::from(token)).to_string()
 }
 
-/// The id of a service's check.
+/// Returns the ID of a service's check.
 pub(super) fn check_of(service: u64) -> String {
     format!("service:web-{service}")
 }
 
-/// The node of a host.
+/// Returns the catalog node of a host.
 pub(super) fn node_of(host: usize) -> Node {
     node_at(&format!("host-{host}"), &format!("10.0.0.{}", host + 1))
 }
 
-/// What is known of a request with this token from this host, whose agent sends a heartbeat at this interval.
+/// Returns the context of a request that `host` sends with `token`. `interval` is the heartbeat
+/// interval of the host's agent.
 pub(super) fn context(host: usize, token: u64, wall_ms: u64, interval: Duration) -> Context {
     let settings = Settings {
         session_ttl_min: Duration::ZERO,
@@ -159,19 +163,21 @@ pub(super) fn context(host: usize, token: u64, wall_ms: u64, interval: Duration)
     }
 }
 
-/// The time between the heartbeats of an agent. A heartbeat needs up to three requests of two round trips each.
+/// Returns the heartbeat interval of an agent. A heartbeat needs up to three requests, each of
+/// which takes two round trips.
 pub(super) fn heartbeat_interval(params: &Params) -> Duration {
     let least = params.tcp.as_ref().map_or(Duration::ZERO, |it| it.trip * 6);
     Duration::from_millis((params.election / 3).max(least).as_millis().max(1) as u64)
 }
 
 impl Asked {
-    /// Whether the agent of its host serves it.
+    /// Returns true if the request is served by the host's agent instead of a server.
     pub(super) const fn is_local(&self) -> bool {
         matches!(self, Self::Register { .. } | Self::Heartbeat { .. } | Self::Deregister { .. })
     }
 
-    /// Parses it as a server does. `random` becomes the id of a session, or the jitter of a wait.
+    /// Parses the request as a server would. `random` is used as the ID of a new session, or as the
+    /// jitter of a wait.
     pub(super) fn route(
         &self,
         caller: usize,

@@ -1,5 +1,5 @@
-//! An administrator who enables ACLs, creates tokens that expire and deletes some, and writes with each before and after
-//! its end.
+//! Simulates an administrator who enables ACLs, creates expiring tokens, deletes some of them, and
+//! writes with each token both during and after its lifetime.
 
 use super::caller::shortest_real_duration;
 use super::frontend::Open;
@@ -10,10 +10,10 @@ use api::consul::Reply;
 use base::prng::Prng;
 use core::time::Duration;
 
-/// So many of the newest tokens are used.
+/// The number of recent tokens that are used for writes.
 const TOKENS_USED: u64 = 3;
 
-/// The requests about tokens. They do not wait for each other.
+/// The token administrator. It sends requests without waiting for earlier ones.
 #[derive(Default, Debug)]
 pub(super) struct TokenClient {
     has_acls: bool,
@@ -52,7 +52,7 @@ impl TokenClient {
         let &Open { sent, wall_ms, is_unchecked, .. } = open;
         let answered = world.now();
         match (&open.asked, reply.status) {
-            // An earlier attempt, with the same secret, has succeeded if this one is refused.
+            // If this attempt is rejected, an earlier one with the same secret has succeeded.
             (Asked::Bootstrap, 200 | 403) => self.has_acls = true,
             (&Asked::CreateToken { token, ttl_ms }, 200) => {
                 let ttl = Duration::from_millis(ttl_ms);

@@ -1,7 +1,8 @@
-//! Models one client: chooses its next request and updates its state from responses.
+//! Models one client, which chooses its next request and updates its state from the responses.
 //!
-//! Ordinary clients read and write. Lease holders create a lease, attach a key, renew it for a while and let it end.
-//! A client that numbers its writes retries with the same sequence number until it knows the outcome.
+//! Ordinary clients read and write keys. Lease holders create a lease, attach a key, renew the
+//! lease for a while, and then let it end. A client that uses idempotent writes retries with the
+//! same sequence number until it learns the outcome.
 
 use crate::params::LoadParams;
 use crate::record::history::etcd_result;
@@ -14,10 +15,10 @@ use etcd::{Alarm, AlarmChange, Command, Compact, LeaseGrant, LeaseQuery, OpResul
 use model::BadRequest;
 use node::event::{Consistency, RequestError, Response, ServiceResponse};
 
-/// The longest requested lease TTL, in seconds.
+/// The longest lease TTL that clients request, in seconds.
 pub(crate) const TTL_S_MAX: u64 = 2;
 
-/// How many recent lease ids clients remember.
+/// The number of recent lease IDs that clients remember.
 const LEASES_KNOWN: usize = 6;
 
 /// The state shared by all clients.
@@ -27,11 +28,11 @@ pub(crate) struct SharedClientState {
     pub(crate) prng: Prng,
     /// The newest revision in any response.
     pub(crate) known: Revision,
-    /// Whether the quota may run out.
+    /// Whether the quota may be exceeded.
     pub(crate) quota: bool,
     leases: Vec<i64>,
     alarms: Vec<Alarm>,
-    /// Grows with every value: none is written twice.
+    /// A counter for generating unique values.
     pub(crate) values: u64,
 }
 
@@ -41,16 +42,16 @@ struct HeldLease {
     id: i64,
     ttl: Duration,
     key_attached: bool,
-    /// How often it is renewed still.
+    /// The number of remaining renewals.
     renewals: u64,
 }
 
-/// A caller.
+/// The state of one client.
 #[derive(Debug)]
 pub(crate) struct ClientModel {
-    /// The number of its last write, if it numbers them.
+    /// The client ID and sequence number of its last write, if it uses idempotent writes.
     number: SequenceNumber,
-    /// The write to retry, because its outcome is unknown.
+    /// A write that must be retried because its outcome is unknown.
     retry: Option<Operation>,
     holder: bool,
     held: Option<HeldLease>,
@@ -112,7 +113,7 @@ impl SharedClientState {
         if self.quota { generate::maybe_swap_branches(&self.prng, command) } else { command }
     }
 
-    /// A command that an operator would use to recover from a full quota.
+    /// Returns a command that an operator would use to recover from an exceeded quota.
     fn reclaim_space(&mut self) -> Command {
         match (self.prng.below(3), self.alarms.first()) {
             (0, _) => Command::Compact(Compact { revision: self.known, physical: false }),
@@ -153,12 +154,13 @@ impl ClientModel {
         Self { number, retry: None, holder: caller >= common.params.clients, held: None }
     }
 
-    /// Whether a numbered write still needs a definite outcome.
+    /// Returns true if an idempotent write still needs a definite outcome.
     pub(crate) const fn needs_retry(&self) -> bool {
         self.retry.is_some()
     }
 
-    /// Whether its next request depends on the outcome of its last one, so that it cannot pipeline now.
+    /// Returns true if the next request depends on the outcome of the previous one, so that it
+    /// cannot be pipelined.
     pub(crate) const fn is_sequential(&self) -> bool {
         self.holder || self.needs_retry()
     }
@@ -209,12 +211,12 @@ impl ClientModel {
         }
     }
 
-    /// How long it waits before it asks again.
+    /// Returns the delay before the next request.
     pub(crate) fn pause(&self, common: &mut SharedClientState) -> Duration {
         let SharedClientState { prng, params, .. } = common;
         match &self.held {
             Some(held) if held.key_attached && self.retry.is_none() => {
-                // Some are late, and find their lease gone or almost.
+                // Some renewals are late, so that the lease has expired or is about to.
                 let late = prng.chance(1, 6);
                 let (low, high) = if late {
                     (held.ttl * 9 / 10, held.ttl * 11 / 10)
@@ -227,7 +229,7 @@ impl ClientModel {
         }
     }
 
-    /// What it learns from an answer to its last request.
+    /// Updates the client's state with the outcome of its last request.
     pub(crate) fn on_outcome(&mut self, op: &Op, common: &mut SharedClientState) {
         let numbered = matches!(&op.what, Operation::Write(_, Some(_)));
         if numbered && op.outcome == Outcome::Failed(RequestError::Bad(BadRequest::TooLarge)) {
@@ -241,7 +243,7 @@ impl ClientModel {
         {
             self.retry = None;
             if why == BadRequest::SequenceGap {
-                // The sequence cannot continue, so switch to a new client id.
+                // The sequence cannot be continued, so switch to a new client ID.
                 self.number = self.number.map(|(client, _)| (client + 1_000, 0));
             }
         }

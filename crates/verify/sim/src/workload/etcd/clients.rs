@@ -1,4 +1,5 @@
-//! Drives the simulated clients. Each sends requests on its connection, and records their outcomes in the history.
+//! Drives the simulated clients. Each sends requests on its connection, and records their outcomes
+//! in the history.
 
 use crate::check::etcd::replay;
 use crate::params::LoadParams;
@@ -19,13 +20,13 @@ use model::Unavailable;
 use node::event::{Event, RequestError, Response};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The client number of requests that belong to no client.
+/// The client index used for probes and other requests that belong to no client.
 const NO_CLIENT: usize = usize::MAX;
 
 enum ClientTimer {
-    /// A client's think time is over.
+    /// A client's think time has ended.
     Next(usize),
-    /// A client has waited long enough for this response.
+    /// A request has timed out.
     Timeout(RequestId),
 }
 
@@ -38,9 +39,9 @@ pub(crate) struct SimClients {
     timeout: Duration,
     /// The history index of each pending request.
     waiting: BTreeMap<RequestId, usize>,
-    /// Whether clients have stopped starting new operations.
+    /// Whether the clients have stopped starting new operations.
     stopped: bool,
-    /// The next recovery probes, if a script has them.
+    /// The upcoming recovery probes, if a script supplies them.
     scripted_probes: VecDeque<Operation>,
 }
 
@@ -66,27 +67,27 @@ impl SimClients {
         }
     }
 
-    /// Stops starting new operations. Pending ones run to completion.
+    /// Stops starting new operations. Pending operations run to completion.
     pub(crate) const fn stop(&mut self) {
         self.stopped = true;
     }
 
-    /// Makes future values distinct from those that a script writes.
+    /// Ensures that future values differ from those that a script writes.
     pub(crate) const fn separate_values(&mut self) {
         self.common.values = 1 << 40;
     }
 
-    /// Whether no request is pending and no numbered write needs a retry.
+    /// Returns true if no request is pending and no idempotent write needs a retry.
     pub(crate) fn idle(&self) -> bool {
         self.waiting.is_empty() && !self.clients.iter().any(|(model, _)| model.needs_retry())
     }
 
-    /// Whether this request is under way.
+    /// Returns true if this request is still pending.
     pub(crate) fn waits(&self, id: RequestId) -> bool {
         self.waiting.contains_key(&id)
     }
 
-    /// Handles the timers of the clients, and the requests of a script.
+    /// Handles the clients' timers, and the requests from a script.
     pub(crate) fn on_message(
         &mut self,
         message: &Message,
@@ -109,7 +110,7 @@ impl SimClients {
         }
     }
 
-    /// Sends a client's next requests, as many as its connection takes.
+    /// Sends a client's next requests, until its pipeline is full.
     fn send_next(&mut self, client: usize, world: &mut World, history: &mut History) {
         while let Some((model, connection)) = self.clients.get_mut(client) {
             connection.end_pause();
@@ -132,7 +133,7 @@ impl SimClients {
         }
     }
 
-    /// Ends the wait for a request, and returns its history index.
+    /// Stops waiting for a request, and returns its history index.
     fn complete(&mut self, id: RequestId, history: &History) -> Option<usize> {
         let index = self.waiting.remove(&id)?;
         if let Some((_, connection)) = self.clients.get_mut(history.ops.get(index)?.client) {
@@ -152,7 +153,8 @@ impl SimClients {
         self.send(NO_CLIENT, node, what, world, history)
     }
 
-    /// Sends a probe of the recovery check. That check also runs under a script, which only supplies the writes.
+    /// Sends a probe for the recovery check. That check also runs during a script replay, where the
+    /// script only supplies the writes.
     pub(crate) fn send_recovery_probe(
         &mut self,
         node: usize,
@@ -164,7 +166,8 @@ impl SimClients {
         self.send_unrecorded(NO_CLIENT, node, what, world, history)
     }
 
-    /// A write for `node`. Under a quota it is a delete, which needs no space.
+    /// Returns a probe write for `node`. If there is a quota, the probe is a delete, which needs no
+    /// space.
     fn probe(&mut self, node: usize) -> Operation {
         let key = format!("k{node}").into();
         let command = if self.common.quota {
@@ -176,7 +179,7 @@ impl SimClients {
         Operation::Write(command, None)
     }
 
-    /// Asks a node for a write of several kilobytes.
+    /// Sends a write of several kilobytes to a node, to grow the log.
     pub(crate) fn fill_log(
         &mut self,
         node: usize,
@@ -196,7 +199,7 @@ impl SimClients {
         )
     }
 
-    /// Handles a response and returns the history index of its request.
+    /// Handles a response, and returns the history index of its request.
     pub(crate) fn on_response(
         &mut self,
         id: RequestId,
@@ -207,7 +210,8 @@ impl SimClients {
     ) -> Option<usize> {
         let index = self.complete(id, history)?;
         let op = history.ops.get_mut(index)?;
-        // A read that waits for values on disk keeps the state in which it began.
+        // Compare with the start of the request, because a read that waits for on-disk values uses
+        // the state from when it started.
         if recovered_at.is_some_and(|at| at < op.invoke.time) {
             op.process = None;
         }
@@ -226,7 +230,7 @@ impl SimClients {
         Some(index)
     }
 
-    /// Records the outcome of a request and returns whether it failed.
+    /// Records the outcome of a request. Returns true if the request failed.
     fn record_outcome(
         &mut self,
         index: usize,
@@ -257,7 +261,7 @@ impl SimClients {
         matches!(op.outcome, Outcome::Failed(_))
     }
 
-    /// Stops waiting for a response. The request may still take effect, and its client reconnects.
+    /// Times out a request, and makes its client reconnect. The request may still take effect.
     fn give_up(&mut self, id: RequestId, world: &mut World, history: &History) {
         if let Some(op) = self.complete(id, history).and_then(|index| history.ops.get(index)) {
             world.counts.unknown += 1;
@@ -267,7 +271,8 @@ impl SimClients {
         }
     }
 
-    /// Breaks the connections to a node that went down. The outcomes of their requests stay unknown.
+    /// Breaks the connections to a node that went down. The outcomes of their pending requests
+    /// remain unknown.
     pub(crate) fn on_node_down(&mut self, node: usize, world: &mut World, history: &History) {
         self.clients.iter_mut().for_each(|(_, connection)| connection.close(node));
         let at_node = |index: &usize| history.ops.get(*index).is_some_and(|op| op.node == node);
@@ -284,7 +289,8 @@ impl SimClients {
         self.pause(client, Duration::ZERO, world);
     }
 
-    /// Adds a backoff, so that immediate errors do not cause a busy loop.
+    /// Schedules the next request with a backoff, so that immediate errors do not cause a busy
+    /// loop.
     fn schedule_with_backoff(&mut self, client: usize, world: &mut World) {
         if client < self.clients.len() {
             let backoff = self.common.prng.span(Duration::ZERO, self.timeout / 8);
@@ -300,7 +306,8 @@ impl SimClients {
         }
     }
 
-    /// Sends a request to `node`. Returns `None` if the node is down or the API layer rejects the request.
+    /// Sends a request to `node`. Returns `None` if the node is down or the API layer rejects the
+    /// request.
     fn send(
         &mut self,
         client: usize,
@@ -315,7 +322,7 @@ impl SimClients {
         Some(id)
     }
 
-    /// Like `send`, but the request is no step of the run's script.
+    /// Like `send`, but does not record the request in the run's script.
     fn send_unrecorded(
         &mut self,
         client: usize,

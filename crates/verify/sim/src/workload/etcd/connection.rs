@@ -1,16 +1,18 @@
-//! A client's connection to one node, on which it may pipeline requests. Nothing here depends on a client API.
+//! A client's connection to one node, on which it may pipeline requests. This module does not
+//! depend on any particular client API.
 
 use base::prng::Prng;
 
-/// The connection of one client. The node receives its requests in the order in which they are sent.
+/// A client connection. The node receives its requests in the order in which they were sent.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// How many requests may be in flight. `None`: one, and the connection is closed after it.
+    /// The maximum number of requests in flight. If `None`, the connection carries a single request
+    /// and is then closed.
     pipeline: Option<usize>,
-    /// The other end, while the connection is open.
+    /// The connected node, or `None` if the connection is closed.
     node: Option<usize>,
     in_flight: usize,
-    /// Whether the client waits for the end of its think time.
+    /// Whether the client is waiting for its think time to end.
     is_pausing: bool,
 }
 
@@ -27,7 +29,8 @@ impl Connection {
         self.in_flight >= self.pipeline.unwrap_or(1)
     }
 
-    /// The node for the next request. A closed connection is opened to one of the nodes that are `up`.
+    /// Returns the node for the next request. If the connection is closed, it is reopened to a
+    /// random node in `up`.
     pub(super) fn connect(&mut self, up: &[usize], prng: &mut Prng) -> Option<usize> {
         let node = self.node.or_else(|| prng.pick(up).copied());
         self.node = self.pipeline.and(node);
@@ -38,15 +41,15 @@ impl Connection {
         self.in_flight += 1;
     }
 
-    /// A request was answered or given up.
+    /// Records that a request has completed or timed out.
     pub(super) const fn on_completed(&mut self) {
         self.in_flight = self.in_flight.saturating_sub(1);
     }
 
-    /// Begins a pause, and returns `false` if one has already begun.
+    /// Starts the think time. Returns `false` if it has already started.
     ///
-    /// The end of a pause fills the pipeline. With a pause of its own for each response, a node that answers at once
-    /// would multiply the pauses in every round.
+    /// When the think time ends, the client refills its whole pipeline. If each response started
+    /// its own timer, a node that responds immediately would multiply the timers in every round.
     pub(super) const fn begin_pause(&mut self) -> bool {
         !core::mem::replace(&mut self.is_pausing, true)
     }
@@ -55,7 +58,7 @@ impl Connection {
         self.is_pausing = false;
     }
 
-    /// Closes the connection if it leads to `node`, which has gone down or does not respond.
+    /// Closes the connection if it is to `node`, which has gone down or is unresponsive.
     pub(super) fn close(&mut self, node: usize) {
         self.node.take_if(|it| *it == node);
     }

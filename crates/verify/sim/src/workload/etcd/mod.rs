@@ -1,4 +1,5 @@
-//! Clients and watchers that use the default keyspace through etcd's API, and the checks of what they saw.
+//! The etcd workload: clients and watchers that use the default keyspace, and the checks of their
+//! history.
 
 mod client_model;
 mod clients;
@@ -26,20 +27,22 @@ use node::event::{Response, ServiceResponse};
 use settle::StabilityCheck;
 use watchers::Watchers;
 
-/// The writes in a burst at an isolated leader: more than the other nodes commit meanwhile.
+/// The number of writes in a burst to an isolated leader. It exceeds what the other nodes commit in
+/// the meantime.
 const BURST_WRITES: usize = 80;
 
-/// The rate bound for a clock that jumps, in thousandths. It is effectively unlimited, because no timing guarantee
-/// applies.
+/// The clock rate bound for runs with clock jumps, in thousandths. It is effectively unlimited,
+/// because no timing guarantee applies.
 const ANY_RATE: u64 = 1 << 40;
 
-/// How often a node that rejects probes gets another one within an election timeout.
+/// The number of probes per election timeout that are sent to a node that keeps rejecting them.
 const PROBES_PER_ELECTION: u32 = 16;
 
-/// How many times leases may begin anew because of a new leader before that is a fault of its own.
+/// The number of leader changes that may reset the lease TTLs during the final checks. Any more
+/// count as a failure.
 const NEW_LEADERS_MAX: u32 = 4;
 
-/// Whether a node acknowledged a write after the healing.
+/// Tracks whether a node has acknowledged a write since the faults ended.
 #[derive(Clone, Debug, Default)]
 struct WriteProbe {
     pending: Option<RequestId>,
@@ -47,23 +50,24 @@ struct WriteProbe {
     retry_at: Time,
 }
 
-/// The workload of the default keyspace. Every run has it.
+/// The workload on the default keyspace. It is part of every run that is not scripted.
 pub(crate) struct EtcdWorkload {
     clients: SimClients,
     watchers: Watchers,
     history: History,
-    /// Checks that the cluster stabilizes under a partial partition, if a scenario demands that.
+    /// The check that the cluster stabilizes during a partial partition, if the scenario requires
+    /// it.
     pub(crate) stability: Option<StabilityCheck>,
-    /// How much a new leader may delay the expiry of a lease, if a scenario demands a bound.
+    /// The time by which each new leader may delay a lease expiry, if the scenario sets a bound.
     pub(crate) failover_delay: Option<Duration>,
-    /// The requests that were answered since `recover` last looked, and whether they succeeded.
+    /// The requests that have completed since `recover` last checked, and whether each succeeded.
     completed: Vec<(RequestId, bool)>,
-    /// The last write that was sent to fill the logs.
+    /// The last write that was sent to grow the logs.
     filler: Option<RequestId>,
     /// The newest revision in any response.
     newest: Revision,
     last_election: Time,
-    /// When the cluster had recovered and all clients were idle.
+    /// The time when the cluster had recovered and all clients were idle.
     recovered: Time,
 }
 
@@ -115,7 +119,8 @@ impl Workload for EtcdWorkload {
         world.violations.extend(self.stability.as_mut().and_then(|it| it.end(world.now())));
     }
 
-    /// Requires that every node acknowledges a write, and that all agree, in time.
+    /// Checks that every node acknowledges a write and that all nodes agree on the state, within
+    /// the deadlines.
     fn recover(&mut self, driver: &mut Driver) {
         let election = driver.world.params.election_budget();
         let begun = driver.world.now();
@@ -144,9 +149,12 @@ impl Workload for EtcdWorkload {
             }
             for (id, wrote) in self.completed.drain(..) {
                 for probe in probes.iter_mut().filter(|it| it.pending == Some(id)) {
-                    // Back off, so that immediate errors do not cause a busy loop. The timer only causes a step.
+                    // Back off, so that immediate errors do not cause a busy loop. The timer only
+                    // serves to advance time.
                     let backoff = election / PROBES_PER_ELECTION;
-                    // With an earlier time than the timer's, any other event would send it, and a script lacks some of those.
+                    // Retry exactly when the timer fires. With an earlier time, any other event
+                    // could trigger the retry, and some of those events do not occur during a
+                    // script replay.
                     let retry_at = driver.world.now() + backoff;
                     *probe = WriteProbe { pending: None, wrote, retry_at };
                     driver.world.set_timer(backoff, ());
@@ -157,7 +165,8 @@ impl Workload for EtcdWorkload {
         driver.world.violations.extend(driver.findings.recovery.late(transfer));
     }
 
-    /// Lets the leases expire, watches the retained history on every node, and runs the checkers.
+    /// Waits for the leases to expire, watches the retained history on every node, and runs the
+    /// checkers.
     fn check_history(&mut self, driver: &mut Driver) {
         self.await_lease_expiry(driver);
         let complete_watches = self.watch_everything(driver);
@@ -196,7 +205,8 @@ impl Workload for EtcdWorkload {
 }
 
 impl EtcdWorkload {
-    /// Creates the clients and watchers. `scripted` clients send only what signals say.
+    /// Creates the clients and watchers. `scripted` clients only send the requests that they
+    /// receive as signals.
     pub(crate) fn new(prng: &mut Prng, scripted: bool, world: &mut World) -> Self {
         let mut history = History::default();
         let mut clients = SimClients::new(prng.fork(), world);
@@ -239,7 +249,7 @@ impl EtcdWorkload {
         }
     }
 
-    /// Sends a write to every node that has acknowledged none and has none pending.
+    /// Sends a write to every node that has not acknowledged one yet and has none pending.
     fn send_probes(&mut self, probes: &mut [WriteProbe], world: &mut World) {
         for (node, probe) in probes.iter_mut().enumerate() {
             let due = !probe.wrote && probe.retry_at <= world.now();
@@ -249,8 +259,8 @@ impl EtcdWorkload {
         }
     }
 
-    /// Waits for all leases to expire. A new leader resets their TTLs, and a stalled connection can cause an election
-    /// even after healing.
+    /// Waits for all leases to expire. A new leader resets their TTLs, and a stalled connection can
+    /// cause an election even after the faults have ended.
     fn await_lease_expiry(&mut self, driver: &mut Driver) {
         let params = &driver.world.params;
         if params.load.holders == 0 {
@@ -268,7 +278,8 @@ impl EtcdWorkload {
         }
     }
 
-    /// Watches the retained history on every node. Returns the watch histories that must then be complete.
+    /// Watches the retained history on every node. Returns the indexes of the watch histories that
+    /// must then be complete.
     fn watch_everything(&mut self, driver: &mut Driver) -> Vec<usize> {
         let params = &driver.world.params;
         let election = params.election;
@@ -289,9 +300,10 @@ impl EtcdWorkload {
         let open = watchers.settle(world);
         let end = world.now() + election * 2;
         while driver.step(self, end) {}
-        // What a node itself proposed just now is on its way to the others.
+        // Entries that a node has just proposed itself may not have reached the other nodes yet.
         driver.run_until(self, end + limit, |_, world| world.all_caught_up());
-        // A standby needs round trips for its watches, and its holder may change. Large values need a read each, of a disk that may take seconds.
+        // A standby needs extra round trips for its watches, and may switch to another replica.
+        // Each large value also needs a disk read, which may take seconds.
         let end =
             driver.world.now() + limit * if has_loaded_values(&driver.world) { 10 } else { 1 };
         while driver.world.now() < end
@@ -311,7 +323,8 @@ impl EtcdWorkload {
         complete
     }
 
-    /// Whether watches are relayed or need the disk, and one of these watch histories lacks events.
+    /// Returns true if one of these watch histories is incomplete while watches are being relayed
+    /// or need disk reads.
     fn any_lags(&self, indexes: impl Iterator<Item = usize>, world: &World) -> bool {
         let mut lanes = world.hosts.iter().filter_map(|host| host.lane.as_ref());
         if !world.violations.is_empty()
@@ -329,7 +342,7 @@ fn has_loaded_values(world: &World) -> bool {
     world.hosts.iter().any(|host| host.lane.as_ref().is_some_and(|it| it.has_loaded_values()))
 }
 
-/// Whether all nodes have confirmed their copy of the users, for the time up to `until`.
+/// Returns true if every node has confirmed that its copy of the users is valid until `until`.
 fn knows_permissions(world: &World, until: Time) -> bool {
     let knows =
         |host: &Host| host.lane.as_ref().is_some_and(|it| it.users_are_fresh(local(until, host)));

@@ -1,7 +1,9 @@
-//! Checks that a cluster stabilizes after the last cut of a scenario, while the cut persists.
+//! Checks that a cluster stabilizes after the last cut in a scenario, while the cut is still in
+//! place.
 //!
-//! The check is for partial partitions. A write sent after the last cut must be acknowledged within the given number
-//! of election timeouts. After that the leader must not change, and writes must still succeed at the end.
+//! This check is meant for partial partitions. A write sent after the last cut must be acknowledged
+//! within the given number of election timeouts. After that, the leader must not change, and writes
+//! must still succeed at the end of the scenario.
 
 use crate::record::Violation;
 use crate::record::history::{History, Op};
@@ -11,32 +13,33 @@ use base::{RequestId, Time};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-/// How often every node is asked, in an election timeout.
+/// The number of probes sent to each node per election timeout.
 const PROBES_PER_ELECTION: u32 = 4;
 
-/// The timer of the next probes.
+/// The timer for the next round of probes.
 struct ProbesDue;
 
-/// Probes the cluster with writes and tracks leader changes.
+/// Probes the cluster with writes, and tracks leader changes.
 #[derive(Debug)]
 pub(crate) struct StabilityCheck {
     cut: Time,
     election: Duration,
     elections: u32,
-    /// What was asked since the cut, and when.
+    /// The probes sent since the cut, with their send times.
     asked: BTreeMap<RequestId, Time>,
-    /// When the first write was acknowledged that was asked for after the cut.
+    /// The time when the first probe after the cut was acknowledged.
     first: Option<Time>,
-    /// When the last acknowledged write was sent.
+    /// The time when the last acknowledged probe was sent.
     last: Option<Time>,
     /// The time of the last leader change.
     led: Option<Time>,
-    /// Probing has stopped, because more writes would keep the healed nodes from converging.
+    /// Whether probing has stopped. Further writes would prevent the nodes from converging after
+    /// the faults end.
     over: bool,
 }
 
 impl StabilityCheck {
-    /// Requires stability within so many election timeouts after `cut`.
+    /// Creates a check that requires stability within `elections` election timeouts after `cut`.
     pub(crate) fn new(cut: Time, elections: u32, world: &mut World) -> Self {
         world.set_timer_at(cut, ProbesDue);
         let election = world.params.election;
@@ -44,7 +47,7 @@ impl StabilityCheck {
         Self { cut, election, elections, asked, first: None, last: None, led: None, over: false }
     }
 
-    /// Every node is asked for a write.
+    /// Sends a probe write to every node when the timer fires.
     pub(crate) fn on_message(
         &mut self,
         message: &Message,
@@ -75,7 +78,7 @@ impl StabilityCheck {
         self.led = Some(now);
     }
 
-    /// Stops probing and reports an unmet requirement.
+    /// Stops probing, and returns a violation if the cluster did not stabilize.
     pub(crate) fn end(&mut self, end: Time) -> Option<Violation> {
         self.over = true;
         self.check(end)
@@ -86,21 +89,30 @@ impl StabilityCheck {
         let found = |what: String| Some(Violation::new("settle", what));
         let within = format!("{} election timeouts of the last cut", self.elections);
         if self.first.is_none_or(|first| first > limit) {
-            let when =
-                self.percent().map_or("never".into(), |it| format!("after {it} percent of one"));
-            return found(format!("no write was acknowledged within {within}, {when}"));
+            let when = self
+                .percent()
+                .map_or("never".into(), |it| format!("after {it}% of an election timeout"));
+            return found(format!(
+                "no write was acknowledged within {within} (first acknowledgement: {when})"
+            ));
         }
         if let Some(led) = self.led.filter(|led| *led > limit) {
             let after = led.since(self.cut);
             return found(format!(
-                "a leader was elected {after:.1?} after the cut, not within {within}"
+                "a new leader was elected {after:.1?} after the cut, but leadership had to be \
+                 stable within {within}"
             ));
         }
         let late = end.since(self.last.unwrap_or_default()) > self.election * 2;
-        late.then_some(()).and_then(|()| found(format!("{within}, but no longer writes")))
+        late.then_some(()).and_then(|()| {
+            found(format!(
+                "the cluster recovered within {within}, but later stopped accepting writes"
+            ))
+        })
     }
 
-    /// How long it took until a write was acknowledged, in hundredths of an election timeout.
+    /// Returns the time until the first write was acknowledged, as a percentage of the election
+    /// timeout.
     pub(crate) fn percent(&self) -> Option<u64> {
         let took = self.first?.since(self.cut).as_nanos() * 100;
         u64::try_from(took / self.election.as_nanos().max(1)).ok()
@@ -136,7 +148,7 @@ mod tests {
             |found: Option<String>, what: &str| assert!(found.is_some_and(|it| it.contains(what)));
         says(settle(Some(1_401), 2_900, 1_300), "after 401 percent");
         says(settle(None, 2_900, 1_300), "never");
-        says(settle(Some(1_400), 2_900, 1_401), "a leader was elected");
-        says(settle(Some(1_400), 2_700, 1_300), "no longer writes");
+        says(settle(Some(1_400), 2_900, 1_401), "a new leader was elected");
+        says(settle(Some(1_400), 2_700, 1_300), "stopped accepting writes");
     }
 }

@@ -1,5 +1,5 @@
-//! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
-//! received.
+//! Simulates watch clients. Each watches a key range across crashes, and resumes after the last
+//! revision that it received.
 
 use crate::record::Violation;
 use crate::record::history::{History, WatchHistory};
@@ -13,13 +13,13 @@ use core::time::Duration;
 use etcd::KeyRange;
 use node::event::{Event, WatchEvent, WatchOpen};
 
-/// How often a watcher looks after its watch.
+/// The interval between a watcher's periodic actions.
 const ROUND: Duration = Duration::from_millis(200);
 
 /// An effectively unlimited flow-control credit, in batches.
 const UNLIMITED_CREDIT: u32 = 1 << 20;
 
-/// The timer of a watcher's periodic action.
+/// The timer for a watcher's periodic action.
 struct WatcherDue(usize);
 
 /// An open watch.
@@ -28,22 +28,23 @@ struct OpenWatch {
     node: usize,
     key: WatchKey,
     stream: WatchClient,
-    /// Received batches whose credit has not been returned.
+    /// The number of received batches whose credit has not been returned yet.
     owed: u32,
-    /// It needs no history: it was opened at the present, or has had a progress notification. No compaction may
-    /// cancel it, however late its credit comes, unless its node installs a checkpoint.
+    /// Whether the watch needs no history, because it was opened at the current revision or has
+    /// received a progress notification. A compaction must not cancel such a watch, no matter how
+    /// late its credit is returned, unless its node installs a checkpoint.
     caught_up: bool,
 }
 
-/// All watchers.
+/// All simulated watchers.
 #[derive(Debug)]
 pub(crate) struct Watchers {
     prng: Prng,
     codec: Codec,
     open: Vec<Option<OpenWatch>>,
-    /// Where each watcher's present watch history stands in the history.
+    /// The index of each watcher's current watch history.
     watch_histories: Vec<usize>,
-    /// Whether watches now stay open, with unlimited credit.
+    /// Whether watches now stay open with unlimited credit.
     draining: bool,
 }
 
@@ -60,7 +61,8 @@ impl Watchers {
         Self { prng, codec: Codec::new(), open, watch_histories, draining: false }
     }
 
-    /// Runs a watcher's periodic action: it opens or closes its watch, returns credit or requests progress.
+    /// Runs a watcher's periodic action, which opens or closes its watch, returns credit, or
+    /// requests a progress notification.
     pub(crate) fn on_message(&mut self, message: &Message, world: &mut World, history: &History) {
         let Some(&WatcherDue(watcher)) = message.get() else { return };
         world.set_timer(ROUND, WatcherDue(watcher));
@@ -101,7 +103,8 @@ impl Watchers {
         }
     }
 
-    /// Opens an extra watch of all keys from a revision on, with unlimited credit. Returns the index of its history.
+    /// Opens an extra watch on all keys, starting at the given revision, with unlimited credit.
+    /// Returns the index of its history.
     pub(crate) fn watch_all(
         &mut self,
         node: usize,
@@ -117,7 +120,7 @@ impl Watchers {
         history.watch_histories.len() - 1
     }
 
-    /// Stops closing watches and grants unlimited credit. Returns the open watches.
+    /// Stops closing watches, and grants them unlimited credit. Returns the open watches.
     pub(crate) fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
         self.draining = true;
         let open = self.open.iter().flatten();
@@ -125,7 +128,7 @@ impl Watchers {
         open.map(|it| it.key).collect()
     }
 
-    /// The history indexes of those watches in `keys` that are still open.
+    /// Returns the history indexes of the watches in `keys` that are still open.
     pub(crate) fn still_open<'a>(
         &'a self,
         keys: &'a [WatchKey],
@@ -136,7 +139,7 @@ impl Watchers {
         open.filter(move |(open, _)| ours(open)).map(|(_, watch_history)| *watch_history)
     }
 
-    /// Whether any watch is open.
+    /// Returns true if any watch is open.
     pub(crate) fn any_open(&self) -> bool {
         self.open.iter().any(Option::is_some)
     }
@@ -164,7 +167,7 @@ impl Watchers {
         }
     }
 
-    /// A watcher reads a message.
+    /// Handles a message received by a watcher.
     fn on_watch_message(
         &mut self,
         watcher: usize,
@@ -187,11 +190,13 @@ impl Watchers {
                 watch_history.progress.push((revision, watch_history.batches.len()))
             }
             WatchMessage::Compacted(oldest) => {
-                // A relay that has turned to another replica needs that replica's history.
+                // A relay that has switched to another replica depends on that replica's history.
                 let lane = world.hosts.at(open.node).lane.as_ref();
                 if open.caught_up && !lane.is_some_and(|it| it.is_relaying(GroupId::DEFAULT)) {
-                    let what =
-                        format!("watcher {watcher} was caught up, and compacted at {oldest}");
+                    let what = format!(
+                        "watcher {watcher} was up to date, but was cancelled as compacted \
+                             at revision {oldest}"
+                    );
                     world.violations.push(Violation::new("watch", what));
                 }
                 watch_history.compacted = Some((oldest, world.applied()));
@@ -204,13 +209,14 @@ impl Watchers {
         }
     }
 
-    /// A node has skipped entries. Its watches lack their changes if these are compacted.
+    /// Records that a node has installed a checkpoint. Its watches may miss the skipped changes if
+    /// those have been compacted.
     pub(crate) fn on_installed(&mut self, node: usize) {
         let of_node = self.open.iter_mut().flatten().filter(|open| open.node == node);
         of_node.for_each(|open| open.caught_up = false);
     }
 
-    /// A node is gone, and the watches at it.
+    /// Closes the watches on a node that went down.
     pub(crate) fn on_node_down(&mut self, node: usize) {
         for slot in &mut self.open {
             slot.take_if(|open| open.node == node);
@@ -233,7 +239,7 @@ fn watch_history(watcher: usize, keys: u64, prng: &mut Prng) -> WatchHistory {
     }
 }
 
-/// etcd refuses a watch that could never see a key.
+/// Avoids empty ranges, because etcd rejects a watch that can never match a key.
 fn some_keys(range: KeyRange) -> KeyRange {
     match range {
         KeyRange::Span { start, end } if start == end => KeyRange::One(start),

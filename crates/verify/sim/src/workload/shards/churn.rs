@@ -1,14 +1,17 @@
-//! A workload in which tenants repeatedly create a keyspace, write to it, delete it and re-create it under the same
-//! name.
+//! A workload in which tenants repeatedly create a keyspace, write to it, delete it, and re-create
+//! it under the same name.
 //!
-//! A re-created keyspace must start empty and keep its writes ([`ExpectedContents`]). Every other keyspace is a counter.
-//! After healing, all of them are deleted. No node may then keep any of their data, even if it was down at the time,
-//! and logs must forget them as segments are dropped ([`leftovers`]). Finally all nodes restart, and each must serve
-//! a new keyspace.
+//! A re-created keyspace must start empty and keep its writes ([`ExpectedContents`]). Every second
+//! keyspace is a counter. After the faults end, all of the keyspaces are deleted. No node may then
+//! keep any of their data, even if it was down at the time, and the logs must forget them as
+//! segments are dropped ([`leftovers`]). Finally, all nodes restart, and each must serve a new
+//! keyspace.
 //!
-//! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to a new name.
+//! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to
+//! a new name.
 
 use crate::check::deleted::{ExpectedContents, leftovers};
+use crate::record::describe;
 use crate::record::{Violation, name};
 use crate::workload::pending::{Pending, Sent};
 use crate::workload::{Driver, Signal, Workload, generate};
@@ -16,6 +19,7 @@ use crate::world::{Message, Observed, World};
 use any_model::counter::Command::Add;
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};
+use core::fmt;
 use core::time::Duration;
 use etcd::{Command, OpResult, Put};
 use metadata::keyspace::{
@@ -26,15 +30,15 @@ use node::event;
 use node::event::{Body, Request, Response, ServiceResponse, StateQuery};
 use std::collections::BTreeSet;
 
-/// How the names of these keyspaces begin.
+/// The prefix of the tenants' keyspace names.
 const PREFIX: &str = "tenant-";
 
 const TENANTS: usize = 2;
 
-/// Writes and reads between two deletions, at the most.
+/// The maximum number of writes and reads between two deletions.
 const REQUESTS_MAX: u64 = 16;
 
-/// The deadline of the final checks, in election timeouts.
+/// The deadline for the final checks, in election timeouts.
 const ELECTIONS_MAX: u32 = 400;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,13 +55,13 @@ enum ChurnRequest {
 /// The final checks, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ChurnCheck {
-    /// All of these keyspaces can be deleted,
+    /// All tenant keyspaces can be deleted.
     Delete,
-    /// all nodes forget them,
+    /// All nodes remove the data of the deleted keyspaces.
     Forget,
-    /// a new one can be made after all nodes have started again,
+    /// A new keyspace can be created after all nodes have restarted.
     Create,
-    /// and this node serves it.
+    /// This node serves the new keyspace.
     Serve(usize),
     Done,
 }
@@ -67,32 +71,32 @@ enum ChurnCheck {
 struct Tenant {
     /// The name of its keyspace.
     name: String,
-    /// What that holds.
+    /// The data model of its keyspace.
     service: ServiceKind,
-    /// How many shards it has, if it is there.
+    /// The number of shards in its keyspace, or `None` if the keyspace does not exist.
     shards: Option<usize>,
-    /// Requests until it is deleted.
+    /// The number of requests left before the keyspace is deleted.
     requests: u64,
     contents: ExpectedContents,
-    /// Whether it was created is unknown: that may still happen, at any time.
+    /// Whether a create request has an unknown outcome, and may still take effect at any time.
     may_appear: bool,
 }
 
-/// The timer of an actor's next request.
+/// The timer for an actor's next request.
 struct ActorDue(usize);
 
 /// The keyspace creation and deletion workload.
 #[derive(Debug)]
 pub(crate) struct ChurnWorkload {
     prng: Prng,
-    /// Grows with every key and every name.
+    /// A counter for generating unique keys and names.
     last: u64,
     tenants: Vec<Tenant>,
     pending: Pending<ChurnRequest>,
-    /// Unused keyspaces that may still exist.
+    /// The keyspaces that are no longer used, but may still exist.
     abandoned: Vec<String>,
     final_check: Option<ChurnCheck>,
-    /// The groups that are left when all of these keyspaces are deleted.
+    /// The groups that remain after all tenant keyspaces have been deleted.
     living: BTreeSet<GroupId>,
 }
 
@@ -120,7 +124,7 @@ impl Workload for ChurnWorkload {
         self.final_check = Some(ChurnCheck::Done);
     }
 
-    /// Deletes all keyspaces, and requires that they leave nothing behind.
+    /// Deletes all tenant keyspaces, and checks that they leave no data behind.
     fn verify(&mut self, driver: &mut Driver) {
         self.final_check = Some(ChurnCheck::Delete);
         driver.world.set_timer(Duration::ZERO, ActorDue(0));
@@ -138,7 +142,7 @@ impl Workload for ChurnWorkload {
 }
 
 impl ChurnWorkload {
-    /// Creates tenants without keyspaces and schedules their first requests.
+    /// Creates the tenants, which have no keyspaces yet, and schedules their first requests.
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
         let tenants = Default::default();
         let mut churn = Self {
@@ -162,13 +166,13 @@ impl ChurnWorkload {
         let Some(Sent { node, actor, kind, .. }) = self.pending.take(id) else { return };
         if let Some(what) = self.check_response(actor, &kind, response, world) {
             let keyspace = self.tenants.get(actor).map_or("", |tenant| tenant.name.as_str());
-            let what = format!("{}, asked {keyspace} for {kind:?}: {what}", name(node));
+            let what = format!("{}, responding to {kind} for {keyspace}: {what}", name(node));
             world.violations.push(Violation::new("deleted", what));
         }
         self.schedule_next(actor, world);
     }
 
-    /// A new tenant with a unique name.
+    /// Creates a tenant with a unique keyspace name.
     fn tenant(&mut self, at: usize) -> Tenant {
         self.last += 1;
         let name = format!("{PREFIX}{}", self.last);
@@ -177,16 +181,14 @@ impl ChurnWorkload {
         Tenant { name, service, shards: None, requests: 0, contents, may_appear: false }
     }
 
-    /// Reports the final check that is unmet at the deadline.
+    /// Returns a violation for the final check that did not pass in time.
     fn late(&self, world: &World) -> Option<Violation> {
         let what = match self.final_check? {
             ChurnCheck::Done => return None,
             ChurnCheck::Forget => return self.leftovers(world),
-            ChurnCheck::Delete => "keyspaces cannot be deleted".into(),
-            ChurnCheck::Create => {
-                "no keyspace can be made after all nodes have started again".into()
-            }
-            ChurnCheck::Serve(node) => format!("{} does not serve a new keyspace", name(node)),
+            ChurnCheck::Delete => "the keyspaces could not be deleted".into(),
+            ChurnCheck::Create => "no keyspace could be created after all nodes restarted".into(),
+            ChurnCheck::Serve(node) => format!("{} did not serve a new keyspace", name(node)),
         };
         let what =
             format!("{what} within {ELECTIONS_MAX} election timeouts{}", world.hosts.shards());
@@ -242,7 +244,7 @@ impl ChurnWorkload {
         world.set_timer(wait, ActorDue(tenant));
     }
 
-    /// What a tenant asks next.
+    /// Returns a tenant's next request.
     fn next(&mut self, at: usize, world: &World) -> (ChurnRequest, Request) {
         let Some(tenant) = self.tenants.get_mut(at).filter(|tenant| tenant.shards.is_some()) else {
             let abandoned = self.abandoned.last().filter(|_| self.prng.chance(1, 4));
@@ -315,7 +317,7 @@ impl ChurnWorkload {
         }
     }
 
-    /// Processes a response and describes the violation, if any.
+    /// Handles a response. Returns a description of the violation, if there is one.
     fn check_response(
         &mut self,
         at: usize,
@@ -329,18 +331,18 @@ impl ChurnWorkload {
                 ChurnRequest::Keys | ChurnRequest::Put(_),
                 Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace)),
             ) => {
-                return Some("it is there".into());
+                return Some("an existing keyspace was reported as not found".into());
             }
             (_, Response::Error(_)) => self.on_unknown(at, asked),
             (ChurnRequest::Create, Response::Keyspaces(all)) => {
                 let made = all.iter().find(|it| it.name == tenant.name);
-                let Some(made) = made else { return Some("it is not there".into()) };
+                let Some(made) = made else { return Some("the new keyspace is not listed".into()) };
                 tenant.shards = Some(made.shards.len());
                 self.on_created(at);
             }
             (ChurnRequest::Create, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => {
                 if !tenant.may_appear {
-                    return Some("it was deleted".into());
+                    return Some("a deleted keyspace was reported as existing".into());
                 }
                 tenant.shards = Some(0);
                 self.on_created(at);
@@ -364,7 +366,7 @@ impl ChurnWorkload {
                         ..
                     }) => tenant.contents.check(&generate::numbers(found)),
                     ServiceResponse::Counter(count) => tenant.contents.check_count(count.sum),
-                    other => return Some(format!("{other:?}")),
+                    _ => return Some(describe::unexpected(&Response::Service(answer.clone()))),
                 };
                 self.on_served(world);
                 return found.map(|violation| violation.what);
@@ -372,13 +374,13 @@ impl ChurnWorkload {
             (ChurnRequest::Delete, Response::Keyspaces(all)) => {
                 world.counts.deleted += tenant.shards.take().unwrap_or_default() as u64;
                 let stays = all.iter().any(|it| it.name == tenant.name);
-                return stays.then(|| "it is there still".into());
+                return stays.then(|| "the deleted keyspace is still listed".into());
             }
             (ChurnRequest::Abandon, Response::Keyspaces(_) | Response::KeyspaceUnchanged(_)) => {
                 self.abandoned.pop();
             }
             (ChurnRequest::List, Response::Keyspaces(all)) => self.on_list(all),
-            (_, other) => return Some(format!("{other:?}")),
+            (_, other) => return Some(describe::unexpected(other)),
         }
         None
     }
@@ -417,4 +419,16 @@ impl ChurnWorkload {
 
 fn delete(name: &str) -> Request {
     generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Remove(KeyspaceId::named(name))))
+}
+
+impl fmt::Display for ChurnRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Create => "a create request",
+            Self::Put(_) => "a put",
+            Self::Keys => "a read of all keys",
+            Self::Delete | Self::Abandon => "a delete request",
+            Self::List => "a list request",
+        })
+    }
 }

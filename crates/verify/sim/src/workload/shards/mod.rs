@@ -1,12 +1,13 @@
-//! A workload on a sharded keyspace. One actor creates it and keeps moving shards and draining nodes, while the
-//! others read and write.
+//! A workload on a sharded keyspace. One actor creates the keyspace and keeps moving shards and
+//! draining nodes, while the other actors read and write.
 //!
-//! Every write creates a unique key, so a full read must return every key acknowledged before it and none that was
-//! never written. Some keys are attached to a lease that outlasts the faults. After healing, each node must return
-//! all keys, all shard moves must finish, and revoking the lease must delete its keys.
+//! Every write creates a unique key, so a full read must return every key that was acknowledged
+//! before it, and no key that was never written. Some keys are attached to a lease that outlasts
+//! the faults. After the faults end, every node must return all keys, all shard moves must finish,
+//! and revoking the lease must delete its keys.
 //!
-//! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
-//! and must take effect exactly once.
+//! One key is written repeatedly with idempotent writes. A write without a response is retried,
+//! even if its shard has moved, and must take effect exactly once.
 
 pub(crate) mod churn;
 pub(crate) mod rebuilds;
@@ -18,6 +19,7 @@ use super::pending::{Pending, Sent};
 use super::{Driver, Workload};
 use crate::params::Theme;
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::name;
 use crate::workload::generate;
@@ -27,6 +29,7 @@ use base::prng::Prng;
 use base::{KeyspaceId, NodeId, RequestId};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
+use core::fmt;
 use core::time::Duration;
 use etcd::{Command, KvError, LeaseGrant, OpResult, Put, RangeResult};
 use metadata::keyspace::{
@@ -38,20 +41,21 @@ use std::collections::BTreeSet;
 
 const NAME: &str = "shared";
 
-/// Those who write and read; the last of them moves shards about.
+/// The number of actors. The last one moves shards, and the others read and write.
 const ACTORS: usize = 5;
 
-/// The key that is counted, and who writes it.
+/// The key that is written repeatedly, so that its version counts the writes.
 const COUNTED: u64 = 0;
+/// The actor that writes the counted key.
 const COUNTER: usize = 1;
 
-/// How long the lease lives that is never renewed: longer than any world.
+/// The TTL of the lease, in seconds. The lease is never renewed, so this is longer than any run.
 const TTL_S: u64 = 1_000_000;
 
-/// The deadline of the final checks, in election timeouts.
+/// The deadline for the final checks, in election timeouts.
 const ELECTIONS_MAX: u32 = 200;
 
-/// What was asked.
+/// The kind of a pending request.
 #[derive(Clone, Debug)]
 enum ShardRequest {
     Create,
@@ -59,7 +63,8 @@ enum ShardRequest {
     Put(u64),
     /// The nth write of the counted key.
     Count(u64),
-    /// A read of all keys, with the numbers of keys and counted writes acknowledged before it.
+    /// A read of all keys, with the number of keys and counted writes that were acknowledged before
+    /// it was sent.
     ReadAll {
         known: usize,
         counted: u64,
@@ -72,18 +77,18 @@ enum ShardRequest {
 /// The final checks, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ShardCheck {
-    /// This node shows all keys.
+    /// This node returns all keys.
     ReadAt(usize),
     /// The lease can be revoked.
     Revoke,
-    /// Its keys go, and no others.
+    /// The lease's keys are deleted, and no others.
     LeaseKeysDeleted,
-    /// All shards are where they should be.
+    /// All shard moves have finished.
     Stable,
     Done,
 }
 
-/// The timer of an actor's next request.
+/// The timer for an actor's next request.
 struct ActorDue(usize);
 
 /// The sharded keyspace workload.
@@ -91,23 +96,24 @@ struct ActorDue(usize);
 pub(crate) struct ShardWorkload {
     prng: Prng,
     protocol: ProtocolKind,
-    /// An election timeout.
+    /// The election timeout.
     election_timeout: Duration,
     nodes: usize,
-    /// The keyspace as last read from the metadata group.
+    /// The keyspace definition that was last read from the metadata group.
     seen: Option<Keyspace>,
     pending: Pending<ShardRequest>,
     last_key: u64,
-    /// What was acknowledged, in this order.
+    /// The acknowledged keys, in order of acknowledgement.
     known: Vec<u64>,
-    /// How often the counted key was written, as far as that was acknowledged; it may be once more.
+    /// The number of acknowledged writes to the counted key. One more write may have taken effect.
     counted: u64,
-    /// How many of its writes were refused for lack of space. Each has used up a sequence number.
+    /// The number of writes to the counted key that were rejected for lack of space. Each one
+    /// consumed a sequence number.
     refused: u64,
     lease: Option<i64>,
-    /// Keys that are, or may be, attached to the lease.
+    /// The keys that are, or may be, attached to the lease.
     leased: BTreeSet<u64>,
-    /// How often it was to be revoked.
+    /// The number of attempts to revoke the lease.
     revokes: usize,
     final_check: Option<ShardCheck>,
 }
@@ -135,7 +141,7 @@ impl Workload for ShardWorkload {
         self.final_check = Some(ShardCheck::Done);
     }
 
-    /// Requires every node to serve all keys, and all shard moves to finish.
+    /// Checks that every node serves all keys, and that all shard moves finish.
     fn verify(&mut self, driver: &mut Driver) {
         if self.seen.is_none() {
             return;
@@ -182,25 +188,27 @@ impl ShardWorkload {
         let Some(Sent { node, actor, kind, .. }) = self.pending.take(id) else { return };
         world.counts.shared += 1;
         if let Some(what) = self.check_response(&kind, response, world) {
-            let what = format!("{}, asked for {kind:?}: {what}", name(node));
+            let what = format!("{}, responding to {kind}: {what}", name(node));
             world.violations.push(Violation::new("shards", what));
         }
         self.schedule_next(actor, world);
     }
 
-    /// Reports the final check that is unmet at the deadline.
+    /// Returns a violation for the final check that did not pass in time.
     fn late(&self, world: &World) -> Option<Violation> {
         let final_check =
             self.final_check.filter(|final_check| *final_check != ShardCheck::Done)?;
         let what = match final_check {
-            ShardCheck::ReadAt(node) => format!("{} does not show all keys", name(node)),
-            ShardCheck::Revoke => "the lease cannot be revoked".into(),
-            ShardCheck::LeaseKeysDeleted => "keys of the lease outlive it".into(),
-            ShardCheck::Stable | ShardCheck::Done => "shards are still on their way".into(),
+            ShardCheck::ReadAt(node) => format!("{} did not return all keys", name(node)),
+            ShardCheck::Revoke => "the lease could not be revoked".into(),
+            ShardCheck::LeaseKeysDeleted => "the keys of the revoked lease were not deleted".into(),
+            ShardCheck::Stable | ShardCheck::Done => "the shard moves did not finish".into(),
         };
         let shards = self.seen.iter().flat_map(|it| &it.shards);
-        let wanted =
-            shards.map(|it| format!("\n  {} wants {:?}, moving {}", it.group, it.nodes, it.moving));
+        let wanted = shards.map(|it| {
+            let moving = if it.moving { " (moving)" } else { "" };
+            format!("\n  {} is assigned to {}{moving}", it.group, describe::list(it.nodes.iter()))
+        });
         let wanted = wanted.collect::<String>();
         let there = world.hosts.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{wanted}{there}");
@@ -233,7 +241,7 @@ impl ShardWorkload {
         world.set_timer(wait, ActorDue(actor));
     }
 
-    /// What an actor asks next, if anything makes sense yet.
+    /// Returns an actor's next request, or `None` if it has nothing to do yet.
     fn next(&mut self, actor: usize, world: &World) -> Option<(ShardRequest, Request)> {
         if actor + 1 == ACTORS {
             return Some(self.next_move(world));
@@ -267,13 +275,13 @@ impl ShardWorkload {
         Some((ShardRequest::Put(key), write(Command::Put(put))))
     }
 
-    /// The keyspace is made; then its shards are moved about.
+    /// Returns a request that creates the keyspace or, once it exists, moves its shards.
     fn next_move(&mut self, world: &World) -> (ShardRequest, Request) {
         let change = |change| generate::of_cluster(Body::ChangeKeyspaces(change));
         let nodes = world.size() as u64;
         let Some(seen) = &self.seen else {
             if self.prng.chance(1, 2) {
-                // The keyspace may exist already, if a response was lost.
+                // The keyspace may already exist if a response was lost.
                 return (
                     ShardRequest::Shards,
                     generate::of_cluster(Body::Read(StateQuery::Keyspaces)),
@@ -342,7 +350,7 @@ impl ShardWorkload {
         }
     }
 
-    /// Processes a response and describes the violation, if any.
+    /// Handles a response. Returns a description of the violation, if there is one.
     fn check_response(
         &mut self,
         asked: &ShardRequest,
@@ -351,7 +359,7 @@ impl ShardWorkload {
     ) -> Option<String> {
         match (asked, answer) {
             (_, Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))) => {
-                Some("the keyspace is there".into())
+                Some("an existing keyspace was reported as not found".into())
             }
             // Any other error is allowed.
             (_, Response::Error(_)) => None,
@@ -387,13 +395,13 @@ impl ShardWorkload {
                 self.final_check = Some(ShardCheck::LeaseKeysDeleted);
                 None
             }
-            // It was on its way for so long that its lease is over.
+            // The put was delayed for so long that its lease has been revoked.
             (ShardRequest::Put(_), etcd_result!(Err(KvError::LeaseNotFound)))
                 if self.revokes > 0 =>
             {
                 None
             }
-            (_, other) => Some(format!("{other:?}")),
+            (_, other) => Some(describe::unexpected(other)),
         }
     }
 
@@ -411,35 +419,46 @@ impl ShardWorkload {
             (ShardRequest::ReadAll { known, counted }, OpResult::Range(found)) => {
                 return self.compare(*known, *counted, found);
             }
-            (_, other) => return Some(format!("{other:?}")),
+            (_, other) => {
+                return Some(format!("unexpected result: {}", describe::op_result(other)));
+            }
         }
         None
     }
 
-    /// Checks that each acknowledged key appears once, and that no unwritten key appears.
+    /// Checks that each acknowledged key appears exactly once, and that no unwritten key appears.
     fn compare(&mut self, known: usize, counted: u64, found: &RangeResult) -> Option<String> {
         let numbers = generate::numbers(found);
         if numbers.len() != found.kvs.len() || numbers.len() as u64 != found.count {
-            return Some(format!("{} keys of {}", numbers.len(), found.count));
+            return Some(format!(
+                "the response has {} keys, but reports a count of {}",
+                numbers.len(),
+                found.count
+            ));
         }
         if !numbers.is_sorted_by(|one, next| one < next) {
-            return Some(format!("keys twice, or out of order: {numbers:?}"));
+            return Some(format!(
+                "the keys are duplicated or out of order: {}",
+                describe::list(&numbers)
+            ));
         }
         if let Some(unwritten) = numbers.last().filter(|last| **last > self.last_key) {
-            return Some(format!("key {unwritten}, which no client wrote"));
+            return Some(format!("the response has key {unwritten}, which no client wrote"));
         }
         let times = found.kvs.first().filter(|_| numbers.first() == Some(&COUNTED));
         let times = times.map_or(0, |kv| kv.version);
         if !(counted..=self.counted + 1).contains(&times) {
             let acknowledged = self.counted;
-            return Some(format!("{times} times counted, {acknowledged} times acknowledged"));
+            return Some(format!(
+                "the counted key has version {times} after {acknowledged} acknowledged writes"
+            ));
         }
         let ends = self.final_check == Some(ShardCheck::LeaseKeysDeleted);
         let there = |key: &&u64| numbers.binary_search(key).is_ok();
         let must = |key: &&u64| !ends || !self.leased.contains(key);
         let lost = self.known.iter().take(known).filter(must).find(|key| !there(key));
         if let Some(lost) = lost {
-            return Some(format!("key {lost} was acknowledged and is not there"));
+            return Some(format!("key {lost} is missing, although its write was acknowledged"));
         }
         match self.final_check {
             Some(ShardCheck::ReadAt(node)) => self.final_check = Some(self.check_after(node)),
@@ -451,7 +470,7 @@ impl ShardWorkload {
         None
     }
 
-    /// What comes after a node that shows everything.
+    /// Returns the check that follows once `node` has returned all keys.
     const fn check_after(&self, node: usize) -> ShardCheck {
         match self.lease {
             _ if node + 1 < self.nodes => ShardCheck::ReadAt(node + 1),
@@ -461,7 +480,7 @@ impl ShardWorkload {
     }
 }
 
-/// A shard must outlive the loss of a disk.
+/// Returns the minimum replica count, which must let a shard survive the loss of a disk.
 fn replicas_min(world: &World) -> u64 {
     match world.params.theme {
         Theme::Large if world.params.faults.losses > 0 => 3,
@@ -482,7 +501,7 @@ fn write(command: Command) -> Request {
     generate::request(id(), Body::Write(command.into()))
 }
 
-/// The write of the counted key that has this sequence number.
+/// Builds the write to the counted key with the given sequence number.
 fn count(sequence: u64) -> Request {
     let put = Put {
         key: format!("{COUNTED:08}").into(),
@@ -495,4 +514,19 @@ fn count(sequence: u64) -> Request {
 
 fn read_all() -> Request {
     generate::keys_of(id())
+}
+
+impl fmt::Display for ShardRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create => f.write_str("a request to create the keyspace"),
+            Self::Grant => f.write_str("a lease grant"),
+            Self::Put(key) => write!(f, "a put of key {key}"),
+            Self::Count(number) => write!(f, "write {number} of the counted key"),
+            Self::ReadAll { .. } => f.write_str("a read of all keys"),
+            Self::Shards => f.write_str("a request for the shard placement"),
+            Self::Change => f.write_str("a placement change"),
+            Self::Revoke => f.write_str("a lease revocation"),
+        }
+    }
 }

@@ -1,11 +1,16 @@
-//! An operator who keeps giving keyspaces other shards and protocols, restores one from backups, and cancels some of that.
-//! Faults are aimed at the steps. After healing, the last rebuild must end, and none may have found a mismatch.
+//! Simulates an operator who repeatedly reshards keyspaces, changes their protocols, restores one
+//! from backups, and cancels some of these rebuilds.
 //!
-//! A backup has the same number as the value of all its keys. A read of that keyspace must show one whole backup.
+//! Faults are targeted at the individual steps. After the faults end, the last rebuild must finish,
+//! and no rebuild may have found a mismatch between old and new shards.
+//!
+//! Every key in a backup has that backup's number as its value. A read of the restored keyspace
+//! must therefore return exactly one complete backup.
 
 use super::ELECTIONS_MAX;
 use super::rebuilt::NAME;
 use crate::hardware::disk::{Crash, Moment};
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::{Violation, name};
 use crate::workload::pending::{Pending, Sent};
@@ -15,6 +20,7 @@ use any_model::State;
 use base::prng::Prng;
 use base::{GroupId, Index, KeyspaceId};
 use consensus::kind::ProtocolKind;
+use core::fmt;
 use core::time::Duration;
 use etcd::{Command, OpResult, Put, Query, RangeQuery};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
@@ -38,26 +44,26 @@ const READER: usize = 1;
 #[derive(Clone, Copy, Debug)]
 enum OperatorRequest {
     Change,
-    /// The page with this number, for this rebuild.
+    /// An upload for the given rebuild, of the page with the given number.
     Upload(Index, usize),
-    /// A read of the restored keyspace, which had at least this backup before.
+    /// A read of the restored keyspace, which must return this backup or a newer one.
     Read(u64),
 }
 
-/// The timer of an actor's next request.
+/// The timer for an actor's next request.
 struct ActorDue(usize);
 
-/// The operator of the theme `rebuilds`.
+/// The operator of the `rebuilds` theme.
 #[derive(Debug)]
 pub(crate) struct RebuildOperator {
     prng: Prng,
     pending: Pending<OperatorRequest>,
     last_backup: u64,
-    /// The newest backup that a read has shown.
+    /// The newest backup that any read has returned.
     seen_backup: u64,
-    /// The rebuild whose upload has begun, and its next page.
+    /// The rebuild whose upload is in progress, and the number of its next page.
     upload: (Index, usize),
-    /// How much of the log of each group was searched for steps.
+    /// The number of entries in each group's log that have been scanned for rebuild steps.
     searched: BTreeMap<GroupId, usize>,
     is_stopped: bool,
 }
@@ -75,7 +81,10 @@ impl Workload for RebuildOperator {
                 let Some(Sent { node, kind, .. }) = self.pending.take(*id) else { return };
                 let found = self.on_response(kind, response);
                 world.violations.extend(found.map(|what| {
-                    Violation::new("rebuild", format!("{}, asked for {kind:?}: {what}", name(node)))
+                    Violation::new(
+                        "rebuild",
+                        format!("{}, responding to {kind}: {what}", name(node)),
+                    )
                 }));
             }
             Observed::Down { node } => drop(self.pending.take_lost(*node)),
@@ -87,7 +96,7 @@ impl Workload for RebuildOperator {
         self.is_stopped = true;
     }
 
-    /// A rebuild changes the metadata until it has ended.
+    /// Waits for the running rebuild to finish, because it keeps changing the metadata until then.
     fn drain(&mut self, driver: &mut Driver) {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         let has_ended = |it: &Self, world: &World| {
@@ -99,9 +108,10 @@ impl Workload for RebuildOperator {
         };
         if !driver.run_until(self, end, has_ended) {
             let hosts = &driver.world.hosts;
+            let stage = hosts.metadata().and_then(|it| it.rebuilds().newest()).map(|it| it.stage);
             let what = format!(
-                "{:?} has not ended{}",
-                hosts.metadata().and_then(|it| it.rebuilds().newest()),
+                "a rebuild did not finish after the faults ended (the keyspace {}){}",
+                describe::optional(stage),
                 hosts.shards()
             );
             driver.world.violations.push(Violation::new("rebuild", what));
@@ -135,7 +145,7 @@ impl RebuildOperator {
             .metadata()
             .and_then(|it| it.rebuilds().newest())
             .is_some_and(Rebuild::is_running);
-        // Steps follow each other quickly.
+        // Poll frequently during a rebuild, because its steps follow each other quickly.
         let pause = world.params.election / if is_running && actor == OPERATOR { 100 } else { 2 };
         world.set_timer(self.prng.span(Duration::ZERO, pause), ActorDue(actor));
         if actor == OPERATOR
@@ -153,10 +163,8 @@ impl RebuildOperator {
             .newest()
             .is_some_and(|it| it.stage == RebuildStage::Cancelled(CancelReason::Mismatch))
         {
-            let what = format!(
-                "the new shards differ from their sources: {:?}",
-                metadata.rebuilds().newest()
-            );
+            let what = "a rebuild was cancelled because the new shards differ from their sources"
+                .to_owned();
             return world.violations.push(Violation::new("rebuild", what));
         }
         let next = if actor == OPERATOR {
@@ -169,7 +177,8 @@ impl RebuildOperator {
         }
     }
 
-    /// Whether a shard has applied a step since the last call, apart from most pages.
+    /// Returns true if a shard has applied a rebuild step since the last call. Most page uploads
+    /// are ignored.
     fn has_new_step(&mut self, world: &World) -> bool {
         let mut steps = 0;
         for shard in world.hosts.keyspaces().filter_map(|it| it.shards.first()) {
@@ -277,24 +286,24 @@ impl RebuildOperator {
         Some((OperatorRequest::Read(self.seen_backup), generate::request(keyspace.id, read)))
     }
 
-    /// Describes the violation, if any.
+    /// Handles a response. Returns a description of the violation, if there is one.
     fn on_response(&mut self, asked: OperatorRequest, response: &Response) -> Option<String> {
         match (asked, response) {
             (OperatorRequest::Upload(id, number), Response::Done) => self.upload = (id, number + 1),
             (OperatorRequest::Read(earlier), etcd_result!(Ok(_))) => {
                 let Some(number) = whole_backup(response).filter(|it| *it >= earlier) else {
-                    return Some(format!("{response:?}"));
+                    return Some(describe::unexpected(response));
                 };
                 self.seen_backup = number;
             }
             (_, Response::Error(_) | Response::Keyspaces(_) | Response::KeyspaceUnchanged(_)) => {}
-            (_, other) => return Some(format!("{other:?}")),
+            (_, other) => return Some(describe::unexpected(other)),
         }
         None
     }
 }
 
-/// The pages of the backup with this number, and their fingerprint.
+/// Returns the pages of the backup with this number, and their fingerprint.
 fn backup(number: u64) -> (Vec<TransferPage>, Fingerprint) {
     let mut state = State::new(ServiceKind::Etcd, KeyspaceId::DEFAULT);
     for key in 1..=BACKUP_KEYS {
@@ -314,7 +323,7 @@ fn backup(number: u64) -> (Vec<TransferPage>, Fingerprint) {
     (pages.collect(), state.report().fingerprint)
 }
 
-/// The number of the backup, if a read has found all its keys and no others.
+/// Returns the backup's number if a read returned all keys of one backup and no others.
 fn whole_backup(response: &Response) -> Option<u64> {
     let etcd_result!(Ok(OpResult::Range(found))) = response else { return None };
     let value = &found.kvs.first()?.value;
@@ -323,13 +332,23 @@ fn whole_backup(response: &Response) -> Option<u64> {
     core::str::from_utf8(value).ok().filter(|_| is_whole)?.parse().ok()
 }
 
+impl fmt::Display for OperatorRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Change => f.write_str("a rebuild request"),
+            Self::Upload(_, page) => write!(f, "the upload of page {page}"),
+            Self::Read(number) => write!(f, "a read that must return backup {number} or later"),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::rebuilt::tests::found;
     use super::*;
 
     #[test]
-    fn a_part_of_a_backup_or_a_mixture_of_two_is_no_backup() {
+    fn partial_or_mixed_backup_is_detected() {
         assert_eq!(whole_backup(&found(&[4; 6])), Some(4));
         for wrong in [&[][..], &[4; 5], &[4; 7], &[4, 4, 4, 5, 5, 5]] {
             assert_eq!(whole_backup(&found(wrong)), None);

@@ -1,11 +1,16 @@
-//! The clients of a keyspace that is rebuilt again and again, and what they must see.
+//! The clients of a keyspace that is repeatedly rebuilt, and the guarantees that they check.
 //!
-//! - Each counter repeats a numbered put of its key until that is acknowledged, so the key's version is the number of its writes.
-//!   Its revisions rise. A linearizable read, or one of its session, shows all acknowledged writes. No read shows too many.
-//! - The holder of a lease renews it. The lease does not end within its TTL after a renewal, and keeps its key.
-//! - A watcher of the first counter gets every version in order, or is told to read again.
+//! - Each counter retries an idempotent put of its key until it is acknowledged, so the key's
+//!   version equals the number of writes. The revisions of those writes must increase. A
+//!   linearizable or session read must reflect all acknowledged writes, and no read may reflect
+//!   more writes than were sent.
+//! - A lease holder keeps renewing its lease. The lease must last for its TTL after each renewal,
+//!   and must keep its key.
+//! - A watcher on the first counter must receive every version in order, or be told to read the key
+//!   again.
 
 use super::ELECTIONS_MAX;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::{Violation, name};
 use crate::workload::pending::{Pending, Sent};
@@ -15,6 +20,7 @@ use base::consistency::{Consistency, Level, Positions};
 use base::prng::Prng;
 use base::{KeyspaceId, Revision, Time, WatchKey};
 use bytes::Bytes;
+use core::fmt;
 use core::time::Duration;
 use etcd::{
     Command, KeyRange, KvError, LeaseGrant, LeaseQuery, OpResult, Put, Query, RangeQuery,
@@ -28,7 +34,8 @@ use std::sync::Arc;
 
 pub(super) const NAME: &str = "rebuilt";
 
-/// The actors: the counters, as many readers, the holder of the lease, and the watcher.
+/// The number of counters. The actors are the counters, one reader per counter, the lease holder
+/// and the watcher.
 const COUNTERS: usize = 3;
 const HOLDER: usize = 2 * COUNTERS;
 const WATCHER: usize = HOLDER + 1;
@@ -36,7 +43,7 @@ const WATCHER: usize = HOLDER + 1;
 #[derive(Clone, Copy, Debug)]
 enum ClientRequest {
     Count,
-    /// A read of this counter, which must show at least so many writes.
+    /// A read of a counter, which must reflect at least `least` writes.
     Read {
         counter: usize,
         least: u64,
@@ -57,7 +64,7 @@ struct Counter {
 #[derive(Clone, Copy, Debug)]
 struct HeldLease {
     id: i64,
-    /// When its last acknowledged grant or renewal was sent.
+    /// The time when the last acknowledged grant or renewal was sent.
     renewed_at: Time,
     has_key: bool,
 }
@@ -66,14 +73,14 @@ struct HeldLease {
 struct CounterWatch {
     open: Option<(usize, WatchKey)>,
     from: Option<Revision>,
-    /// The last version, unless events may have been left out since.
+    /// The last version received, or `None` if events may have been skipped since then.
     version: Option<u64>,
 }
 
-/// The timer of an actor's next request.
+/// The timer for an actor's next request.
 struct ActorDue(usize);
 
-/// The clients of the theme `rebuilds`.
+/// The clients of the `rebuilds` theme.
 #[derive(Debug)]
 pub(crate) struct RebuiltClients {
     prng: Prng,
@@ -82,7 +89,7 @@ pub(crate) struct RebuiltClients {
     lease: Option<HeldLease>,
     ttl_s: u64,
     watch: CounterWatch,
-    /// Whether some request has found the keyspace.
+    /// Whether any request has found the keyspace.
     exists: bool,
     is_stopped: bool,
 }
@@ -105,10 +112,10 @@ impl Workload for RebuiltClients {
                     world.counts.ok += u64::from(matches!(response, Response::Service(_)));
                     let what = self.on_response(&sent, served.as_ref(), response, world.now())?;
                     Some(format!(
-                        "{}, asked by {} for {:?}: {what}",
+                        "{}, responding to {} by actor {}: {what}",
                         name(sent.node),
-                        sent.actor,
-                        sent.kind
+                        sent.kind,
+                        sent.actor
                     ))
                 })
             }
@@ -131,7 +138,7 @@ impl Workload for RebuiltClients {
         self.is_stopped = true;
     }
 
-    /// Every counter must count again, and the watcher must see that.
+    /// Checks that every counter can be incremented again, and that the watcher observes it.
     fn verify(&mut self, driver: &mut Driver) {
         let before = self.counters.each_ref().map(|it| it.acknowledged);
         let is_served = |it: &Self, _: &World| {
@@ -143,9 +150,10 @@ impl Workload for RebuiltClients {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, is_served) {
             let what = format!(
-                "the healed keyspace does not serve: {:?}, {:?}{}",
-                self.counters,
-                self.watch,
+                "the keyspace did not serve writes and watches after the faults ended \
+                 (acknowledged writes per counter: {}; last watched version: {}){}",
+                describe::list(self.counters.iter().map(|it| it.acknowledged)),
+                describe::optional(self.watch.version),
                 driver.world.hosts.shards()
             );
             driver.world.violations.push(Violation::new("rebuilt", what));
@@ -237,7 +245,7 @@ impl RebuiltClients {
         }
     }
 
-    /// Describes the violation, if any.
+    /// Handles a response. Returns a description of the violation, if there is one.
     fn on_response(
         &mut self,
         sent: &Sent<ClientRequest>,
@@ -245,7 +253,7 @@ impl RebuiltClients {
         response: &Response,
         now: Time,
     ) -> Option<String> {
-        let wrong = || Some(format!("{response:?}"));
+        let wrong = || Some(describe::unexpected(response));
         let Response::Service(ServiceResponse::Etcd(etcd::Response { revision, .. })) = response
         else {
             return match response {
@@ -266,13 +274,19 @@ impl RebuiltClients {
                 counter.acknowledged += 1;
                 served.iter().for_each(|it| it.advance(&mut counter.session));
                 let before = core::mem::replace(&mut counter.revision, *revision);
-                (before >= *revision).then(|| format!("revision {revision} follows {before}"))
+                (before >= *revision).then(|| {
+                    format!(
+                        "the write has revision {revision}, but the previous write had revision \
+                     {before}"
+                    )
+                })
             }
             (ClientRequest::Read { counter, least }, etcd_result!(Ok(OpResult::Range(found)))) => {
                 let most = self.counters.get(counter)?.acknowledged + 1;
                 let version = found.kvs.first().map_or(0, |it| it.version);
-                (!(least..=most).contains(&version))
-                    .then(|| format!("version {version}, and at most {most} writes"))
+                (!(least..=most).contains(&version)).then(|| {
+                    format!("the counter has version {version}, but expected {least} to {most}")
+                })
             }
             (ClientRequest::Count | ClientRequest::Read { .. }, _) => wrong(),
             _ => self.on_lease_response(sent, response, now),
@@ -305,12 +319,15 @@ impl RebuiltClients {
                 lease,
             ) => {
                 let lived = now.since(lease.take()?.renewed_at);
-                // Clocks drift.
+                // Allow for clock drift.
                 return (lived < Duration::from_secs(self.ttl_s) * 9 / 10).then(|| {
-                    format!("the lease of {} s is gone {lived:?} after a renewal", self.ttl_s)
+                    format!(
+                        "a lease with a TTL of {}s expired only {lived:.1?} after it was renewed",
+                        self.ttl_s
+                    )
                 });
             }
-            _ => return Some(format!("{response:?}")),
+            _ => return Some(describe::unexpected(response)),
         }
         None
     }
@@ -341,7 +358,7 @@ impl CounterWatch {
         self.open = Some((node, key));
     }
 
-    /// Describes the violation, if any.
+    /// Handles a watch event. Returns a description of the violation, if there is one.
     fn on_event(&mut self, event: &WatchEvent) -> Option<String> {
         match event {
             WatchEvent::Opened { revision } => self.from = self.from.or(Some(revision.next())),
@@ -354,15 +371,22 @@ impl CounterWatch {
                     if self.from > Some(revision)
                         || self.version.is_some_and(|last| version != last + 1)
                     {
-                        return Some(format!("{self:?} gets version {version} at {revision}"));
+                        return Some(format!(
+                            "a watch received version {version} at revision {revision} out of \
+                             order, after version {}",
+                            describe::optional(self.version)
+                        ));
                     }
                     self.version = Some(version);
                     self.from = Some(revision.next());
                 }
             }
             WatchEvent::NotRetained { .. } => *self = Self::default(),
-            WatchEvent::Error(RequestError::Bad(_)) if self.version.is_some() => {
-                return Some(format!("{self:?} gets {event:?}"));
+            WatchEvent::Error(error @ RequestError::Bad(_)) if self.version.is_some() => {
+                return Some(format!(
+                    "an established watch failed: {}",
+                    describe::request_error(*error)
+                ));
             }
             WatchEvent::Error(_) => self.open = None,
             _ => {}
@@ -390,6 +414,19 @@ fn get(key: Bytes) -> Request {
     request(Body::Read(Query::Range(RangeQuery::of(KeyRange::One(key))).into()))
 }
 
+impl fmt::Display for ClientRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Count => "a counter write",
+            Self::Read { .. } => "a counter read",
+            Self::Grant => "a lease grant",
+            Self::Attach => "a put with a lease",
+            Self::Renew => "a lease renewal",
+            Self::ReadLeased => "a read of the leased key",
+        })
+    }
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
@@ -400,7 +437,7 @@ pub(super) mod tests {
         Response::Service(ServiceResponse::Etcd(response))
     }
 
-    /// The response to a read, with one key for each of these versions. Its value is that number too.
+    /// Builds a read response with one key for each version. Each key's value equals its version.
     pub(in super::super) fn found(versions: &[u64]) -> Response {
         let pair = |version: &u64| KeyValue {
             key: Bytes::new(),
@@ -415,7 +452,8 @@ pub(super) mod tests {
         response(9, OpResult::Range(RangeResult { count: kvs.len() as u64, kvs, more: false }))
     }
 
-    /// Whether a response is a violation, after three writes up to revision 9, and so long after the renewal of a lease of 10 s.
+    /// Returns true if a response is a violation. It assumes three writes up to revision 9, and
+    /// that a 10-second lease was renewed `seconds` ago.
     fn is_violation(kind: ClientRequest, response: &Response, seconds: u64) -> bool {
         let mut clients = RebuiltClients::with_ttl(Prng::new(0), 10);
         clients.counters[0] =
@@ -427,7 +465,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_lost_or_doubled_write_is_a_violation() {
+    fn a_lost_or_duplicated_write_is_a_violation() {
         let read = ClientRequest::Read { counter: 0, least: 3 };
         let violations = [2, 3, 4, 5].map(|version| is_violation(read, &found(&[version]), 0));
         assert_eq!(violations, [true, false, false, true]);
@@ -435,7 +473,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_revision_that_does_not_rise_is_a_violation() {
+    fn a_revision_that_does_not_increase_is_a_violation() {
         let put = |revision| response(revision, OpResult::Put { previous: None });
         assert!(is_violation(ClientRequest::Count, &put(9), 0));
         assert!(!is_violation(ClientRequest::Count, &put(10), 0));

@@ -1,4 +1,5 @@
-//! The last check of every run: all moves of shards have ended, and every named keyspace takes a write at every member.
+//! The last check of every run: all shard moves have finished, and every named keyspace accepts a
+//! write on every member.
 
 use crate::record::{Violation, name};
 use crate::workload::pending::Pending;
@@ -10,14 +11,14 @@ use metadata::keyspace::{Keyspace, ServiceKind};
 use model::contract::Response as _;
 use node::event::{Body, Caller, Request, Response};
 
-/// The deadline of each check, in election timeouts.
+/// The deadline for each check, in election timeouts.
 const ELECTIONS_MAX: u32 = 200;
 
-/// Sends nothing until the other workloads have checked their histories.
+/// The final check. It sends no requests until the other workloads have checked their histories.
 #[derive(Debug, Default)]
 pub(crate) struct SettledWorkload {
     pending: Pending<Keyspace>,
-    /// The writes that have yet to be sent, or sent again, each with its node.
+    /// The writes that still have to be sent or retried, each with its node.
     unsent: Vec<(usize, Keyspace)>,
 }
 
@@ -36,7 +37,7 @@ impl Workload for SettledWorkload {
         let end = driver.world.now() + election * ELECTIONS_MAX;
         let is_still = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
         if !driver.run_until(self, end, |_, world| world.hosts.keyspaces().all(is_still)) {
-            return fail(&mut driver.world, "a shard is still moving");
+            return fail(&mut driver.world, "a shard move is still unfinished");
         }
         for node in driver.world.up() {
             self.unsent.extend(driver.world.hosts.keyspaces().map(|it| (node, it.clone())));
@@ -45,7 +46,8 @@ impl Workload for SettledWorkload {
         while let Some((node, keyspace)) =
             self.unsent.first().filter(|_| driver.world.violations.is_empty())
         {
-            let what = format!("{} takes no write at {}", keyspace.name, name(*node));
+            let what =
+                format!("keyspace {} still rejects writes on {}", keyspace.name, name(*node));
             for (node, keyspace) in core::mem::take(&mut self.unsent) {
                 let request = write(&keyspace, node, driver.world.params.may_exceed_quota());
                 self.pending.send(node, node, keyspace, request, &mut driver.world);
@@ -71,8 +73,8 @@ fn fail(world: &mut World, what: &str) {
     world.violations.push(Violation::new("settled", what));
 }
 
-/// A write that needs space; or one that changes nothing, if the keyspace `may_be_full`. With several shards, each node
-/// writes to another.
+/// Builds a write that needs space, or a no-op write if the keyspace `may_be_full`. In a sharded
+/// keyspace, each node writes to a different shard.
 fn write(keyspace: &Keyspace, node: usize, may_be_full: bool) -> Request {
     let key = Bytes::from(format!("settled-{node}"));
     let value = Bytes::from_static(b"value");

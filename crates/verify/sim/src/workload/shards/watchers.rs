@@ -1,7 +1,8 @@
-//! Watches of the sharded keyspace, mostly at nodes that do not hold their shard, and a writer for them.
+//! Watches the sharded keyspace, mostly from nodes that do not hold the watched shard, and writes
+//! keys to trigger events.
 //!
-//! What each watcher receives is checked against the log of its shard. After healing every open watch must catch up,
-//! however often its shard has moved, without being opened again.
+//! Each watcher's events are checked against its shard's log. After the faults end, every open
+//! watch must catch up without being reopened, no matter how often its shard has moved.
 
 use super::{ELECTIONS_MAX, NAME, id, write};
 use crate::check::etcd::replay::Replay;
@@ -22,24 +23,26 @@ use node::event::{Event, Events, Response, WatchEvent, WatchOpen};
 const WATCHERS: usize = 6;
 const WRITERS: usize = 2;
 
-/// The keys are `#TENANT/KEY`. They sort before those of the other actors, and each tenant is in one shard.
+/// The number of tenants. Keys have the form `#TENANT/KEY`, so they sort before the other actors'
+/// keys, and each tenant is in a single shard.
 const TENANTS: u64 = 3;
 const KEYS: u64 = 3;
 
 /// An effectively unlimited flow-control credit, in batches.
 const UNLIMITED_CREDIT: u32 = 1 << 20;
 
-/// The timer of the next round, in which every watcher and writer may act.
+/// The timer for the next round, in which every watcher and writer may act.
 struct RoundDue;
 
 #[derive(Debug)]
 struct Watcher {
     group: GroupId,
     history: WatchHistory,
-    /// The node and key of its watch.
+    /// The node and key of the open watch, if any.
     open: Option<(usize, WatchKey)>,
-    /// Credit that it has granted and that is not used, and received batches whose credit it has not returned.
+    /// The granted credit that is still unused.
     credit: u32,
+    /// The number of received batches whose credit has not been returned yet.
     owed: u32,
 }
 
@@ -48,7 +51,7 @@ struct Watcher {
 pub(crate) struct ShardWatchWorkload {
     prng: Prng,
     watchers: Vec<Watcher>,
-    /// What watchers have received until a compaction ended their watch.
+    /// The histories of the watches that were cancelled by a compaction.
     ended: Vec<(GroupId, WatchHistory)>,
     writes: Pending<()>,
     is_stopped: bool,
@@ -102,7 +105,8 @@ impl Workload for ShardWatchWorkload {
             if late.is_none() {
                 break;
             }
-            // A node drops the credit for a watch that it has not opened yet.
+            // Grant the credit again, because a node drops credit for a watch that it has not
+            // opened yet.
             self.stop(&mut driver.world);
             let end = driver.world.now() + pause;
             while driver.step(self, end) {}
@@ -115,7 +119,7 @@ impl Workload for ShardWatchWorkload {
 }
 
 impl ShardWatchWorkload {
-    /// Creates the workload. Its watchers begin when another workload has created the keyspace.
+    /// Creates the workload. Its watchers start once another workload has created the keyspace.
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
         world.set_timer(world.params.election, RoundDue);
         Self {
@@ -155,10 +159,10 @@ impl Watcher {
         Some(Self { group, history, open: None, credit: 0, owed: 0 })
     }
 
-    /// Opens or closes its watch, requests progress or returns credit.
+    /// Opens or closes the watch, requests a progress notification, or returns credit.
     fn act(&mut self, prng: &mut Prng, world: &mut World) {
         match self.open {
-            // It stays away for a while, so that it needs history.
+            // Stay disconnected for a while, so that the next watch needs history.
             None if prng.chance(1, 8) => self.open(prng, world),
             Some((node, key)) if prng.chance(1, 100) => {
                 self.open = None;
@@ -205,7 +209,7 @@ impl Watcher {
         }
     }
 
-    /// Records an event. Returns the history that it ends, if it reports a compaction.
+    /// Records an event. If the event reports a compaction, returns the history that it ends.
     fn on_event(
         &mut self,
         event: &WatchEvent,
@@ -232,13 +236,13 @@ impl Watcher {
                 self.open = None;
                 return Some((self.group, core::mem::replace(history, next)));
             }
-            // Only a watch from the present needs a holder to open.
+            // Only a watch that starts at the current revision needs a reachable replica to open.
             WatchEvent::Error(RequestError::Unavailable(Unavailable::Elsewhere))
                 if history.from.is_none() =>
             {
                 self.open = None;
             }
-            // The node has stopped, or could not read the metadata or a value.
+            // The node has stopped, or failed to read the metadata or a value.
             WatchEvent::Error(
                 RequestError::Unavailable(
                     Unavailable::NoLeader
@@ -248,7 +252,11 @@ impl Watcher {
                 | RequestError::Unknown(UnknownOutcome::Stopped | UnknownOutcome::TimedOut),
             ) => self.open = None,
             other => {
-                let what = format!("{} tells watcher {}: {other:?}", name(node), history.watcher);
+                let what = format!(
+                    "{} sent an unexpected event to watcher {}\n    event: {other:?}",
+                    name(node),
+                    history.watcher
+                );
                 world.violations.push(Violation::new("watch", what));
             }
         }
@@ -256,7 +264,7 @@ impl Watcher {
     }
 }
 
-/// One key, or all of a tenant.
+/// Returns a single key, or all keys of one tenant.
 fn some_keys(prng: &mut Prng) -> KeyRange {
     let tenant = prng.below(TENANTS);
     if prng.chance(1, 3) {
@@ -266,7 +274,8 @@ fn some_keys(prng: &mut Prng) -> KeyRange {
     }
 }
 
-/// The first violation that `checker` finds in these histories, each beside the log of its shard.
+/// Returns the first violation that `checker` finds when it compares each history with its shard's
+/// log.
 fn check<'a>(
     mut histories: impl Iterator<Item = (GroupId, &'a WatchHistory)>,
     checker: fn(&WatchHistory, &Replay) -> Option<Violation>,

@@ -1,4 +1,5 @@
-//! An application with a session: it pipelines random requests, contends for the lock, moves, and falls silent.
+//! Simulates an application with a ZooKeeper session. It pipelines random requests, contends for
+//! the lock, moves between nodes, and sometimes stops responding.
 
 use super::link::{Link, Outbound};
 use super::lock::LockRecipe;
@@ -19,43 +20,44 @@ use zookeeper::{Code, Outcome};
 
 const IN_FLIGHT_MAX: usize = 24;
 
-/// Bytes need at most the session timeout divided by this to reach a client. The leader allows an eighth, and clocks
-/// that are off by 5 % use up more than half of that.
+/// The maximum delay from a node to a client is the session timeout divided by this. The leader
+/// allows for an eighth of the timeout, and a clock drift of 5% uses up more than half of that
+/// allowance.
 const DELAY_DIVISOR: u32 = 25;
 
-/// One client.
+/// A simulated ZooKeeper client application.
 #[derive(Debug)]
 pub(super) struct Client {
     prng: Prng,
     pub(super) phase: Phase,
     session: Session,
     lock: LockRecipe,
-    /// The place of the recipe's request among those of the connection.
+    /// The index of the lock recipe's pending request among the connection's calls.
     lock_call: Option<usize>,
-    /// It sends nothing until then, not even pings.
+    /// The time until which the client sends nothing, not even pings.
     silent_until: Time,
-    /// It sends no random requests until then.
+    /// The time until which the client sends no random requests.
     idle_until: Time,
-    /// The last znode that it has created.
+    /// The last znode that the client created.
     created: Option<Bytes>,
 }
 
-/// What a client is doing.
+/// The phase of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
     Random,
-    /// It only keeps its session, and finishes an attempt to take the lock.
+    /// The client only keeps its session alive, and finishes any attempt to acquire the lock.
     Calm,
-    /// It has held the lock so many times, and must do so once more.
+    /// The client has held the lock this many times, and must acquire it once more.
     LastLock(usize),
-    /// A sync brings the events that are still due. Then the client leaves its session to expire.
+    /// The client syncs to receive any outstanding events, and then lets its session expire.
     LastSync,
     Done,
 }
 
 impl Client {
     pub(super) fn new(index: usize, mut prng: Prng, params: &Params) -> Self {
-        // A renewal needs two round trips, within a third of the timeout.
+        // A session renewal needs two round trips, which must fit within a third of the timeout.
         let least = params.tcp.as_ref().map_or(Duration::ZERO, |it| it.trip * 6);
         let election = params.election;
         let timeout_ms = prng.span(election * 2, election * 5).max(least).as_millis() as u64;
@@ -71,12 +73,12 @@ impl Client {
         }
     }
 
-    /// Makes it take the lock once more, and then leave.
+    /// Makes the client acquire the lock once more, and then stop.
     pub(super) const fn finish(&mut self) {
         self.phase = Phase::LastLock(self.lock.holds.len());
     }
 
-    /// Adds what it has seen.
+    /// Adds the client's observations to the history.
     pub(super) fn add_to(&mut self, history: &mut History) {
         history.connections.append(&mut self.session.past);
         history.holds.append(&mut self.lock.holds);
@@ -90,11 +92,12 @@ impl Client {
         self.session.connection.as_ref().is_some_and(|it| it.link.id == id)
     }
 
-    /// Acts, and returns the pause before it acts again. `newest`: the highest zxid that any client has received.
+    /// Performs the client's next action, and returns the delay until the one after it. `newest` is
+    /// the highest zxid that any client has received.
     pub(super) fn on_timer(&mut self, newest: Revision, world: &mut World) -> Duration {
         self.maybe_time_out(world);
         if self.phase == Phase::Random && world.now() < self.silent_until {
-            // Its process is paused.
+            // The client's process is paused.
         } else if self.session.is_connected() {
             self.act(newest, world);
             self.run_recipe(newest, world);
@@ -151,7 +154,7 @@ impl Client {
             0..=3 => self.disconnect(world),
             4 | 5 => self.link().into_iter().for_each(Link::cut),
             6 => {
-                // The old node does not learn that the client has moved.
+                // The old node is not notified that the client has moved.
                 self.link().into_iter().for_each(Link::cut);
                 self.disconnect(world);
             }
@@ -194,7 +197,8 @@ impl Client {
         }
     }
 
-    /// The node has sent frames. The end of a connection does not always reach the client.
+    /// Forwards frames from the node to the client. The client is not always notified when the
+    /// connection closes.
     pub(super) fn on_sent(&mut self, mut outbound: Outbound, world: &mut World) {
         outbound.is_last = outbound.is_last && self.prng.chance(2, 3);
         if let Some(link) = self.link() {
@@ -212,7 +216,7 @@ impl Client {
         }
     }
 
-    /// Frames have reached the client.
+    /// Handles frames that have reached the client.
     pub(super) fn on_received(
         &mut self,
         outbound: &Outbound,
@@ -225,8 +229,10 @@ impl Client {
             let frame = frames.string();
             match frame.and_then(|it| self.session.on_frame(it, outbound.served, world.now())) {
                 None => {
-                    let what =
-                        format!("a client got a malformed or unexpected frame: {outbound:?}");
+                    let what = format!(
+                        "a client received a malformed or unexpected frame\n    details: \
+                             {outbound:?}"
+                    );
                     return world.violations.push(Violation::new("zookeeper/api", what));
                 }
                 Some(Received::Nothing) => {}
@@ -250,8 +256,11 @@ impl Client {
         world.counts.ok += u64::from(call.reply.is_some());
         world.counts.failed += u64::from(call.reply.is_none());
         if call.reply.is_none() && !world.params.may_exceed_quota() && world.counts.fills == 0 {
-            let what =
-                format!("{:?} was refused for lack of space, although there is room", call.asked);
+            let what = format!(
+                "a request was rejected for lack of space, although no disk or quota was \
+                     full\n    request: {:?}",
+                call.asked
+            );
             world.violations.push(crate::record::Violation::new("zookeeper/writes", what));
         }
         if self.lock_call.take_if(|it| *it == place).is_some() {
@@ -268,7 +277,7 @@ impl Client {
             }
             (_, Some(_)) => self.disconnect(world),
             (Asked::Connect(_), _) => self.resume(newest, world),
-            // The connection breaks while the watches are set again.
+            // Sometimes break the connection while the watches are being re-registered.
             (Asked::LogIn | Asked::SetWatches(_), _)
                 if self.phase == Phase::Random && self.prng.chance(1, 4) =>
             {
@@ -282,7 +291,7 @@ impl Client {
         }
     }
 
-    /// Sends what a client library sends first on a new connection.
+    /// Sends the requests that a client library sends first on a new connection.
     fn resume(&mut self, newest: Revision, world: &mut World) {
         let log_in = self.prng.chance(1, 2).then_some(Asked::LogIn);
         let watches = self.session.set_watches(self.prng.between(2, 12) as usize);

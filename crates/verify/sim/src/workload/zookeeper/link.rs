@@ -7,13 +7,13 @@ use bytes::Bytes;
 use core::time::Duration;
 use node::event::ConnectionId;
 
-/// The timer at which something reaches the node's end of a connection.
+/// A timer that delivers input to the node's end of a connection.
 pub(super) struct ReachesNode(pub(super) ConnectionId, pub(super) Inbound);
 
-/// The timer at which something reaches the client's end.
+/// A timer that delivers output to the client's end of a connection.
 pub(super) struct ReachesClient(pub(super) ConnectionId, pub(super) Outbound);
 
-/// What the node's end of a connection learns.
+/// An input to the node's end of a connection.
 #[derive(Debug)]
 pub(super) enum Inbound {
     Open {
@@ -22,18 +22,19 @@ pub(super) enum Inbound {
         delay: Duration,
     },
     Bytes(Vec<u8>),
-    /// Outputs of this size have left the node.
+    /// This many bytes of output have left the node.
     Credit(u64),
     Close,
 }
 
-/// The frames for one output of the node.
+/// The frames for one output from the node.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Outbound {
     pub(super) frames: Bytes,
-    /// The zxid at which the node served the request. The checkers need it also where the reply hides it.
+    /// The zxid at which the node served the request. The checkers need it even if the reply omits
+    /// it.
     pub(super) served: Option<Revision>,
-    /// The connection ends after these frames.
+    /// Whether the connection closes after these frames.
     pub(super) is_last: bool,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct Link {
     pub(super) id: ConnectionId,
     pub(super) node: usize,
     delay: Duration,
-    /// Nothing passes any more, and neither end is told.
+    /// Whether the connection drops all data, without either end being notified.
     is_cut: bool,
 }
 
@@ -66,7 +67,7 @@ impl Link {
         }
     }
 
-    /// Tells the client that the node's process is gone.
+    /// Notifies the client that the node's process has exited.
     pub(super) fn reset(&self, world: &mut World) {
         self.send_back(Outbound { is_last: true, ..Outbound::default() }, world);
     }

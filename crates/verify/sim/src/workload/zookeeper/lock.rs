@@ -1,5 +1,6 @@
-//! The lock recipe (ZooKeeper Recipes and Solutions, "Locks"): a client creates an ephemeral sequential znode, and holds
-//! the lock when that has the lowest number. Until then it watches the znode before its own.
+//! The standard lock recipe (ZooKeeper Recipes and Solutions, "Locks"). A client creates an
+//! ephemeral sequential znode, and holds the lock once that znode has the lowest number. Until
+//! then, it watches the znode just before its own.
 
 use super::requests::create;
 use crate::check::zookeeper::{Asked, LockHold};
@@ -9,13 +10,13 @@ use zookeeper::{Code, Mode, Op, Outcome, Path, Read};
 
 const PARENT: &str = "/lock";
 
-/// One client's attempts to take the lock.
+/// The state of one client's attempts to acquire the lock.
 #[derive(Default, Debug)]
 pub(super) struct LockRecipe {
     stage: Stage,
-    /// The request of this stage has no response yet.
+    /// Whether the request for the current stage is still in flight.
     is_asking: bool,
-    /// Whenever the client has believed that it held the lock.
+    /// The periods during which the client believed that it held the lock.
     pub(super) holds: Vec<LockHold>,
 }
 
@@ -25,7 +26,7 @@ enum Stage {
     Idle,
     CreateParent,
     Create,
-    /// Lists the contenders. That also shows what became of a write whose response was lost.
+    /// Lists the contenders. This also reveals the outcome of a write whose response was lost.
     List,
     Watch(Path),
     Wait(Path),
@@ -42,14 +43,14 @@ impl LockRecipe {
         matches!(self.stage, Stage::Idle)
     }
 
-    /// Begins an attempt, unless one is running.
+    /// Starts an attempt to acquire the lock, unless one is already in progress.
     pub(super) fn acquire(&mut self) {
         if self.is_idle() {
             self.stage = Stage::Create;
         }
     }
 
-    /// Gives up the lock, if it is held.
+    /// Releases the lock, if it is held.
     pub(super) fn release(&mut self, now: Time) {
         if let Stage::Hold { own, session, from } = &self.stage {
             self.holds.push(LockHold { session: *session, from: *from, until: now });
@@ -57,7 +58,7 @@ impl LockRecipe {
         }
     }
 
-    /// The request that is due.
+    /// Returns the next request to send, if any.
     pub(super) fn next_request(&mut self, session: i64) -> Option<Asked> {
         let write = |op| Asked::Write(vec![op]);
         let asked = match &self.stage {
@@ -73,7 +74,7 @@ impl LockRecipe {
         Some(asked)
     }
 
-    /// Handles the outcome of its request; `None` if the node refused that.
+    /// Handles the outcome of the pending request, which is `None` if the node rejected it.
     pub(super) fn on_outcome(&mut self, outcome: Option<&Outcome>, session: i64, now: Time) {
         self.is_asking = false;
         self.stage = match (core::mem::take(&mut self.stage), outcome) {
@@ -89,14 +90,15 @@ impl LockRecipe {
         };
     }
 
-    /// A watch on this znode has fired.
+    /// Handles a watch event for this znode.
     pub(super) fn on_event(&mut self, path: &Path) {
         if matches!(&self.stage, Stage::Wait(watched) if watched == path) {
             self.stage = Stage::List;
         }
     }
 
-    /// The client stopped trusting its connection at `at`. A waiting one relies on its watch being set again.
+    /// Records that the client stopped trusting its connection at `at`. A client that is waiting
+    /// for the lock relies on its watch being re-registered.
     pub(super) fn on_disconnected(&mut self, at: Time) {
         self.release(at);
         self.is_asking = false;
@@ -105,14 +107,15 @@ impl LockRecipe {
         }
     }
 
-    /// The client has no session any more, or is about to close it.
+    /// Records that the client's session has ended, or is about to be closed.
     pub(super) fn on_session_ended(&mut self, now: Time) {
         self.on_disconnected(now);
         self.stage = Stage::Idle;
     }
 }
 
-/// What a session does next, given the names of all contenders: each is a session id, a hyphen and a number.
+/// Returns a session's next stage, given the znode names of all contenders. Each name consists of a
+/// session ID, a hyphen and a sequence number.
 fn rank(names: &[Bytes], session: i64, now: Time) -> Stage {
     let names = names.iter().filter_map(|it| str::from_utf8(it).ok()?.split_once('-'));
     let mut queue: Vec<(&str, &str)> = names.collect();

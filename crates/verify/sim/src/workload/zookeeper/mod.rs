@@ -1,5 +1,7 @@
-//! The workload of the theme `zookeeper`: clients with sessions, which send and receive frames. After the healing each must take
-//! the lock once more. Then all leave, and their sessions must expire.
+//! The ZooKeeper workload: clients with sessions that speak the wire protocol.
+//!
+//! After the faults end, each client must acquire the lock once more. All clients then stop, and
+//! their sessions must expire.
 
 mod client;
 mod link;
@@ -28,27 +30,28 @@ use zookeeper::{Outcome, Query};
 
 const CLIENTS: usize = 6;
 
-/// The deadline of the final phase, in election timeouts. A session timeout is a few of them.
+/// The deadline for the final phase, in election timeouts. A session timeout is a few election
+/// timeouts.
 const ELECTIONS_MAX: u32 = 100;
 
-/// The timer of a client's next action.
+/// The timer for a client's next action.
 struct ClientDue(usize);
 
-/// The timer of the next request that needs no session.
+/// The timer for the next administrative request, which needs no session.
 struct AdminDue;
 
-/// The workload of the theme `zookeeper`.
+/// The ZooKeeper workload.
 #[derive(Debug)]
 pub(crate) struct ZooKeeperWorkload {
     prng: Prng,
     clients: Vec<Client>,
     sockets: Sockets,
-    /// The clients begin once it exists.
+    /// The keyspace. The clients start once it exists.
     keyspace: OwnKeyspace,
     pending: Pending<()>,
-    /// The highest zxid that a client has received.
+    /// The highest zxid that any client has received.
     newest: Revision,
-    /// All clients have left, and no session and no ephemeral znode remains.
+    /// Whether all clients have stopped, and no session or ephemeral znode remains.
     is_empty: bool,
 }
 
@@ -102,8 +105,10 @@ impl Workload for ZooKeeperWorkload {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.is_empty) {
             let phases: Vec<Phase> = self.clients.iter().map(|it| it.phase).collect();
-            let what =
-                format!("sessions remain in the healed cluster; the clients are at {phases:?}");
+            let what = format!(
+                "the clients did not finish, or their sessions did not expire, after the \
+                     faults ended\n    client phases: {phases:?}"
+            );
             driver.world.violations.push(Violation::new("zookeeper/progress", what));
         }
     }
@@ -142,7 +147,7 @@ impl ZooKeeperWorkload {
         }
     }
 
-    /// Creates the keyspace at the beginning, and counts its sessions at the end.
+    /// Creates the keyspace at the start of the run, and counts its sessions at the end.
     fn on_admin_timer(&mut self, world: &mut World) {
         world.set_timer(world.params.election / 4, AdminDue);
         let request = if self.is_empty || !self.pending.is_empty() {
@@ -174,12 +179,12 @@ impl ZooKeeperWorkload {
     }
 }
 
-/// The client that has this connection.
+/// Returns the client that owns this connection.
 fn owner(clients: &mut [Client], id: ConnectionId) -> Option<&mut Client> {
     clients.iter_mut().find(|it| it.has(id))
 }
 
-/// Counts what the run has reached.
+/// Updates the run's counters from the history and the log.
 fn count(history: &mut History, log: &Log, counts: &mut Counts) {
     for call in history.connections.iter().flat_map(|it| it.calls.first()) {
         let is_return = call.asked != Asked::Connect(0) && call.reply.is_some();

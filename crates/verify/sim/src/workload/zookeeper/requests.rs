@@ -1,4 +1,5 @@
-//! Generates random requests. They use few znodes, so that they conflict and fire each other's watches.
+//! Generates random requests. They use only a few znodes, so that they conflict and trigger each
+//! other's watches.
 
 use crate::check::zookeeper::Asked;
 use base::prng::Prng;
@@ -8,7 +9,7 @@ use zookeeper::{Acl, Mode, Op, Path, Read, WatchKind, permission};
 /// The parent of the sequential znodes, which is never deleted.
 pub(super) const QUEUE: &str = "/queue";
 
-/// The znodes that come and go.
+/// The znodes that clients repeatedly create and delete.
 const PATHS: [&str; 5] = ["/a", "/a/x", "/a/y", "/b", "/c"];
 
 pub(super) fn create(path: impl Into<Path>, mode: Mode, is_sequential: bool) -> Op {
@@ -16,7 +17,7 @@ pub(super) fn create(path: impl Into<Path>, mode: Mode, is_sequential: bool) -> 
     Op::Create { path: path.into(), data: None, acls, mode, is_sequential }
 }
 
-/// A random write. `created` is a znode that it may delete.
+/// Generates a random write. `created` is a znode that the write may delete.
 pub(super) fn write(prng: &mut Prng, created: &mut Option<Bytes>) -> Asked {
     let count = if prng.chance(1, 5) { prng.between(2, 4) } else { 1 };
     Asked::Write((0..count).map(|_| op(prng, created)).collect())
@@ -37,7 +38,7 @@ fn op(prng: &mut Prng, created: &mut Option<Bytes>) -> Op {
     }
 }
 
-/// A random read, several of them, or a sync.
+/// Generates a random read, a batch of reads, or a sync.
 pub(super) fn read(prng: &mut Prng) -> Asked {
     let path = if prng.chance(1, 6) { QUEUE.into() } else { path(prng) };
     let watch = prng.chance(1, 2);

@@ -1,5 +1,6 @@
-//! Does what a ZooKeeper client library does: it keeps a session over connections, pings, gives up a silent connection,
-//! and sets its watches again on the next one. It records all that it sends and receives.
+//! Behaves like a ZooKeeper client library. It keeps a session across connections, sends pings,
+//! closes an unresponsive connection, and re-registers its watches on the next one. It also records
+//! everything that it sends and receives.
 
 use super::link::{Inbound, Link};
 use super::wire::{self, Frame, Handshake, Input, WATCH_KINDS};
@@ -14,19 +15,19 @@ use zookeeper::{Attachment, Change, Code, Event, Outcome, Read, Reply, WatchKind
 
 pub(super) const KEYSPACE: &str = "zookeeper";
 
-/// The sessions of one client, one after the other.
+/// The successive sessions of one client.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) client: usize,
     pub(super) timeout: Duration,
-    /// 0 while there is none.
+    /// The session ID, or 0 while there is no session.
     pub(super) id: i64,
     password: Bytes,
-    /// The highest zxid in any reply, also to a ping.
+    /// The highest zxid in any reply, including replies to pings.
     seen: i64,
     watches: Vec<Watch>,
     pub(super) connection: Option<Connection>,
-    /// The connections that have ended.
+    /// The histories of the connections that have closed.
     pub(super) past: Vec<ConnectionHistory>,
 }
 
@@ -35,20 +36,20 @@ pub(super) struct Session {
 pub(super) struct Connection {
     pub(super) link: Link,
     history: ConnectionHistory,
-    /// How many calls have their response.
+    /// The number of calls that have received a response.
     answered: usize,
-    /// The events that precede the reply to a `setWatches`.
+    /// The events received before the reply to a `setWatches` request.
     missed: VecDeque<Outcome>,
     last_received: Time,
     last_sent: Time,
 }
 
-/// What a frame means for the application.
+/// A decoded frame, as passed to the application.
 #[derive(Debug)]
 pub(super) enum Received {
     Nothing,
     Event(Change),
-    /// A call has its response. `place` is that among the calls of the connection.
+    /// A call has received its response. `place` is the call's index on the connection.
     Response {
         place: usize,
         call: Call,
@@ -69,7 +70,7 @@ impl Session {
         }
     }
 
-    /// Whether it can send requests.
+    /// Returns true if the session can send requests.
     pub(super) fn is_connected(&self) -> bool {
         self.connection.as_ref().is_some_and(|it| it.history.session.is_some())
             && !self.is_closing()
@@ -80,12 +81,12 @@ impl Session {
         last.is_some_and(|it| it.asked == Asked::Close)
     }
 
-    /// The requests without a response.
+    /// Returns the number of requests in flight.
     pub(super) fn in_flight(&self) -> usize {
         self.connection.as_ref().map_or(0, |it| it.history.calls.len() - it.answered)
     }
 
-    /// When the client gives up its connection, unless it receives something.
+    /// Returns the time when the client will close its connection, unless it receives data first.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.connection.as_ref().map(|it| it.last_received + self.timeout * 2 / 3)
     }
@@ -103,7 +104,7 @@ impl Session {
         self.send(Asked::Connect(self.id), newest, world);
     }
 
-    /// Closes the connection. Returns until when the client has trusted it.
+    /// Closes the connection, and returns the time until which the client trusted it.
     pub(super) fn disconnect(&mut self, world: &mut World) -> Time {
         let trusted_until = self.deadline().map_or(world.now(), |it| it.min(world.now()));
         if self.is_closing() {
@@ -117,13 +118,14 @@ impl Session {
         trusted_until
     }
 
-    /// The session has ended. The next connection begins a new one.
+    /// Forgets the session after it has ended. The next connection creates a new session.
     pub(super) fn forget(&mut self) {
         self.id = 0;
         self.watches.clear();
     }
 
-    /// Sends a request and returns its place among those of the connection. `newest`: see [`Call::newest`].
+    /// Sends a request, and returns its index on the connection. For `newest`, see
+    /// [`Call::newest`].
     pub(super) fn send(
         &mut self,
         asked: Asked,
@@ -140,7 +142,7 @@ impl Session {
         } else if let Some(frame) = wire::request(place as i32, &asked) {
             frame
         } else {
-            let what = format!("{asked:?} cannot be encoded");
+            let what = format!("failed to encode a request\n    request: {asked:?}");
             world.violations.push(Violation::new("zookeeper/api", what));
             return None;
         };
@@ -157,7 +159,7 @@ impl Session {
         Some(place)
     }
 
-    /// Pings if nothing was sent for a while.
+    /// Sends a ping if the connection has been idle for a while.
     pub(super) fn maybe_ping(&mut self, world: &mut World) {
         let is_due = |it: &&mut Connection| world.now().since(it.last_sent) >= self.timeout / 4;
         if let Some(connection) = self.connection.as_mut().filter(is_due) {
@@ -166,7 +168,8 @@ impl Session {
         }
     }
 
-    /// Handles a frame. `served`: see [`super::link::Outbound`]. Returns `None` if no server may send this frame now.
+    /// Handles a frame. Returns `None` if a correct server would not send this frame now. For
+    /// `served`, see [`super::link::Outbound`].
     pub(super) fn on_frame(
         &mut self,
         frame: Bytes,
@@ -227,7 +230,7 @@ impl Session {
         Some(Reply { zxid, outcomes: vec![Outcome::Connected { id, timeout_ms }] })
     }
 
-    /// Records the response to the oldest request without one.
+    /// Records the response to the oldest pending request.
     fn on_response(&mut self, reply: Option<Reply>, now: Time) -> Option<Received> {
         let Connection { history, answered, .. } = self.connection.as_mut()?;
         let place = *answered;
@@ -240,7 +243,8 @@ impl Session {
         Some(Received::Response { place, call: call.clone() })
     }
 
-    /// The requests that set the watches again, with at most `per_request` in each.
+    /// Returns the requests that re-register the watches, with at most `per_request` watches in
+    /// each.
     pub(super) fn set_watches(&self, per_request: usize) -> Vec<Asked> {
         let of_kind = |kind| self.watches.iter().filter(move |it| it.kind == kind);
         let again =
@@ -250,7 +254,8 @@ impl Session {
     }
 }
 
-/// The outcome of one watch of a `setWatches`: the next of its events, if that is for this watch.
+/// Returns the outcome for one watch in a `setWatches` request. This is the next missed event, if
+/// that event belongs to the watch.
 fn take_missed(missed: &mut VecDeque<Outcome>, read: &Read) -> Outcome {
     let is_own = match (read, missed.front()) {
         (Read::Watch { path, kind, .. }, Some(Outcome::Missed { path: changed, event })) => {

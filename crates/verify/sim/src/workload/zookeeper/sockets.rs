@@ -1,5 +1,6 @@
-//! The nodes' ends of the connections. Like the server's socket task, it moves bytes and steps between a link, an
-//! [`api::zookeeper::Connection`] and a lane, and decides nothing.
+//! The server side of the client connections. Like the server's socket task, it only moves bytes
+//! and steps between a link, an [`api::zookeeper::Connection`] and a lane, and makes no decisions
+//! of its own.
 
 use super::link::{Inbound, Outbound, ReachesNode};
 use super::session::KEYSPACE;
@@ -16,10 +17,10 @@ use node::event::{Body, Change, ClientInput, ClientOutput, ConnectionId, Service
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The lane gets credit in steps of this size.
+/// The granularity in which flow-control credit is returned to the lane, in bytes.
 const CREDIT_BYTES: u64 = 32 << 10;
 
-/// The open connections of all nodes.
+/// The open connections on all nodes.
 #[derive(Default, Debug)]
 pub(super) struct Sockets(BTreeMap<ConnectionId, Socket>);
 
@@ -30,7 +31,7 @@ struct Socket {
     delay: Duration,
     protocol: Connection,
     input: BytesMut,
-    /// The bytes of the outputs that were taken and not credited.
+    /// The number of output bytes that have been consumed but not credited yet.
     taken: u64,
 }
 
@@ -61,7 +62,7 @@ impl Sockets {
         }
     }
 
-    /// Returns what the client is to get.
+    /// Handles output from a lane, and returns the frames to send to the client.
     pub(super) fn on_output(
         &mut self,
         id: ConnectionId,
@@ -76,7 +77,7 @@ impl Sockets {
             other => matches!(other, ClientOutput::Response(Ok(_))),
         };
         if is_malformed || written == Err(Disconnect::NO_REQUEST) {
-            let what = format!("this is not the response to one request: {output:?}");
+            let what = format!("expected the response to a single request\n    output: {output:?}");
             world.violations.push(Violation::new("zookeeper/api", what));
         }
         let is_last = written.is_err();
@@ -111,7 +112,7 @@ impl Sockets {
 impl Socket {
     fn read(&mut self, world: &mut World) {
         if let Err(Disconnect(why)) = self.take_frames(world) {
-            let what = format!("a correct frame was refused: {why}");
+            let what = format!("the server rejected a valid frame: {why}");
             world.violations.push(Violation::new("zookeeper/api", what));
         }
     }
@@ -159,7 +160,7 @@ impl Socket {
             ClientOutput::Event(Change::ZooKeeper(change)) => self.protocol.on_event(change, out),
             ClientOutput::Event(_) => {}
             ClientOutput::Pong => self.protocol.on_pong(out),
-            ClientOutput::Closed(_) => return Err(Disconnect("the node has closed it")),
+            ClientOutput::Closed(_) => return Err(Disconnect("the node closed the connection")),
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
-//! The client's side of ZooKeeper's wire format, for the requests that this workload sends. It shares no code with
-//! `api/zookeeper`, and rejects a frame that lacks bytes or has some left over.
+//! The client side of the ZooKeeper wire format, for the requests that this workload sends. It
+//! shares no code with `api/zookeeper`, and rejects frames that are truncated or have trailing
+//! bytes.
 
 use crate::check::zookeeper::Asked;
 use base::Revision;
@@ -26,7 +27,7 @@ const SET_WATCHES2: i32 = 105;
 const ADD_WATCH: i32 = 106;
 const CLOSE_SESSION: i32 = -11;
 
-/// The lists of a `setWatches2`, in their order.
+/// The watch lists in a `setWatches2` request, in wire order.
 pub(super) const WATCH_KINDS: [WatchKind; 5] = [
     WatchKind::Data,
     WatchKind::Exists,
@@ -49,7 +50,8 @@ const CODES: [(i32, Code); 10] = [
     (-125, Code::QuotaExceeded),
 ];
 
-/// The fields of a connect request, and but for `seen` of its response. The id is 0 if there is no session.
+/// The fields of a connect request. The response has the same fields, except for `seen`. The
+/// session ID is 0 if there is no session.
 #[derive(Debug)]
 pub(super) struct Handshake {
     pub(super) seen: i64,
@@ -58,12 +60,12 @@ pub(super) struct Handshake {
     pub(super) password: Bytes,
 }
 
-/// A frame of an established connection.
+/// A frame on an established connection.
 #[derive(Debug)]
 pub(super) enum Frame {
-    /// Its ACL is empty.
+    /// A watch event. Its ACL is empty.
     Event(Change),
-    /// An event that a `setWatches` has caused. It has no zxid.
+    /// A missed event that is reported in response to `setWatches`. It has no zxid.
     Missed(Outcome),
     Pong {
         zxid: i64,
@@ -76,7 +78,7 @@ pub(super) enum Frame {
     },
 }
 
-/// The fields of a request.
+/// A buffer for encoding the fields of a request.
 #[derive(Default)]
 struct Output(Vec<u8>);
 
@@ -94,7 +96,7 @@ pub(super) fn ping() -> Vec<u8> {
     Output::default().int(PING_XID).int(PING).frame()
 }
 
-/// `None` for a request that this file cannot encode.
+/// Encodes a request. Returns `None` if this module does not support it.
 pub(super) fn request(xid: i32, asked: &Asked) -> Option<Vec<u8>> {
     let mut out = Output::default();
     out.int(xid);
@@ -112,7 +114,8 @@ pub(super) fn request(xid: i32, asked: &Asked) -> Option<Vec<u8>> {
     Some(out.frame())
 }
 
-/// A `check` exists only in a `multi`.
+/// Returns true if the request must be sent as a `multi`. A `check` operation is only valid inside
+/// one.
 fn is_multi(asked: &Asked) -> bool {
     match asked {
         Asked::Write(ops) => matches!(ops[..], [Op::Check { .. }] | [_, _, ..]),
@@ -247,7 +250,7 @@ impl Input {
         }
     }
 
-    /// A string, or the next of several frames.
+    /// Reads a length-prefixed string, or the next of several frames.
     pub(super) fn string(&mut self) -> Option<Bytes> {
         self.buffer()?
     }
@@ -282,7 +285,7 @@ impl Input {
         self.finish(Handshake { seen: 0, timeout_ms, id, password })
     }
 
-    /// Decodes any later frame.
+    /// Decodes any frame after the handshake.
     pub(super) fn frame(mut self) -> Option<Frame> {
         let xid = self.int()?;
         let zxid = self.long()?;
@@ -302,7 +305,7 @@ impl Input {
         }
     }
 
-    /// Decodes the body of a reply with this error code. That of a `setWatches` has no outcomes.
+    /// Decodes the body of a reply with the given error code. A `setWatches` reply has no outcomes.
     pub(super) fn outcomes(mut self, asked: &Asked, error: i32) -> Option<Vec<Outcome>> {
         let outcomes = match asked {
             _ if error != 0 => vec![failure(error)?],

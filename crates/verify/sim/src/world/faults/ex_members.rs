@@ -1,7 +1,8 @@
-//! Turns every removed member into an attacker, however it was removed.
+//! Turns every removed member into an attacker, regardless of how it was removed.
 //!
-//! The attacker keeps its link and requests data, both under its own id and under a second one that it announces. It begins to
-//! announce that id while its removal is still in progress. No node may answer any of these requests.
+//! The attacker keeps its connection open and requests data, both under its own ID and under an
+//! alias that it announces. It starts announcing the alias while its removal is still in progress.
+//! No node may respond to any of these requests.
 
 use crate::record::{Violation, name};
 use base::{GroupId, KeyspaceId, NodeId, Time};
@@ -12,25 +13,29 @@ use node::lane::Lane;
 use node::peer::forge;
 use std::collections::BTreeMap;
 
-/// Appears in the attacker's requests, and so in any response to them.
+/// A marker in the attacker's requests. Any response echoes it, which is how responses are
+/// detected.
 const MARKER: u64 = 0x5eed_bad0_5eed_bad0;
 
-/// The second id of every attacker.
+/// The alias that every attacker announces.
 const ALIAS: NodeId = NodeId(MARKER + 1);
 
-/// An attacker gives up after so many attempts at one node, so that the cluster can become idle.
+/// The number of attempts per node after which an attacker gives up, so that the cluster can become
+/// idle.
 const ATTEMPTS_MAX: u32 = 12;
 
-/// The attacks of one run.
+/// The state of all attackers in a run.
 #[derive(Debug, Default)]
 pub(in crate::world) struct ExMembers {
-    /// For each node and attacker, the attempts since the removal and the time of the next one.
+    /// For each node and attacker, the number of attempts since the removal and the time of the
+    /// next attempt.
     attacks: BTreeMap<(usize, NodeId), (u32, Time)>,
     requests: u64,
 }
 
 impl ExMembers {
-    /// The frames that arrive at a node now. The next ones follow at `next`.
+    /// Returns the attack frames to deliver to a node now, and schedules the next attempt for
+    /// `next`.
     pub(in crate::world) fn frames(
         &mut self,
         node: usize,
@@ -68,7 +73,7 @@ impl ExMembers {
         frames
     }
 
-    /// Checks a frame that a node sends.
+    /// Returns a violation if an outgoing frame is a response to an attacker.
     pub(in crate::world) fn check(
         &self,
         node: usize,
@@ -78,7 +83,7 @@ impl ExMembers {
         let is_attacker = to == ALIAS || self.attacks.contains_key(&(node, to));
         let is_response = is_attacker && frame.windows(8).any(|it| it == MARKER.to_le_bytes());
         let what =
-            || format!("{} has answered a request from {to}, which is not a member", name(node));
+            || format!("{} responded to a request from {to}, which is not a member", name(node));
         is_response.then(|| Violation::new("trust", what()))
     }
 }

@@ -1,4 +1,4 @@
-//! Applies faults to the world and heals them.
+//! Injects faults into the world, and ends them.
 
 pub(super) mod ex_members;
 mod rollback;
@@ -19,7 +19,8 @@ use base::{NodeId, Time};
 use core::time::Duration;
 use node::event::{Class, Event};
 
-/// The fault controls of a world. Each fault is recorded, so that a script can repeat it.
+/// The interface for injecting faults. Each fault is recorded, so that the run can be replayed from
+/// a script.
 pub(crate) struct Faults<'a> {
     world: &'a mut World,
 }
@@ -35,7 +36,7 @@ impl Faults<'_> {
         self.world.record_step(|| ScriptAction::Intervention(intervention));
     }
 
-    /// A node crashes.
+    /// Crashes a node, either now or at the given moment.
     pub(crate) fn crash(&mut self, node: usize, crash: Crash, moment: Moment) {
         self.record(Intervention::Crash { node, crash, moment });
         if moment == Moment::Now {
@@ -45,7 +46,7 @@ impl Faults<'_> {
         }
     }
 
-    /// A process stops for a while, like one that swaps.
+    /// Pauses a process for `span`, as heavy swapping would.
     pub(crate) fn pause(&mut self, node: usize, span: Duration) {
         self.record(Intervention::Pause { node, span });
         self.world.counts.pauses += 1;
@@ -66,7 +67,7 @@ impl Faults<'_> {
         });
     }
 
-    /// Begins a graceful shutdown. The node reports when it may be stopped.
+    /// Starts a graceful shutdown. The node reports when it can be stopped.
     pub(crate) fn leave(&mut self, node: usize) {
         self.record(Intervention::Leave { node });
         self.world
@@ -74,26 +75,27 @@ impl Faults<'_> {
         self.world.deliver(node, Event::Leave);
     }
 
-    /// A node's clock jumps ahead.
+    /// Moves a node's clock forward by `span`.
     pub(crate) fn jump(&mut self, node: usize, span: Duration) {
         self.record(Intervention::Jump { node, span });
         self.world.counts.jumps += 1;
         self.world.hosts.at_mut(node).jump(span);
         self.world
-            .record_event(EventKind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
-        self.world
-            .trace(Traced::ClockJump, &[node as u64], || format!("jump  {node} by {span:.1?}"));
+            .record_event(EventKind::Note, node, || format!("clock jumps forward by {span:.1?}"));
+        self.world.trace(Traced::ClockJump, &[node as u64], || {
+            format!("jump  {} by {span:.1?}", name(node))
+        });
         self.world.hosts.arm(&mut self.world.scheduler, node);
     }
 
-    /// A node's disk is slow or hangs for a while.
+    /// Makes a node's disk slow or unresponsive for `span`.
     pub(crate) fn degrade_disk(&mut self, node: usize, disk_fault: DiskFault, span: Duration) {
         self.record(Intervention::DegradeDisk { node, disk_fault, span });
         let now = self.world.now();
         let until = self.world.now() + span;
         let (count, content) = match disk_fault {
-            DiskFault::Slow => (&mut self.world.counts.slow_disks, "its disk is slow"),
-            DiskFault::Hung => (&mut self.world.counts.hung_disks, "its disk hangs"),
+            DiskFault::Slow => (&mut self.world.counts.slow_disks, "disk is slow"),
+            DiskFault::Hung => (&mut self.world.counts.hung_disks, "disk hangs"),
         };
         *count += 1;
         self.world.recorder.timeline.add(|| TimelineEvent {
@@ -107,19 +109,21 @@ impl Faults<'_> {
         });
         self.world.hosts.at_mut(node).disk.degrade_disk(disk_fault, until);
         self.world.trace(Traced::DegradeDisk, &[node as u64, until.0], || {
-            format!("disk  {node} {content}")
+            format!("disk  {}: {content}", name(node))
         });
     }
 
-    /// A read fails when this node starts the next time.
+    /// Makes a disk read fail during the node's next startup, after `after` successful reads.
     pub(crate) fn misread(&mut self, node: usize, after: u64) {
         self.record(Intervention::Misread { node, after });
         self.world.hosts.at_mut(node).disk.misread(after);
     }
 
-    /// Destroys a node's disk and crashes the node; returns whether it did. To stay within the guarantees, that
-    /// happens only after the metadata group has recorded its incarnation, after every other node that has lost a disk
-    /// is ready again, and while enough others are up.
+    /// Destroys a node's disk and crashes the node. Returns false, and does nothing, if the cluster
+    /// is not guaranteed to survive the loss.
+    ///
+    /// The loss is only allowed if the metadata group has recorded the disk's incarnation, every
+    /// other node that lost a disk is ready again, and a majority of nodes remains up.
     pub(crate) fn lose(&mut self, node: usize) -> bool {
         let others: Vec<usize> = self.world.up().into_iter().filter(|it| *it != node).collect();
         let id = self.world.hosts.at(node).id;
@@ -140,14 +144,11 @@ impl Faults<'_> {
         self.world.hosts.at_mut(node).lost_as = Some(id);
         self.world.invariants.on_disk_lost(id);
         self.world.counts.losses += 1;
-        self.world.record_event(EventKind::Disk, node, || {
-            "its disk is lost, with all that it held".into()
-        });
+        self.world.record_event(EventKind::Disk, node, || "disk is lost with all its data".into());
         self.world.crash_now(node, Crash::Power);
         self.world.hosts.at_mut(node).lose_disk();
-        self.world.trace(Traced::LoseDisk, &[node as u64], || {
-            format!("lose  the disk of {}", name(node))
-        });
+        self.world
+            .trace(Traced::LoseDisk, &[node as u64], || format!("lose  disk of {}", name(node)));
         true
     }
 
@@ -159,7 +160,8 @@ impl Faults<'_> {
             corruption,
             Corruption::Newest | Corruption::Older | Corruption::ShardsMissing
         ) || self.may_lose_data(node);
-        // Files that miss a key rotation while they are away cannot be read any more.
+        // Don't move encrypted files away. They would be unreadable if the keys were rotated in the
+        // meantime.
         let allowed = allowed
             && (corruption != Corruption::ShardsMissing
                 || self.world.params.encryption == Encryption::Never);
@@ -193,12 +195,13 @@ impl Faults<'_> {
             | Corruption::ShardsMissing
             | Corruption::WithoutFallback => &mut self.world.counts.corrupted_checkpoints,
         } += 1;
-        let content = || format!("disk  {} {corruption:?} {what}", name(node));
-        self.world.record_event(EventKind::Disk, node, content);
+        self.world.record_event(EventKind::Disk, node, || format!("{corruption}: {what}"));
+        let content = || format!("disk  {} {corruption}: {what}", name(node));
         self.world.trace(Traced::Corrupt, &[node as u64], content);
     }
 
-    /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
+    /// Returns true if a quorum remains without this node, not counting nodes that have lost data
+    /// or were never voters.
     fn may_lose_data(&self, node: usize) -> bool {
         let lost_data = |it: &usize| {
             let Host { checkpoints, disk, lost_as, .. } = self.world.hosts.at(*it);
@@ -207,33 +210,34 @@ impl Faults<'_> {
         let healthy: Vec<NodeId> =
             (0..self.world.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
         if self.world.params.theme == Theme::ShardDamage {
-            // Any two nodes may be a majority of some shard.
+            // Any two nodes may form a majority of some shard, so only one node may lose data at a
+            // time.
             return healthy.len() + 1 == self.world.size();
         }
         self.world.params.faults.excess_corruption
             || self.world.params.voters.are_enough(|id| healthy.contains(&id))
     }
 
-    /// A node's disk is full, up to so many bytes, until it is freed.
+    /// Fills a node's disk, leaving `rest` bytes free, until [`Self::free`] is called.
     pub(crate) fn fill(&mut self, node: usize, rest: u64) {
         self.record(Intervention::Fill { node, rest });
         self.world.counts.fills += 1;
         self.world.hosts.at_mut(node).disk.fill(rest);
-        self.world.record_event(EventKind::Disk, node, || "its disk is full".into());
+        self.world.record_event(EventKind::Disk, node, || "disk is full".into());
         self.world
             .trace(Traced::FillDisk, &[node as u64, rest], || format!("full  {}", name(node)));
     }
 
-    /// Removes the space limit of a node's disk.
+    /// Removes the space limit from a node's disk.
     pub(crate) fn free(&mut self, node: usize) {
         self.record(Intervention::Free { node });
         self.world.hosts.at_mut(node).disk.free();
-        self.world.record_event(EventKind::Disk, node, || "its disk has free space again".into());
+        self.world.record_event(EventKind::Disk, node, || "disk has free space again".into());
         self.world
             .trace(Traced::FreeDiskOrLeave, &[node as u64], || format!("free  {}", name(node)));
     }
 
-    /// Ends the connections between two nodes, those of one class or all.
+    /// Breaks the connections between two nodes, either for one traffic class or for all.
     pub(crate) fn hang_up(
         &mut self,
         one: usize,
@@ -247,7 +251,7 @@ impl Faults<'_> {
         }
     }
 
-    /// Starts a network fault and returns the id with which to end it.
+    /// Starts a network fault, and returns an ID to pass to [`Self::mend`].
     pub(crate) fn cut(&mut self, cut: Cut) -> u64 {
         let name = self.world.number();
         self.cut_as(name, cut);
@@ -257,16 +261,16 @@ impl Faults<'_> {
     fn cut_as(&mut self, name: u64, cut: Cut) {
         assert!(
             self.world.scheduler.healed_at.is_none(),
-            "a partition after the faults ended: {cut:?}"
+            "network fault after the fault phase has ended: {cut}"
         );
         self.record(Intervention::Cut { name, cut });
-        self.world.trace(Traced::Cut, &[name], || format!("cut   {cut:?}"));
+        self.world.trace(Traced::Cut, &[name], || format!("cut   {cut}"));
         let now = self.world.now();
         self.world.recorder.timeline.add(|| {
             let (node, to, content) = match cut {
-                Cut::Isolate(node) => (node, None, "is cut off from all others".into()),
+                Cut::Isolate(node) => (node, None, "is isolated from all other nodes".into()),
                 Cut::OneWay(from, to) => {
-                    (from, Some(to), "nothing gets through in this direction".into())
+                    (from, Some(to), "messages in this direction are dropped".into())
                 }
                 Cut::Flap(one, other, _) | Cut::Slow(one, other, _) => {
                     (one, Some(other), cut.to_string())
@@ -282,7 +286,8 @@ impl Faults<'_> {
         self.world.network.net.cut(name, cut);
     }
 
-    /// Performs a scripted action. The operator handles those that are requests to a node.
+    /// Performs a scripted action. Leadership transfers and backups are left to the operator
+    /// workload.
     pub(crate) fn act(&mut self, intervention: &Intervention) {
         match *intervention {
             Intervention::Crash { node, crash, moment } => self.crash(node, crash, moment),
@@ -322,24 +327,30 @@ impl Faults<'_> {
         }
     }
 
-    /// Ends a cut.
+    /// Ends a network fault.
     pub(crate) fn mend(&mut self, name: u64) {
         self.record(Intervention::Mend { name });
         let now = self.world.now();
         self.world.recorder.timeline.add(|| TimelineEvent {
             term: name,
-            ..TimelineEvent::new(EventKind::Cut, now, None, "mended".into())
+            ..TimelineEvent::new(EventKind::Cut, now, None, "network fault ends".into())
         });
         self.world.network.net.mend(name);
     }
 
-    /// No more faults: everything runs, everything arrives.
+    /// Ends the fault phase: heals the network, clears disk faults and pauses, and restarts every
+    /// node that is down.
     pub(crate) fn heal(&mut self) {
         self.record(Intervention::Heal);
         self.world.trace(Traced::Heal, &[], || "heal".into());
         let now = self.world.now();
         self.world.recorder.timeline.add(|| {
-            TimelineEvent::new(EventKind::Note, now, None, "no more faults: recovery begins".into())
+            TimelineEvent::new(
+                EventKind::Note,
+                now,
+                None,
+                "all faults end, and recovery begins".into(),
+            )
         });
         self.world.network.net.heal();
         self.world.params.faults.notice = 10_000;
@@ -349,7 +360,8 @@ impl Faults<'_> {
         }
         for node in 0..self.world.size() {
             let host = self.world.hosts.at_mut(node);
-            // The next turn of a paused node is queued for the end of a pause.
+            // A paused node's next turn is scheduled for the end of its pause, so a new turn must
+            // be scheduled.
             host.awake &= host.paused == Time::ZERO;
             host.paused = Time::ZERO;
             host.pending_crash = None;

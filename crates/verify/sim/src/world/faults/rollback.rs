@@ -1,4 +1,5 @@
-//! Puts an older copy of a node's disk back, where the system promises to survive that.
+//! Rolls a node's disk back to an older snapshot, in situations where the system guarantees to
+//! survive that.
 
 use super::Faults;
 use crate::hardware::disk::Crash;
@@ -10,7 +11,8 @@ use base::GroupId;
 use consensus::contract::Status;
 
 impl Faults<'_> {
-    /// Copies a node's disk, as a snapshot of its volume does, and returns whether it did.
+    /// Takes a snapshot of a node's disk, like a volume snapshot. Returns false if the disk is not
+    /// eligible.
     pub(crate) fn copy_disk(&mut self, node: usize) -> bool {
         let host = self.world.hosts.at_mut(node);
         if !host.disk.votes() || host.disk.is_limited() {
@@ -18,16 +20,17 @@ impl Faults<'_> {
         }
         host.copy = Some(Box::new((host.disk.clone(), host.checkpoints.clone())));
         self.record(Intervention::CopyDisk { node });
-        self.world.trace(Traced::CopyDisk, &[node as u64], || {
-            format!("copy  the disk of {}", name(node))
-        });
+        self.world
+            .trace(Traced::CopyDisk, &[node as u64], || format!("copy  disk of {}", name(node)));
         true
     }
 
-    /// Kills a node and puts that copy back; returns whether it did.
+    /// Kills a node and rolls its disk back to the snapshot. Returns false if that is not safe
+    /// right now.
     ///
-    /// The node votes until a leader notices, so what it forgets must be safe without it: in each of its groups it is
-    /// a follower, and all other replicas have the same ballot and the same log on their disks.
+    /// The node keeps voting until a leader detects the rollback, so the data that it loses must be
+    /// safe without it. The node must therefore be a follower in all its groups, and all other
+    /// replicas must have the same ballot and log on disk.
     pub(crate) fn roll_back(&mut self, node: usize) -> bool {
         let is_settled = |group| self.is_settled(group, node);
         let shards = self.world.hosts.at(node).lane.iter().flat_map(|lane| lane.shards_here());
@@ -41,21 +44,22 @@ impl Faults<'_> {
         };
         self.record(Intervention::RollBack { node });
         self.world.counts.rollbacks += 1;
-        self.world
-            .record_event(EventKind::Disk, node, || "its disk goes back to an older copy".into());
+        self.world.record_event(EventKind::Disk, node, || {
+            "disk is rolled back to an older snapshot".into()
+        });
         self.world.crash_now(node, Crash::Kill);
         let host = self.world.hosts.at_mut(node);
         let (disk, checkpoints) = *copy;
         host.disk.restore(disk);
         host.checkpoints = checkpoints;
         host.checkpoints.rolled_back = true;
-        self.world.trace(Traced::RollBack, &[node as u64], || {
-            format!("back  the disk of {}", name(node))
-        });
+        self.world
+            .trace(Traced::RollBack, &[node as u64], || format!("rollback disk of {}", name(node)));
         true
     }
 
-    /// Whether every replica votes in the group and has all of the log of its leader, which is not `follower`.
+    /// Returns true if the group has a leader other than `follower`, and every replica is a voter
+    /// that has the leader's whole log.
     fn is_settled(&self, group: GroupId, follower: usize) -> bool {
         let status = |node| self.world.hosts.at(node).lane.as_ref()?.protocol_status(group);
         let leader = (0..self.world.size())
@@ -68,7 +72,8 @@ impl Faults<'_> {
                     && !it.synchronizing
                     && (it.ballot, it.confirmed) == (leader.ballot, leader.last)
             };
-            // All nodes run, or the metadata group is not settled. Not all have a shard.
+            // Every node must have a running replica of the metadata group and of `default`, but
+            // only some nodes hold a given shard.
             let is_shard = group > GroupId::DEFAULT;
             (0..self.world.size()).all(|node| status(node).map_or(is_shard, has_all))
         })

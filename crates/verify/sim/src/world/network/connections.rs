@@ -27,7 +27,7 @@ pub(in crate::world) struct TcpConnections<'a> {
     pub(in crate::world) retransmission: &'a mut Option<RetransmissionChecker>,
     pub(in crate::world) net: &'a mut SimNetwork,
     pub(in crate::world) late_arrivals: &'a mut Vec<Time>,
-    /// The chance, in 10,000, that a node is notified of a closed socket.
+    /// The probability that a node is notified of a closed socket, in parts per 10,000.
     pub(in crate::world) notice: u64,
     pub(in crate::world) scheduler: &'a mut Scheduler,
     pub(in crate::world) hosts: &'a mut Hosts,
@@ -62,7 +62,7 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// Sends a frame, or drops it if its connection is closed or full.
+    /// Sends a frame, or drops it if its connection is closed or the send queue is full.
     pub(in crate::world) fn send(&mut self, link: Link, class: Class, frame: &Bytes) {
         let Link { from, to } = link;
         let sent = self.scheduler.now();
@@ -95,7 +95,7 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// A link takes what it can.
+    /// Transmits as much queued data as the link accepts now, and schedules the arrivals.
     fn pump(&mut self, route: Link) {
         let now = self.scheduler.now();
         let slow = self.net.late(route.from, route.to);
@@ -145,7 +145,7 @@ impl TcpConnections<'_> {
         read.into_iter().for_each(|tcp_frame| self.read(tcp_frame));
     }
 
-    /// The receiver reads a frame.
+    /// Delivers a frame to the receiving node, after verifying its checksum.
     fn read(&mut self, TcpFrame { route, frame, frame_events }: TcpFrame) {
         let since = self.hosts.at(route.from).since.max(self.hosts.at(route.to).since);
         if self.hosts.at(route.to).lane.is_none() || route.sent < since {
@@ -163,7 +163,8 @@ impl TcpConnections<'_> {
         self.hosts.deliver(self.scheduler, route.to, Event::Frame { from, frame });
     }
 
-    /// The kernel sends again what was not acknowledged, and gives up after a while.
+    /// Simulates the kernel's retransmission of unacknowledged data, with exponential backoff. The
+    /// connection is closed when it times out.
     fn on_resend(&mut self, key: ConnectionKey, number: u64, since: Time, pause: Duration) {
         let now = self.scheduler.now();
         let (from, to, _) = key;
@@ -185,7 +186,7 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// Ends the connections between two nodes, those of one class or all.
+    /// Breaks the connections between two nodes, either for one traffic class or for all.
     pub(in crate::world) fn hang_up(
         &mut self,
         one: usize,
@@ -195,7 +196,7 @@ impl TcpConnections<'_> {
     ) {
         let trace_numbers = [one as u64, other as u64, notified as u64];
         self.recorder.trace.add(self.scheduler.now(), Traced::HangUp, &trace_numbers, || {
-            format!("end   {one} {other} {class:?} {notified:?}")
+            format!("break {} to {}: {notified}", name(one), name(other))
         });
         for class in Class::ALL.into_iter().filter(|it| class.is_none_or(|class| class == *it)) {
             self.end((one, other, class), notified);
@@ -214,7 +215,7 @@ impl TcpConnections<'_> {
         let Some(number) = self.tcp.kill(key) else { return };
         self.counts.ended += 1;
         let soon = self.tcp.trip(from, to) / 2;
-        // What is not acknowledged for long ends a connection too.
+        // A sender that is not notified finds out when the connection times out.
         let wait = if notified.sender() { soon } else { self.tcp.timeout() };
         self.scheduler.queue(wait, WorldEvent::TcpEvent(TcpEvent::Closed { key, number }));
         if notified.receiver() {
@@ -222,7 +223,7 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// The sender closes a connection, or learns that it is closed.
+    /// Closes the sender's end of a connection, and drops the frames in its send queue.
     fn close(&mut self, key: ConnectionKey) {
         let (from, to, class) = key;
         for TcpFrame { route, frame, .. } in self.tcp.shut(key) {
@@ -246,7 +247,7 @@ impl TcpConnections<'_> {
         }
         let passes = self.passes_both_ways(from, to);
         if passes && self.hosts.at(to).lane.is_some() {
-            // One round trip for the connection, one for the greeting.
+            // The TCP handshake and the peer handshake take one round trip each.
             let wait = self.tcp.trip(from, to) * 2;
             return self
                 .scheduler
@@ -269,7 +270,8 @@ impl TcpConnections<'_> {
             return self.dial(key, later);
         }
         self.open(key);
-        // A node that accepts a connection from an unreachable peer redials at once.
+        // A node that accepts a connection from a previously unreachable peer redials that peer
+        // immediately.
         for class in Class::ALL {
             if !self.tcp.is_open((to, from, class)) {
                 self.dial((to, from, class), Duration::ZERO);
@@ -277,7 +279,8 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// Opens a connection and notifies both ends. The sender first learns that earlier frames may be lost.
+    /// Opens a connection and notifies both ends. The sender is first notified that earlier frames
+    /// may have been lost.
     fn open(&mut self, key: ConnectionKey) {
         let (from, to, class) = key;
         self.tcp.open(key);
@@ -289,7 +292,8 @@ impl TcpConnections<'_> {
         self.notify_link(from, to, opened);
     }
 
-    /// A node wants something done with its connections to another one.
+    /// Handles a node's request to dial standby connections to a peer, switch to them, or cancel
+    /// them.
     pub(in crate::world) fn connect(&mut self, route: Link, wanted: Connections) {
         match wanted {
             Connections::DialBeside => {
@@ -358,7 +362,8 @@ impl TcpConnections<'_> {
         self.hosts.deliver(self.scheduler, from, event);
     }
 
-    /// Dials all peers of a new process, and closes their connections to the previous process.
+    /// Dials all peers of a newly started process, and closes their connections to the previous
+    /// process.
     pub(in crate::world) fn dial_peers(&mut self, node: usize) {
         let soon = self.tcp.dial_soon();
         for peer in (0..self.hosts.len()).filter(|peer| *peer != node) {
@@ -367,7 +372,7 @@ impl TcpConnections<'_> {
         self.close_dead(|(_, to, _)| to == node);
     }
 
-    /// Connections over which nothing arrives are closed soon.
+    /// Closes the selected dead connections after one round trip.
     fn close_dead(&mut self, which: impl Fn(ConnectionKey) -> bool) {
         for key in self.tcp.dead().into_iter().filter(|key| which(*key)) {
             let wait = self.tcp.trip(key.0, key.1);
@@ -376,7 +381,7 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// Packets get through everywhere: dead connections are closed, and what was lost is sent again soon.
+    /// Ends all packet loss. Dead connections are closed, and stalled ones retransmit soon.
     pub(in crate::world) fn heal(&mut self) {
         self.tcp.heal();
         self.close_dead(|_| true);
@@ -389,7 +394,8 @@ impl TcpConnections<'_> {
         }
     }
 
-    /// A process has ended: the kernel closes its connections, and the others may hear of it.
+    /// Closes the connections of a process that has exited, as its kernel would. Its peers may or
+    /// may not be notified.
     pub(in crate::world) fn close_connections(&mut self, node: usize) {
         self.tcp.forget(node);
         for peer in (0..self.hosts.len()).filter(|peer| *peer != node) {

@@ -1,4 +1,4 @@
-//! Carries frames one by one, in runs without TCP.
+//! Delivers frames individually, in runs that do not simulate TCP.
 
 use crate::hardware::net::{FrameRoute, SimNetwork};
 use crate::record::Link;
@@ -15,11 +15,11 @@ use bytes::Bytes;
 use core::time::Duration;
 use node::event::{Class, Event};
 
-/// The links between all nodes. They lose, double and reorder frames.
+/// The links between all nodes. They can lose, duplicate and reorder frames.
 pub(in crate::world) struct LossyLinks<'a> {
     pub(in crate::world) net: &'a mut SimNetwork,
     pub(in crate::world) late_arrivals: &'a mut Vec<Time>,
-    /// The chance, in 10,000, that a node is notified of a closed socket.
+    /// The probability that a node is notified of a closed socket, in parts per 10,000.
     pub(in crate::world) notice: u64,
     pub(in crate::world) scheduler: &'a mut Scheduler,
     pub(in crate::world) hosts: &'a mut Hosts,
@@ -28,7 +28,7 @@ pub(in crate::world) struct LossyLinks<'a> {
 }
 
 impl LossyLinks<'_> {
-    /// Sends a frame, which arrives never, once or twice.
+    /// Sends a frame, which may be delivered zero, one or two times.
     pub(in crate::world) fn send(&mut self, link: Link, class: Class, frame: &Bytes) {
         let Link { from, to } = link;
         let hash = hash64(frame);
@@ -54,7 +54,8 @@ impl LossyLinks<'_> {
         }
     }
 
-    /// Receives a frame. As in the real server, a checksum mismatch drops the frame and the connection.
+    /// Receives a frame. As in the real server, a checksum mismatch drops the frame and the
+    /// connection.
     pub(in crate::world) fn on_frame(
         &mut self,
         route: FrameRoute,
@@ -79,7 +80,7 @@ impl LossyLinks<'_> {
                 self.scheduler.now(),
                 Traced::BadChecksum,
                 &[from as u64, to as u64],
-                || format!("drop  {from} to {to}: the checksum does not fit"),
+                || format!("drop  {} to {}: checksum mismatch", name(from), name(to)),
             );
             self.hang_up(&route);
         } else {
@@ -105,8 +106,8 @@ impl LossyLinks<'_> {
         }
     }
 
-    /// The others may hear that a node's sockets are open or closed; a node that
-    /// starts may hear of them.
+    /// Notifies a node and its peers that the links between them went up or down. Each notification
+    /// may be lost.
     pub(in crate::world) fn sockets(&mut self, node: usize, up: bool) {
         for peer in (0..self.hosts.len()).filter(|peer| *peer != node) {
             for (notified, of) in [(peer, node), (node, peer)] {

@@ -1,4 +1,4 @@
-//! Carries frames between nodes: over `connections` in runs with TCP, and otherwise over `links`.
+//! Delivers frames between nodes, using `connections` in runs with TCP and `links` otherwise.
 
 mod connections;
 mod links;
@@ -17,7 +17,8 @@ pub(crate) struct Network {
     pub(crate) net: SimNetwork,
     /// The TCP connections, if the run simulates them.
     pub(crate) tcp: Option<Tcp>,
-    /// The arrival times of the messages that were in flight when the faults ended. A cut may have held them back.
+    /// The arrival times of messages that were in flight when the faults ended. A partition may
+    /// have delayed them.
     pub(crate) late_arrivals: Vec<Time>,
 }
 

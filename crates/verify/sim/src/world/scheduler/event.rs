@@ -29,7 +29,7 @@ pub(crate) enum WorldEvent {
     Timer(Message),
 }
 
-/// The end of a disk operation.
+/// The completion of a disk operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskEvent {
     pub(crate) node: usize,
@@ -45,15 +45,15 @@ pub(crate) struct DiskEvent {
 pub(crate) enum DiskIssuer {
     /// The lane's log.
     Log,
-    /// The first of its jobs.
+    /// The background job at the front of the node's queue.
     Job,
 }
 
-/// How a disk operation ends.
+/// The outcome of a disk operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskOutcome {
     Completed,
-    /// It is acknowledged before it is durable.
+    /// The operation is acknowledged before it is durable.
     Lie,
     Failed,
 }

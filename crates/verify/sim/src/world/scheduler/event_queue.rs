@@ -1,4 +1,4 @@
-//! Orders future events by time, and by sequence number within the same time.
+//! Orders future events by time, and breaks ties by sequence number.
 
 use base::Time;
 use core::cmp::Reverse;
@@ -7,7 +7,8 @@ use std::collections::BinaryHeap;
 /// A priority queue of future events.
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {
-    /// Time, sequence number and slot of each event. The heap moves its entries often, so they are small.
+    /// The time, sequence number and slot of each event. The events are stored separately, because
+    /// the heap moves its entries often.
     order: BinaryHeap<Reverse<(Time, u64, usize)>>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
@@ -20,7 +21,7 @@ impl<T> Default for EventQueue<T> {
 }
 
 impl<T> EventQueue<T> {
-    /// Adds an event. The pair of time and number must be unique.
+    /// Adds an event. The combination of `at` and `number` must be unique.
     pub(crate) fn add(&mut self, at: Time, number: u64, thing: T) {
         let slot = self.free.pop().unwrap_or(self.slots.len());
         match self.slots.get_mut(slot) {
@@ -30,7 +31,7 @@ impl<T> EventQueue<T> {
         self.order.push(Reverse((at, number, slot)));
     }
 
-    /// Removes the next event, unless it is later than `end`.
+    /// Removes and returns the next event, unless it is later than `end`.
     pub(crate) fn next(&mut self, end: Time) -> Option<(Time, T)> {
         let Reverse((at, _, slot)) = *self.order.peek().filter(|next| next.0.0 <= end)?;
         self.order.pop();
@@ -58,6 +59,6 @@ mod tests {
             rest.push(thing);
         }
         assert_eq!(rest, ['x', 'b', 'c', 'd']);
-        assert_eq!(event_queue.slots.len(), 4, "a slot is used again");
+        assert_eq!(event_queue.slots.len(), 4, "a free slot must be reused");
     }
 }

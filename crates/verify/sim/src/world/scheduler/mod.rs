@@ -1,4 +1,4 @@
-//! Simulated time, the future events, and the generator that decides the world's delays.
+//! Simulated time, the queue of future events, and the random generator for delays.
 
 mod event;
 mod event_queue;
@@ -9,15 +9,15 @@ use core::time::Duration;
 pub(super) use event::{DiskEvent, DiskIssuer, DiskOutcome, WorldEvent};
 use event_queue::EventQueue;
 
-/// The clock of a world, and what is to happen.
+/// The simulated clock and the queue of future events.
 #[derive(Debug)]
 pub(super) struct Scheduler {
     now: Time,
-    /// The last unique number given to an event, request or timestamp.
+    /// The last unique number assigned to an event, request or timestamp.
     last: u64,
     queue: EventQueue<WorldEvent>,
     pub(super) prng: Prng,
-    /// When the faults ended.
+    /// The time when the fault phase ended, or `None` while it is still running.
     pub(super) healed_at: Option<Time>,
 }
 
@@ -30,7 +30,7 @@ impl Scheduler {
         self.now
     }
 
-    /// A number that is unique in the run.
+    /// Returns a number that is unique within the run.
     pub(super) const fn number(&mut self) -> u64 {
         self.last += 1;
         self.last
@@ -45,13 +45,13 @@ impl Scheduler {
         self.queue(at.since(self.now), event);
     }
 
-    /// Schedules an event after all others of its time.
+    /// Schedules an event after all other events with the same time.
     pub(super) fn queue_last_at(&mut self, at: Time, event: WorldEvent) {
         let last = (1 << 63) + self.number();
         self.queue.add(at.max(self.now), last, event);
     }
 
-    /// Advances the time to the next event and returns that, unless it is later than `end`.
+    /// Advances the clock to the next event and returns that event, unless it is later than `end`.
     pub(super) fn advance(&mut self, end: Time) -> Option<WorldEvent> {
         let (at, event) = self.queue.next(end)?;
         self.now = at;

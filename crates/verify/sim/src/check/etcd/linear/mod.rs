@@ -1,12 +1,17 @@
 //! Checks that the client history is linearizable.
 //!
-//! No search is needed, because the log orders the writes. Every response must match the reference model at some log
-//! position. A write has its own position. A read may have any matching position between the last one observed before
-//! it began and the last one applied when it ended. These positions are a witness of linearizability (Herlihy and
-//! Wing, "Linearizability", 1990).
+//! In general this requires a search over all possible orders, but here the log already orders the
+//! writes. It is enough to check that every response matches the reference model at some log
+//! position:
 //!
-//! Retries with the same sequence number are one operation, which begins with the first attempt. Any entry with that
-//! number may supply the response.
+//! - A write must match at the position of its own entry.
+//! - A read may match at any position between the highest one that any client had observed when the
+//!   read started, and the highest one that had been applied when it completed.
+//!
+//! These positions form a valid linearization (Herlihy and Wing, "Linearizability", 1990).
+//!
+//! Retries with the same sequence number count as one operation, which starts with the first
+//! attempt. Any entry with that sequence number may supply the response.
 
 pub mod order;
 pub mod register;
@@ -15,6 +20,7 @@ pub mod unversioned;
 use super::model::needs_space;
 use super::replay::{AppliedCommand, Replay, ReplayStep};
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Outcome};
 use etcd::{Command, KvError, OpResult};
@@ -22,12 +28,12 @@ use node::event::{Consistency, Response, ServiceResponse};
 use order::RealTimeBound;
 use std::collections::BTreeMap;
 
-/// What nodes may do by themselves.
+/// The actions that nodes may take without a client request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Housekeeping {
-    /// There is a quota: nodes may reject writes and raise alarms.
+    /// Whether there is a quota, in which case nodes may reject writes and raise alarms.
     pub quota: bool,
-    /// History is limited: they may compact it.
+    /// Whether history retention is limited, in which case nodes may compact it.
     pub keeps: bool,
 }
 
@@ -48,7 +54,7 @@ struct LinearChecker<'a> {
     rules: Housekeeping,
     /// The log position of each write.
     places: BTreeMap<usize, usize>,
-    /// The highest position observed before the first attempt of each numbered write.
+    /// The highest position observed before the first attempt of each idempotent write.
     numbered: BTreeMap<(u64, u64), usize>,
     found: Vec<Violation>,
 }
@@ -58,26 +64,31 @@ impl<'a> LinearChecker<'a> {
         self.found.push(Violation::new("linear", what));
     }
 
-    /// Checks that each entry appears once, and belongs to an earlier request that was not reported as failed.
+    /// Checks that each entry appears only once, and belongs to an earlier request that was not
+    /// reported as failed.
     fn log(&mut self) {
         for (place, step) in self.replay.steps.iter().enumerate() {
             let Some(done) = &step.done else { continue };
             let Some(asked) = done.asked else {
                 if !self.is_housekeeping(&done.command) {
-                    self.wrong(format!("no client requested {:?} at {place}", done.command));
+                    self.wrong(format!("no client requested the command in entry {place}: {done}"));
                 }
                 continue;
             };
             if let Some(other) = self.places.insert(asked, place) {
-                self.wrong(format!("{:?} is in the log twice, at {other} and {place}", done));
+                self.wrong(format!(
+                    "a request is in the log twice, at entries {other} and {place}: {done}"
+                ));
             }
             let op =
                 self.ops.get(asked).filter(|op| matches_request(op, done) && op.invoke < step.at);
             match op {
-                None => self.wrong(format!("no client requested {done:?} at {place}")),
+                None => {
+                    self.wrong(format!("no client requested the command in entry {place}: {done}"))
+                }
                 Some(op) if matches!(op.outcome, Outcome::Failed(_)) => {
                     self.wrong(format!(
-                        "{place} holds a write that was reported as failed: {op:?}"
+                        "entry {place} contains a write that was reported as failed: {op}"
                     ));
                 }
                 Some(_) => {}
@@ -93,9 +104,11 @@ impl<'a> LinearChecker<'a> {
         }
     }
 
-    /// Checks that every response matches the model at a position that real-time order allows. A serializable read
-    /// may be stale, but must be monotonic per node, across restarts. If a node does not know what it served before a
-    /// restart, only its current process counts.
+    /// Checks that every response matches the model at a position that real-time order allows.
+    ///
+    /// Serializable reads may be stale, but must be monotonic on each node, even across restarts.
+    /// If a restarted node does not know yet what it served before, they only need to be monotonic
+    /// within its current process.
     fn answers(&mut self) {
         let mut all = RealTimeBound::default();
         let mut members: BTreeMap<(usize, Option<u64>), RealTimeBound> = BTreeMap::new();
@@ -111,18 +124,20 @@ impl<'a> LinearChecker<'a> {
             match self.place(place, op, answer, floor) {
                 Ok(Some(seen)) => {
                     all.add(complete, seen);
-                    // The leader serves lease requests, whichever node received them.
+                    // Lease requests are served by the leader, so they say nothing about the node
+                    // that received them.
                     if !matches!(op.what, Operation::Lease(_)) {
                         member.add(complete, seen);
                     }
                 }
                 Ok(None) => {}
-                Err(what) => self.wrong(format!("{what}: {op:?}")),
+                Err(what) => self.wrong(format!("{what}\n    request: {op}")),
             }
         }
     }
 
-    /// The first log position that matches the response; `None` if it needs none.
+    /// Returns the first log position that matches the response, or `None` if the response does not
+    /// need a log entry.
     fn place(
         &self,
         op: usize,
@@ -141,14 +156,15 @@ impl<'a> LinearChecker<'a> {
         let from = range.start.max(floor);
         match (from..range.end).find(permission) {
             Some(place) => Ok(Some(place)),
-            None if range.clone().any(|place| permission(&place)) => {
-                Err(format!("place {floor} was seen before, yet stale"))
-            }
-            None => Err("no state gives this answer".into()),
+            None if range.clone().any(|place| permission(&place)) => Err(format!(
+                "stale read: the response matches only states before entry {floor}, which \
+                     had already been observed"
+            )),
+            None => Err("the response does not match any state of the keyspace".into()),
         }
     }
 
-    /// Whether the receiving node may have rejected the command for lack of space.
+    /// Returns true if the receiving node may have rejected the command for lack of space.
     fn lacks_space(&self, command: &Command, answer: &Response) -> bool {
         let refused = matches!(answer, etcd_result!(Err(KvError::NoSpace)));
         self.rules.quota && refused && needs_space(command)
@@ -166,23 +182,35 @@ impl<'a> LinearChecker<'a> {
             if let Some(place) = self.copy(asked, answer) {
                 return Ok(Some(place));
             }
-            return if off_log { Ok(None) } else { Err("it is not in the log".into()) };
+            return if off_log {
+                Ok(None)
+            } else {
+                Err("an acknowledged write is not in the log".into())
+            };
         };
         let done = self.replay.steps.get(place).and_then(|step| step.done.as_ref());
         let wanted = done.map(|done| Response::Service(ServiceResponse::Etcd(done.reply.clone())));
         if wanted.as_ref() != Some(answer) {
-            return Err(format!("{place} should have been answered {wanted:?}"));
+            return Err(format!(
+                "wrong response to the write in entry {place}; expected {}",
+                describe::optional(wanted.as_ref().map(describe::response))
+            ));
         }
         if place > asked.applied_then {
-            return Err(format!("{place} was answered before anybody applied it"));
+            return Err(format!(
+                "the write in entry {place} was acknowledged before any node had applied it"
+            ));
         }
         if place <= floor {
-            return Err(format!("{place} is stale: {floor} was seen before"));
+            return Err(format!(
+                "the write is in a stale position: it is entry {place}, but entry {floor} had \
+                 been observed before it was sent"
+            ));
         }
         Ok(Some(place))
     }
 
-    /// The position of another attempt of a numbered write that gives this response.
+    /// Returns the position of another attempt of an idempotent write that produces this response.
     fn copy(&self, asked: &Op, answer: &Response) -> Option<usize> {
         let Operation::Write(_, Some(number)) = &asked.what else { return None };
         let from = self.numbered.get(number)? + 1;
@@ -196,7 +224,8 @@ impl<'a> LinearChecker<'a> {
         (from..=asked.applied_then.min(self.replay.steps.len())).find(permission)
     }
 
-    /// The candidate positions of a read: those with the response's revision, up to `applied_then`.
+    /// Returns the candidate positions for a read: those with the response's revision, up to
+    /// `applied_then`.
     fn range(&self, answer: &Response, applied_then: usize) -> core::ops::Range<usize> {
         let steps = self.replay.steps.get(..=applied_then).unwrap_or(&self.replay.steps);
         let Response::Service(ServiceResponse::Etcd(reply)) = answer else { return 0..steps.len() };
@@ -217,7 +246,7 @@ impl<'a> LinearChecker<'a> {
                 let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
                 let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
-                // The keys are read after the leader's response, perhaps much later.
+                // The attached keys are read after the leader has responded, possibly much later.
                 let hung = |step: &ReplayStep| {
                     let hung = step.unversioned.leases.contains_key(&ask.id);
                     let keys = hung.then(|| self.replay.model.attached_keys(step.revision, ask.id));
@@ -244,8 +273,8 @@ impl<'a> LinearChecker<'a> {
     }
 }
 
-/// Whether the logged command matches the request. The receiving node assigns missing lease ids and raises TTLs that
-/// are too short.
+/// Returns true if the logged command matches the request. The receiving node may assign a missing
+/// lease ID and raise a TTL that is too short.
 fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
     let Operation::Write(command, number) = &op.what else { return false };
     if *number != done.number {
@@ -300,7 +329,7 @@ mod tests {
         Query::Range(RangeQuery { revision, ..RangeQuery::of(range) })
     }
 
-    /// The model answers, so the read is right but for what the test changes.
+    /// Builds a read whose response is the model's state at `place`.
     fn read(lines: &[AppliedEntry], place: usize, from: u64, to: u64, old: Option<u64>) -> Op {
         let replay = replay(lines);
         let step = &replay.steps[place];
@@ -391,10 +420,10 @@ mod tests {
     #[test]
     fn wrong_response_is_detected() {
         let lines = log(&[(0, 2, "a")]);
-        assert!(says(&[wrote("a", 1, 3, 3)], &lines).contains("should have been answered"));
+        assert!(says(&[wrote("a", 1, 3, 3)], &lines).contains("wrong response"));
         let other = log(&[(0, 2, "x")]);
         let ops = [wrote("a", 1, 3, 2), read(&other, 1, 4, 5, None)];
-        assert!(says(&ops, &lines).contains("no state gives"));
+        assert!(says(&ops, &lines).contains("does not match any state"));
     }
 
     #[test]
@@ -404,7 +433,7 @@ mod tests {
         let mut ops = [wrote("a", 1, 3, 2), wrote("b", 3, 5, 3), stale];
         assert!(says(&ops, &lines).contains("stale"));
         ops[2] = read(&lines, 1, 4, 7, None);
-        assert_eq!(says(&ops, &lines), "", "it began before the answer");
+        assert_eq!(says(&ops, &lines), "", "the read started before the write completed");
     }
 
     #[test]
@@ -412,7 +441,7 @@ mod tests {
         let lines = log(&[(0, 9, "a")]);
         let mut early = read(&lines, 1, 2, 3, None);
         early.applied_then = 0;
-        assert!(says(&[wrote("a", 1, 10, 2), early], &lines).contains("no state gives"));
+        assert!(says(&[wrote("a", 1, 10, 2), early], &lines).contains("does not match any state"));
     }
 
     #[test]
@@ -431,11 +460,11 @@ mod tests {
         assert_eq!(says(&ops, &lines), "", "another member may be behind");
         ops[1].node = 0;
         ops[1].process = Some(1);
-        assert_eq!(says(&ops, &lines), "", "a life may know less, if it knows that");
+        assert_eq!(says(&ops, &lines), "", "a new process may be behind while it catches up");
         ops[0].process = Some(1);
-        assert!(says(&ops, &lines).contains("stale"), "but not less than it told itself");
+        assert!(says(&ops, &lines).contains("stale"), "reads within one process must be monotonic");
         ops[1] = read(&lines, 0, 4, 5, None);
-        assert!(says(&ops, &lines).contains("stale"), "unless more is asked of it");
+        assert!(says(&ops, &lines).contains("stale"), "a linearizable read must never be stale");
     }
 
     #[test]
@@ -458,7 +487,7 @@ mod tests {
         assert!(says(&with(read(&lines, 2, 8, 9, Some(2))), &lines).contains("stale"));
         let other = log(&[(0, 2, "x"), (1, 4, "b")]);
         let wrong = read(&other, 2, 6, 9, Some(2));
-        assert!(says(&with(wrong), &lines).contains("no state gives"));
+        assert!(says(&with(wrong), &lines).contains("does not match any state"));
     }
 
     fn renewal(ttl_s: u64, from: u64, to: u64) -> Op {
@@ -472,7 +501,7 @@ mod tests {
         )
     }
 
-    /// A lease that was granted at 2 and ended by the leader at 6.
+    /// Builds a lease that is granted at 2 ms and expired by the leader at 6 ms.
     fn leased() -> (Op, Vec<AppliedEntry>) {
         let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
         let expire = Command::LeaseExpire { ids: vec![7] };
@@ -485,7 +514,9 @@ mod tests {
         let (grant, lines) = leased();
         let gone = op(Operation::Leases, 7, 8, without_revision(OpResult::Leases(Vec::new())));
         assert_eq!(says(&[grant.clone(), renewal(1, 3, 4), gone.clone()], &lines), "");
-        assert!(says(&[grant.clone(), renewal(2, 3, 4)], &lines).contains("no state"));
+        assert!(
+            says(&[grant.clone(), renewal(2, 3, 4)], &lines).contains("does not match any state")
+        );
         let alive = op(Operation::Leases, 3, 4, without_revision(OpResult::Leases(vec![7])));
         let late = [grant.clone(), alive.clone(), gone, renewal(1, 9, 10)];
         assert!(says(&late, &lines).contains("stale"));

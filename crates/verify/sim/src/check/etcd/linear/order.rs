@@ -3,7 +3,8 @@
 use crate::record::history::Timestamp;
 use std::collections::BTreeSet;
 
-/// Responses by completion time, and the highest position among those already completed.
+/// Tracks responses by completion time, and the highest log position among those that have
+/// completed.
 #[derive(Clone, Debug, Default)]
 pub struct RealTimeBound {
     ends: BTreeSet<(Timestamp, usize)>,
@@ -16,7 +17,8 @@ impl RealTimeBound {
         self.ends.insert((at, place));
     }
 
-    /// The position that a request starting at `begin` must observe. Call it in order of start time.
+    /// Returns the lowest position that a request starting at `begin` may observe. Calls must be
+    /// made in order of start time.
     pub fn at(&mut self, begin: Timestamp) -> usize {
         while let Some((_, place)) = self.ends.first().copied().filter(|(at, _)| *at < begin) {
             self.floor = self.floor.max(place);

@@ -1,27 +1,27 @@
-//! Checks linearizability of a boolean register from the client history alone.
+//! Checks linearizability of a boolean register using only the client history.
 //!
-//! This is the search of Wing and Gong ("Testing and verifying concurrent
-//! objects", 1993) for one bit, done as Lowe does it ("Testing for
-//! linearizability", 2017): call by call as they end, with all the states that
-//! are possible then.
+//! This is the search algorithm of Wing and Gong ("Testing and verifying concurrent objects",
+//! 1993), specialized to one bit. Following Lowe ("Testing for linearizability", 2017), it
+//! processes calls in completion order and tracks the set of states that are possible at each
+//! point.
 
 use crate::record::history::Timestamp;
 use std::collections::BTreeSet;
 
-/// The search gives up above this many states.
+/// The number of states above which the search gives up.
 const STATES_MAX: usize = 20_000;
 
 /// An operation on the register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RegisterOp {
-    /// Read this value.
+    /// A read that returned this value.
     Read(bool),
-    /// Inverted the value.
+    /// A write that inverted the value.
     CheckpointSwitch {
         /// The previous value.
         from: bool,
     },
-    /// Wrote a value unconditionally. If its outcome is unknown, it may never take effect.
+    /// An unconditional write. If its outcome is unknown, it may never take effect.
     MaybeWrite {
         /// The new value.
         to: bool,
@@ -31,13 +31,13 @@ pub enum RegisterOp {
 /// An operation with its real-time interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RegisterCall {
-    /// Its index in the history.
+    /// The call's index in the history.
     pub place: usize,
-    /// The operation.
+    /// The operation on the register.
     pub act: RegisterOp,
-    /// When it began.
+    /// The time when the call started.
     pub begin: Timestamp,
-    /// When it was answered, if it was.
+    /// The time when the call completed, or `None` if its outcome is unknown.
     pub end: Option<Timestamp>,
 }
 
@@ -48,8 +48,8 @@ type State = (bool, SlotSet);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 struct SlotSet([u64; SLOTS_MAX / 64]);
 
-/// The search gives up above this many concurrent calls. Each can double the states, so the state limit is reached
-/// long before.
+/// The number of concurrent calls above which the search gives up. Each call can double the number
+/// of states, so the state limit is reached much earlier.
 const SLOTS_MAX: usize = 256;
 
 impl SlotSet {
@@ -72,8 +72,8 @@ impl SlotSet {
     }
 }
 
-/// Returns the first call that cannot be linearized. The register starts as `false`, and may change to `drift`
-/// spontaneously at any time.
+/// Returns the first call that cannot be linearized. The register starts as `false`, and may change
+/// to `drift` spontaneously at any time.
 #[must_use]
 pub fn first_non_linearizable(calls: &[RegisterCall], drift: bool) -> Option<RegisterCall> {
     let begins = calls.iter().enumerate().map(|(it, call)| (call.begin, false, it));
@@ -98,7 +98,8 @@ pub fn first_non_linearizable(calls: &[RegisterCall], drift: bool) -> Option<Reg
     None
 }
 
-/// The possible states after the call in slot `ending` returns; `None` if there are too many.
+/// Returns the states that are possible after the call in slot `ending` completes, or `None` if
+/// there are too many.
 fn ending(
     calls: &[RegisterCall],
     ending: usize,
@@ -161,11 +162,14 @@ mod tests {
     fn a_set_register_stays_set_until_it_is_cleared() {
         let came = call(CheckpointSwitch { from: false }, 1, 2);
         assert!(good(&[came, call(Read(true), 3, 4), call(Read(false), 5, 6)]));
-        assert!(!good(&[call(Read(true), 1, 2)]), "nothing came");
-        assert!(!good(&[came, call(Read(false), 3, 4), call(Read(true), 5, 6)]), "it came back");
+        assert!(!good(&[call(Read(true), 1, 2)]), "the register was never set");
+        assert!(
+            !good(&[came, call(Read(false), 3, 4), call(Read(true), 5, 6)]),
+            "the register was set again without a write"
+        );
         assert!(
             !good(&[call(Read(true), 3, 4), call(CheckpointSwitch { from: false }, 5, 6)]),
-            "too late"
+            "the write started after the read"
         );
     }
 

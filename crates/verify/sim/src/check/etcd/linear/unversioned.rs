@@ -1,9 +1,12 @@
-//! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
+//! Checks linearizability of leases and alarms, which have no revision. Each lease or alarm is
+//! modelled as a boolean register. The check uses only the client history, not the log.
 
 use super::register::{RegisterCall, RegisterOp, first_non_linearizable};
 use crate::record::Violation;
+use crate::record::describe;
 use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Timestamp};
+use core::fmt;
 use etcd::{Alarm, Command, KvError, OpResult};
 use node::event::{Response, ServiceResponse};
 use std::collections::BTreeMap;
@@ -31,15 +34,19 @@ pub fn check(ops: &[Op]) -> Vec<Violation> {
     }
     lists(ops, &mut subjects);
     let wrong = |(subject, calls): (&Subject, &Vec<RegisterCall>)| {
-        // A lease ends by itself, an alarm is raised by itself.
+        // Without any request, a lease can expire and an alarm can be raised.
         let call = first_non_linearizable(calls, matches!(subject, Subject::Alarm(_)))?;
-        let what = format!("{subject:?}: no order fits {:?}", ops.get(call.place));
+        let what = format!(
+            "the responses about {subject} are not linearizable; no order explains: {}",
+            describe::optional(ops.get(call.place))
+        );
         Some(Violation::new("unversioned", what))
     };
     subjects.iter().filter_map(wrong).collect()
 }
 
-/// The numbered requests that were asked more than once, with the time of the first.
+/// Returns the history indexes of retried idempotent writes, each with the start time of its first
+/// attempt.
 fn retried(ops: &[Op]) -> BTreeMap<usize, Timestamp> {
     let mut places: BTreeMap<(u64, u64), Vec<(usize, Timestamp)>> = BTreeMap::new();
     for (place, op) in ops.iter().enumerate() {
@@ -55,7 +62,8 @@ fn retried(ops: &[Op]) -> BTreeMap<usize, Timestamp> {
     twice.flat_map(begun).collect()
 }
 
-/// Weakens a retried call. Without the log, it is only known to take effect after the first attempt began.
+/// Relaxes a retried call. Without the log, all that is known is that it took effect some time
+/// after its first attempt started.
 fn once(call: RegisterCall, begin: Timestamp) -> Option<RegisterCall> {
     let act = match call.act {
         RegisterOp::CheckpointSwitch { from } => RegisterOp::MaybeWrite { to: !from },
@@ -65,7 +73,7 @@ fn once(call: RegisterCall, begin: Timestamp) -> Option<RegisterCall> {
     Some(RegisterCall { act, begin, end: None, ..call })
 }
 
-/// What a request says of single leases and alarms.
+/// Translates a request into register operations on individual leases and alarms.
 fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
     let answer = op.answered().map(|(_, answer)| answer);
     match (&op.what, answer) {
@@ -142,6 +150,15 @@ fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
     }
 }
 
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lease(id) => write!(f, "lease {id:x}"),
+            Self::Alarm(alarm) => write!(f, "the alarm of member {:x}", alarm.member),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -191,7 +208,7 @@ mod tests {
         assert!(good(&[granted(1, 2), renewed(1, 3, 4), listed(vec![], 5, 6), renewed(0, 7, 8)]));
         assert!(!good(&[granted(1, 2), listed(vec![], 5, 6), renewed(1, 7, 8)]));
         assert!(!good(&[granted(1, 2), renewed(0, 3, 4), listed(vec![7], 5, 6)]));
-        assert!(!good(&[renewed(1, 1, 2), granted(3, 4)]), "not yet");
+        assert!(!good(&[renewed(1, 1, 2), granted(3, 4)]), "renewed before it was granted");
         let lost = unknown(Operation::Write(grant(7), None), 3);
         assert!(good(&[granted(1, 2), listed(vec![], 5, 6), lost, renewed(1, 7, 8)]));
     }

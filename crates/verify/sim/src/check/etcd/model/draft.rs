@@ -1,4 +1,4 @@
-//! Executes a command or query on a copy of one state of the model.
+//! Executes a command or query on a working copy of the model's state.
 
 use super::select::{Pairs, holds, inside, range};
 use super::unversioned::Unversioned;
@@ -11,7 +11,7 @@ use etcd::{
 };
 use std::sync::Arc;
 
-/// The keyspace as it was at a revision.
+/// A view of the keyspace at one revision.
 #[derive(Clone, Copy)]
 pub(super) struct ModelView<'a> {
     /// The states at revision 1, 2, 3 and so on.
@@ -43,7 +43,7 @@ impl<'a> ModelView<'a> {
             Command::Put(it) => TxnOp::Put(it.clone()),
             Command::DeleteRange(it) => TxnOp::DeleteRange(it.clone()),
             Command::Txn(it) => TxnOp::Txn(it.clone()),
-            other => unreachable!("{other:?} works on no pairs"),
+            other => unreachable!("not a key-value command: {other:?}"),
         };
         if let Some(why) = self.refusal(&op, &mut 0) {
             return Err(why);
@@ -53,8 +53,9 @@ impl<'a> ModelView<'a> {
         Ok((draft.changes, reply))
     }
 
-    /// Why an operation cannot be done on the state before. Of a transaction's bounds, simulated keyspaces are large
-    /// enough only for that on `old_ranges`.
+    /// Returns the error with which an operation fails, if any. Simulated keyspaces are small, so
+    /// the only transaction limit that they can reach is the number of historical ranges, which
+    /// `old_ranges` counts.
     fn refusal(self, op: &TxnOp, old_ranges: &mut u64) -> Option<KvError> {
         match op {
             TxnOp::Range(query) => {

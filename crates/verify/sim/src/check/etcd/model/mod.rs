@@ -1,5 +1,5 @@
-//! A naive reference model of a keyspace. It copies the state for every revision, and shares no code with the real
-//! store.
+//! A naive reference model of an etcd keyspace. It keeps a full copy of the state for every
+//! revision, and shares no code with the real store.
 
 mod draft;
 mod select;
@@ -22,12 +22,12 @@ use draft::ModelView;
 use select::Pairs;
 use space::size;
 
-/// All states that a keyspace went through.
+/// The complete history of a keyspace.
 #[derive(Clone, Debug)]
 pub struct EtcdModel {
     /// The state at revision 1, 2, 3 and so on.
     states: Vec<Pairs>,
-    /// All watch events, from revision 2 on.
+    /// All watch events, starting at revision 2.
     history: Vec<Batch>,
     unversioned: Rc<Unversioned>,
     /// Each client's last sequence number and cached reply.
@@ -46,25 +46,25 @@ impl Default for EtcdModel {
 }
 
 impl EtcdModel {
-    /// The newest revision.
+    /// Returns the current revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
         Revision(self.states.len() as u64)
     }
 
-    /// The current leases, alarms and compaction revision.
+    /// Returns the current leases, alarms and compaction revision.
     #[must_use]
     pub fn unversioned(&self) -> Rc<Unversioned> {
         Rc::clone(&self.unversioned)
     }
 
-    /// Every revision above the first, with its changes.
+    /// Returns the changes of every revision after the first.
     #[must_use]
     pub fn history(&self) -> &[Batch] {
         &self.history
     }
 
-    /// The keys attached to a lease at a revision.
+    /// Returns the keys attached to a lease at a revision.
     #[must_use]
     pub fn attached_keys(&self, at: Revision, lease: i64) -> Vec<Bytes> {
         let pairs =
@@ -82,7 +82,8 @@ impl EtcdModel {
         self.once(number, log_time, |model| model.run(log_time, command))
     }
 
-    /// Applies the refusal of a write that did not fit, unless its sequence number marks it as a duplicate.
+    /// Applies a log entry that rejects a write for lack of space, unless its sequence number marks
+    /// it as a duplicate.
     pub fn refuse(
         &mut self,
         number: SequenceNumber,
@@ -203,7 +204,7 @@ impl EtcdModel {
         }
     }
 
-    /// Ends a lease; says whether there was one.
+    /// Removes a lease and its keys. Returns false if the lease does not exist.
     fn end(&mut self, id: i64) -> bool {
         let now = self.revision();
         if Rc::make_mut(&mut self.unversioned).leases.remove(&id).is_none() {
@@ -215,7 +216,7 @@ impl EtcdModel {
         true
     }
 
-    /// Makes these changes the next revision, if there are any.
+    /// Records the changes as a new revision, unless there are none.
     fn push(&mut self, changes: Vec<Change>) {
         if changes.is_empty() {
             return;
@@ -242,7 +243,7 @@ impl EtcdModel {
                 .outside(query)
                 .map_or_else(|| Ok(OpResult::Range(view.draft().range(query))), Err),
             Query::Txn(txn) => view.run(&Command::Txn(txn.clone())).map(|(_, reply)| reply),
-            other => unreachable!("{other:?} is no read of pairs"),
+            other => unreachable!("not a key-value query: {other:?}"),
         };
         etcd::Response { revision: at, result }
     }
@@ -262,7 +263,7 @@ mod tests {
     use etcd::{Alarm, AlarmChange, Compact, LeaseGrant};
     use model::Envelope;
 
-    /// Everything that the log can hold, about few leases.
+    /// Generates a random command of any kind, using only a few lease IDs.
     fn command(prng: &mut Prng, value: &str, known: Revision) -> Command {
         let id = prng.between(1, 4).cast_signed();
         let alarm = Alarm { member: 1, kind: AlarmKind::NoSpace };
@@ -280,7 +281,7 @@ mod tests {
         }
     }
 
-    /// The naive keyspace and the real one agree, command by command.
+    /// Compares the reference model with the real state machine after every command.
     #[test]
     fn reference_model_agrees_with_the_state_machine() {
         let mut prng = Prng::new(1);

@@ -8,10 +8,10 @@ use etcd::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The pairs of one state.
+/// The key-value pairs at one revision.
 pub(super) type Pairs = BTreeMap<Bytes, Arc<KeyValue>>;
 
-/// Whether a key is in a range.
+/// Returns true if `range` contains `key`.
 #[must_use]
 pub fn inside(range: &KeyRange, key: &[u8]) -> bool {
     match range {
@@ -21,7 +21,7 @@ pub fn inside(range: &KeyRange, key: &[u8]) -> bool {
     }
 }
 
-/// What a range query answers, by etcd's steps: collect, filter, sort, cut.
+/// Evaluates a range query in the same steps as etcd: collect, filter, sort and truncate.
 pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeResult {
     let all: Vec<_> = pairs.values().filter(|kv| inside(&query.range, &kv.key)).collect();
     let count = all.len() as u64;
@@ -35,7 +35,8 @@ pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeResult {
     match query.sort {
         None => {}
         Some((_, Some(sort))) => order(&mut left, sort),
-        // Without a direction only the first `limit + 1` pairs are sorted, unless revision bounds forced a full scan.
+        // Without a sort direction, etcd sorts only the first `limit + 1` pairs, unless revision
+        // filters forced a full scan.
         Some((target, None)) => {
             if (query.modified, query.create) == ((0, 0), (0, 0)) && query.limit != 0 {
                 left.truncate(limit.saturating_add(1));
@@ -55,7 +56,7 @@ fn passes(query: &RangeQuery, kv: &KeyValue) -> bool {
     within(query.modified, kv.modified) && within(query.create, kv.create)
 }
 
-/// Equal ones stay in the order of their keys, whatever the direction.
+/// Sorts key-value pairs. Ties stay in ascending key order, regardless of the direction.
 fn order(kvs: &mut [KeyValue], sort: Sort) {
     let rank = |kv: &KeyValue| match sort.target {
         SortTarget::Key => (0, kv.key.clone()),
@@ -71,7 +72,7 @@ fn order(kvs: &mut [KeyValue], sort: Sort) {
     }
 }
 
-/// Whether a compare holds for all pairs in its range.
+/// Returns true if a compare holds for all pairs in its range.
 pub(super) fn holds(pairs: &Pairs, compare: &Compare) -> bool {
     let mut found = pairs.values().filter(|kv| inside(&compare.range, &kv.key)).peekable();
     if found.peek().is_none() {

@@ -1,8 +1,8 @@
-//! Space accounting in the model: commands that may add data, and the size of cached results.
+//! Space accounting in the model: which commands may add data, and the size of cached responses.
 
 use etcd::{Command, KeyValue, OpResult, Txn, TxnOp};
 
-/// Whether a command may add something.
+/// Returns true if a command may add data.
 #[must_use]
 pub fn needs_space(command: &Command) -> bool {
     fn in_txn(txn: &Txn) -> bool {
@@ -19,7 +19,7 @@ pub fn needs_space(command: &Command) -> bool {
     }
 }
 
-/// The size of a reply, which decides whether it is cached.
+/// Returns the size of a response, which determines whether it is cached for retries.
 pub(super) fn size(reply: &etcd::Response) -> u64 {
     fn pair(kv: &KeyValue) -> u64 {
         128 + (kv.key.len() + kv.value.len()) as u64

@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Unversioned {
     /// The revision of the last compaction.
     pub compacted: Option<Revision>,
-    /// The leases and their times in seconds.
+    /// The TTL of each lease in seconds, keyed by lease ID.
     pub leases: BTreeMap<i64, u64>,
-    /// The deadline of the newest lease of each id, in milliseconds of log time. An expiry command has no effect on
-    /// the lease before then.
+    /// The deadline of the most recent lease with each ID, in milliseconds of log time. An expiry
+    /// command has no effect on a lease before its deadline.
     pub over: BTreeMap<i64, u64>,
-    /// Leases that a new leader has extended and that were not renewed since. Later leaders do not extend them again.
+    /// The leases that a new leader has extended and that have not been renewed since. Later
+    /// leaders do not extend them again.
     pub fixed: BTreeSet<i64>,
     /// The active alarms.
     pub alarms: BTreeSet<Alarm>,

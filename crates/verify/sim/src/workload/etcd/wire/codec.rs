@@ -3,13 +3,13 @@
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 
-/// The size of the encoding buffer, which is reused once its messages are dropped.
+/// The size of the encoding buffer, which is reused once its messages have been dropped.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// One in this many messages is really encoded.
+/// Only one in this many messages is actually encoded.
 const ENCODE_EVERY: u64 = 8;
 
-/// Passes messages between a client and a server, which loses or changes none.
+/// Passes messages between a client and a server, without losing or changing any.
 #[derive(Debug)]
 pub(crate) struct Codec {
     buffer: BytesMut,
@@ -21,19 +21,21 @@ impl Codec {
         Self { buffer: BytesMut::with_capacity(BUFFER_BYTES), sent: 0 }
     }
 
-    /// Returns the message as the other end receives it. The codec is generated and the same at both ends, so most
-    /// messages skip it: encoding all would slow the simulator by a tenth.
+    /// Returns the message as the other end receives it. The codec is generated code and identical
+    /// on both ends, so most messages skip it. Encoding all of them would slow the simulator down
+    /// by about 10%.
     pub(crate) fn transmit<M: Message + Default + PartialEq>(&mut self, message: M) -> M {
         self.sent += 1;
         if !self.sent.is_multiple_of(ENCODE_EVERY) {
             return message;
         }
-        let read = M::decode(self.bytes(&message)).expect("a message that was just encoded");
+        let read = M::decode(self.bytes(&message))
+            .expect("a message that was just encoded can be decoded");
         // Prefer the original, whose memory is already shared.
         if read == message { message } else { read }
     }
 
-    /// A message as bytes.
+    /// Encodes a message.
     pub(crate) fn bytes(&mut self, message: &impl Message) -> Bytes {
         self.buffer.reserve(message.encoded_len());
         message.encode(&mut self.buffer).expect("the space was reserved");

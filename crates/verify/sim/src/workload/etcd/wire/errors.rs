@@ -1,5 +1,5 @@
-//! Classifies errors as a client does: etcd's status code and text determine whether the request may have taken
-//! effect.
+//! Classifies errors as a client does. The etcd status code and message determine whether the
+//! request may have taken effect.
 
 use super::read::Read;
 use crate::record::history::Outcome;
@@ -10,18 +10,18 @@ use etcd::KvError;
 use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
 use node::event::{Response, ServiceResponse};
 
-/// What a text means.
+/// The meaning of an error message.
 #[derive(Clone, Copy)]
 enum ErrorClass {
-    /// The keyspace looked at the request and changed nothing.
+    /// The state machine rejected the request without changing anything.
     Keyspace(KvError),
-    /// The node has no answer of the keyspace.
+    /// The node failed to get a response from the state machine.
     Node(RequestError),
 }
 
 use ErrorClass::{Keyspace, Node};
 
-/// The error texts that etcd clients recognize. They carry no numeric details.
+/// The error messages that etcd clients recognize. They contain no numeric details.
 const TEXTS: &[(&str, ErrorClass)] = &[
     ("key is not provided", Keyspace(KvError::EmptyKey)),
     ("key not found", Keyspace(KvError::KeyNotFound)),
@@ -61,7 +61,7 @@ const TEXTS: &[(&str, ErrorClass)] = &[
     ("server stopped", Node(RequestError::Unknown(UnknownOutcome::Stopped))),
 ];
 
-/// The lane's original error, if any, with the keyspace's revision.
+/// The lane's original error, if any, and the keyspace's revision.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LaneError {
     keyspace: Option<(Revision, KvError)>,
@@ -81,8 +81,8 @@ impl LaneError {
     }
 }
 
-/// Converts an error status into an outcome. The checkers need the revision and the error's numeric details, which
-/// the text lacks, so these come from the lane's error.
+/// Converts an error status into an outcome. The checkers also need the revision and the error's
+/// numeric details. The message omits those, so they are taken from the lane's error.
 pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     if *status == Status::CONSISTENCY_NOT_MET {
         return Ok(Outcome::Failed(Unavailable::ConsistencyNotMet.into()));
@@ -96,7 +96,10 @@ pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
     let Some((_, meaning)) = known else {
-        return Err(format!("a refusal that no client knows: {status:?}"));
+        return Err(format!(
+            "the server returned an error that etcd clients do not recognize: {:?}",
+            status.text
+        ));
     };
     let certain = nothing_done(status.code);
     Ok(match *meaning {
@@ -123,7 +126,7 @@ pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     })
 }
 
-/// Whether the code alone guarantees that the request had no effect.
+/// Returns true if the status code alone guarantees that the request had no effect.
 const fn nothing_done(code: Code) -> bool {
     matches!(
         code,
@@ -144,7 +147,7 @@ mod tests {
     use super::*;
 
     fn heard(status: &Status, answer: &Response) -> Outcome {
-        read(status, LaneError::of(answer)).expect("a text that clients know")
+        read(status, LaneError::of(answer)).expect("clients recognize the message")
     }
 
     #[test]

@@ -1,11 +1,13 @@
-//! Passes client requests and responses through etcd's wire messages and the production API layer.
+//! Passes client requests and responses through the etcd wire format and the production API layer.
 //!
-//! A request is built as a client builds it, encoded, decoded and given to `api`, as in the server. The response
-//! returns the same way, and the history records what the client decodes. The checkers therefore detect translation
-//! bugs too: the log differs from the request, or the response differs from the model.
+//! A request is built as a real client would build it, then encoded, decoded and passed to `api`,
+//! as in the server. The response takes the same path back, and the history records what the client
+//! decodes. The checkers therefore also detect translation bugs, which make the log differ from the
+//! request or the response differ from the model.
 //!
-//! A write's sequence number and history index travel in the envelope, outside the message. Serializable transactions
-//! with compares, which etcd does not offer, bypass the API layer.
+//! A write's sequence number and history index are sent in the envelope, outside the message.
+//! Serializable transactions with compares bypass the API layer, because etcd does not support
+//! them.
 
 pub(crate) mod codec;
 mod errors;
@@ -32,10 +34,11 @@ use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use read::Read;
 
-/// The keyspace that callers use.
+/// The keyspace that the clients use.
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
-/// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
+/// Translates a client operation into a lane request, using the API layer. `tag` is stored in the
+/// log entry of a write.
 pub(crate) fn translate_request(
     codec: &mut Codec,
     what: &Operation,
@@ -55,7 +58,7 @@ pub(crate) fn translate_request(
                     codec.transmit(requests::txn(it, serializable)),
                     kv::RequestLimits::DEFAULT,
                 ),
-                other => unreachable!("{other:?} is no read of pairs"),
+                other => unreachable!("not a key-value query: {other:?}"),
             };
             lane_request(ask?, tag, None)
         }
@@ -79,7 +82,8 @@ const fn request(body: Body) -> Request {
     crate::workload::generate::request(KEYSPACE, body)
 }
 
-/// Whether etcd's API cannot express the query: its transactions with compares are always linearizable.
+/// Returns true if the etcd API cannot express the query. In etcd, transactions with compares are
+/// always linearizable.
 fn is_etcd_extension(query: &Query, level: Consistency) -> bool {
     let compares = matches!(query, Query::Txn(txn) if !txn.compare.is_empty());
     compares && level == Consistency::EVENTUAL
@@ -110,17 +114,17 @@ fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> 
             alarm::AlarmOperation::Change(it) => Ok(kv::KvRequest::Write(Command::Alarm(it))),
             _ => Err(Status::WRONG_RESPONSE),
         },
-        // Leaders alone propose these.
+        // Only leaders propose these commands.
         Command::LeaseExpire { .. } | Command::LeaseRenew { .. } => Err(Status::UNKNOWN_METHOD),
     }
 }
 
-/// The outcome of a request that the API layer itself rejects.
+/// Returns the outcome of a request that the API layer itself rejected.
 pub(crate) fn refused(why: &Status) -> Read<Outcome> {
     errors::read(why, LaneError::default())
 }
 
-/// What the API understood, as the lane's request.
+/// Converts the API layer's parsed request into a lane request.
 fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) -> Request {
     match ask {
         kv::KvRequest::Write(command) => {
@@ -130,7 +134,8 @@ fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) 
     }
 }
 
-/// Translates a response from `node` into the client's outcome. Fails if the wire message is malformed.
+/// Translates a response from `node` into the client's outcome. Fails if the wire message is
+/// malformed.
 pub(crate) fn translate_response(
     codec: &mut Codec,
     what: &Operation,
@@ -147,12 +152,12 @@ pub(crate) fn translate_response(
     }
 }
 
-/// The default response header. A response that has a revision must override the zero.
+/// Returns the default response header. A response that has a revision must override the zero.
 const fn response_header(member_id: NodeId) -> Header {
     Header { cluster_id: ClusterId(7), member_id, revision: Revision::ZERO, raft_term: 3 }
 }
 
-/// The lane's answer as the API translates it and as a client reads it.
+/// Translates the lane's response with the API layer, and decodes it as a client would.
 fn round_trip_response(
     codec: &mut Codec,
     what: &Operation,
@@ -255,7 +260,8 @@ fn change(change: &AlarmChange) -> wire::AlarmRequest {
     wire::AlarmRequest { action, alarm, member_id: change.alarm.member }
 }
 
-/// The outcome of a request that bypasses the API layer. "Unknown" is never folded into "failed".
+/// Returns the outcome of a request that bypasses the API layer. An unknown outcome is never
+/// reported as a failure.
 fn direct_outcome(answer: Response) -> Outcome {
     match answer {
         Response::Error(

@@ -1,5 +1,7 @@
-//! Decodes responses as a client does, from the message alone. An inconsistent message is a bug in the API layer.
+//! Decodes responses as a client does, using only the message. An inconsistent message indicates a
+//! bug in the API layer.
 
+use crate::record::describe;
 use crate::record::history::without_revision;
 use api::etcd::header::Header;
 use base::Revision;
@@ -10,10 +12,10 @@ use proto::etcdserverpb as wire;
 use proto::etcdserverpb::{AlarmType, response_op};
 use proto::mvccpb;
 
-/// What was read, or what is wrong with the message.
+/// A decoded value, or a description of what is wrong with the message.
 pub(super) type Read<T> = Result<T, String>;
 
-/// An answer of the keyspace; its revision stands in the header.
+/// Builds a keyspace response, taking its revision from the header.
 pub(super) fn reply(
     header: Option<wire::ResponseHeader>,
     from: Header,
@@ -27,9 +29,11 @@ pub(super) fn reply(
 
 /// Checks that a header identifies the responding member, and returns its revision.
 pub(super) fn head(header: Option<wire::ResponseHeader>, from: Header) -> Read<Revision> {
-    let head = header.ok_or("an answer without a header")?;
+    let head = header.ok_or("the response has no header")?;
     let wanted = from.at(revision(head.revision)).wire();
-    let wrong = || format!("an answer of {from:?} says that it is of {head:?}");
+    let wrong = || {
+        format!("the response header is wrong\n    received: {head:?}\n    expected: {wanted:?}")
+    };
     (head == wanted).then_some(revision(head.revision)).ok_or_else(wrong)
 }
 
@@ -49,8 +53,8 @@ pub(super) fn delete(response: wire::DeleteRangeResponse) -> OpResult {
     OpResult::DeleteRange { deleted: deleted.cast_unsigned(), previous }
 }
 
-/// A transaction. The headers inside show the revision before it up to its
-/// first change, and from there on its own.
+/// Decodes a transaction response. The nested headers must show the previous revision up to the
+/// first operation that changes something, and the transaction's own revision from then on.
 pub(super) fn txn(response: wire::TxnResponse, from: Header) -> Read<Response> {
     let own = head(response.header, from)?;
     let mut seen = Vec::new();
@@ -58,7 +62,11 @@ pub(super) fn txn(response: wire::TxnResponse, from: Header) -> Read<Response> {
     let first = seen.iter().position(|(changes, _)| *changes).unwrap_or(0);
     let wanted = |at| if at < first { own.prev() } else { own };
     if seen.iter().enumerate().any(|(at, (_, shown))| *shown != wanted(at)) {
-        return Err(format!("a transaction of revision {own} shows {seen:?} inside"));
+        let seen = describe::list(seen.iter().map(|(_, shown)| shown));
+        return Err(format!(
+            "a transaction at revision {own} has the wrong revisions in its nested headers: \
+             {seen}"
+        ));
     }
     Ok(Response::Service(ServiceResponse::Etcd(etcd::Response {
         revision: own,
@@ -66,7 +74,7 @@ pub(super) fn txn(response: wire::TxnResponse, from: Header) -> Read<Response> {
     })))
 }
 
-/// Whether each operation changed something, and which revision it shows.
+/// For each operation, whether it changed something, and the revision in its header.
 type Seen = Vec<(bool, Revision)>;
 
 fn inner(response: wire::TxnResponse, seen: &mut Seen) -> Read<TxnResult> {
@@ -84,14 +92,14 @@ fn operation(op: wire::ResponseOp, seen: &mut Seen) -> Read<OpResult> {
             (it.deleted > 0, it.header, delete(it))
         }
         Some(response_op::Response::ResponseTxn(it)) => return inner(it, seen).map(OpResult::Txn),
-        None => return Err("an operation of a transaction without an answer".into()),
+        None => return Err("a transaction operation has no response".into()),
     };
-    let header = header.ok_or("an operation of a transaction without a header")?;
+    let header = header.ok_or("a transaction operation has no response header")?;
     seen.push((changes, revision(header.revision)));
     Ok(reply)
 }
 
-/// Decodes a renewal: the new TTL, or zero if the lease is gone.
+/// Decodes a renewal response, which has the new TTL, or zero if the lease does not exist.
 pub(super) fn kept_alive(response: &wire::LeaseKeepAliveResponse) -> Response {
     let ttl_s = response.ttl.cast_unsigned();
     without_revision(OpResult::Lease {
@@ -100,7 +108,8 @@ pub(super) fn kept_alive(response: &wire::LeaseKeepAliveResponse) -> Response {
     })
 }
 
-/// Decodes the remaining TTL, which is in whole seconds, and negative if the lease is gone.
+/// Decodes the remaining TTL, which is in whole seconds, and is negative if the lease does not
+/// exist.
 pub(super) fn time_to_live(response: wire::LeaseTimeToLiveResponse) -> Response {
     let remaining_ms = u64::try_from(response.ttl).unwrap_or(0) * 1_000;
     let status = LeaseStatus { ttl_s: response.granted_ttl.cast_unsigned(), remaining_ms };
@@ -112,7 +121,7 @@ pub(super) fn alarms(response: wire::AlarmResponse) -> Read<Vec<Alarm>> {
         let kind = match AlarmType::try_from(it.alarm) {
             Ok(AlarmType::Nospace) => AlarmKind::NoSpace,
             Ok(AlarmType::Corrupt) => AlarmKind::Corrupt,
-            _ => return Err(format!("an alarm that is none: {it:?}")),
+            _ => return Err(format!("invalid alarm type {}", it.alarm)),
         };
         Ok(Alarm { member: it.member_id, kind })
     };

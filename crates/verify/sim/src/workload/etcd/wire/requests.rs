@@ -1,4 +1,5 @@
-//! Builds wire requests as etcd's documentation specifies, independently of the server's translation.
+//! Builds wire requests as the etcd documentation specifies, independently of the server's
+//! translation code.
 
 use bytes::Bytes;
 use etcd::{
@@ -10,7 +11,7 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget as Target};
 use proto::etcdserverpb::request_op::Request;
 
-/// A range request.
+/// Builds a range request.
 pub(super) fn range(query: &RangeQuery, serializable: bool) -> wire::RangeRequest {
     let (key, range_end) = keys(&query.range);
     let (order, target) = match query.sort {
@@ -52,7 +53,7 @@ pub(super) fn delete(delete: &DeleteRange) -> wire::DeleteRangeRequest {
     wire::DeleteRangeRequest { key, range_end, prev_kv: delete.want_previous }
 }
 
-/// A transaction; `serializable` applies to every range in it.
+/// Builds a transaction request. `serializable` applies to every range in it.
 pub(super) fn txn(txn: &Txn, serializable: bool) -> wire::TxnRequest {
     let branch = |ops: &[TxnOp]| ops.iter().map(|it| op(it, serializable)).collect();
     wire::TxnRequest {
@@ -92,7 +93,8 @@ fn compare(compare: &Compare) -> wire::Compare {
     wire::Compare { result, target, key, range_end, target_union: Some(with) }
 }
 
-/// A key and the end of its range: no end is one key, a zero byte is no bound.
+/// Returns the `key` and `range_end` fields for a range. An empty end selects a single key, and a
+/// zero byte means no upper bound.
 pub(super) fn keys(range: &KeyRange) -> (Bytes, Bytes) {
     match range {
         KeyRange::One(key) => (key.clone(), Bytes::new()),

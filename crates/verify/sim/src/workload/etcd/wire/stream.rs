@@ -3,6 +3,7 @@
 use super::codec::Codec;
 use super::read::{self, Read, head};
 use super::{requests, response_header};
+use crate::record::describe;
 use crate::record::history::{Batch, WatchHistory};
 use crate::workload::etcd::wire::KEYSPACE;
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
@@ -19,28 +20,28 @@ use proto::mvccpb;
 use proto::mvccpb::event::EventType;
 use std::sync::Arc;
 
-/// A stream with one watch, and what its client knows of it.
+/// A watch stream with a single watch, and the client's state for it.
 #[derive(Debug)]
 pub(crate) struct WatchClient {
-    /// The server's end.
+    /// The server's end of the stream.
     served: WatchStream,
     node: NodeId,
-    /// The watch id, once the client has received it.
+    /// The watch ID, once the client has received it.
     id: Option<i64>,
 }
 
 /// A decoded watch response.
 #[derive(Debug)]
 pub(crate) enum WatchMessage {
-    /// The watch is there, at this revision.
+    /// The watch was created at this revision.
     Created(Revision),
-    /// Whole revisions.
+    /// The events of one or more complete revisions.
     Events(Vec<Batch>),
-    /// All events up to this revision were delivered.
+    /// A progress notification: all events up to this revision have been delivered.
     Bookmark(Revision),
-    /// The requested revision is compacted; this is the oldest available one.
+    /// The requested revision has been compacted. The value is the oldest available revision.
     Compacted(Revision),
-    /// The watch is over, or was never opened.
+    /// The watch has ended, or could not be opened.
     Ended,
 }
 
@@ -69,11 +70,13 @@ impl WatchClient {
                 };
                 Ok((stream, open))
             }
-            other => Err(format!("a watch that is in order is not opened: {other:?}")),
+            other => {
+                Err(format!("a valid watch request did not open a watch\n    details: {other:?}"))
+            }
         }
     }
 
-    /// Sends a progress request and returns the watches that the lane must report on.
+    /// Sends a progress request, and returns the watches whose progress the lane must report.
     pub(crate) fn request_progress(&mut self, codec: &mut Codec, key: WatchKey) -> Vec<WatchKey> {
         let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
         let progress = |out| match out {
@@ -83,8 +86,8 @@ impl WatchClient {
         self.send_request(codec, asked, key).into_iter().flat_map(progress).collect()
     }
 
-    /// Cancels the watch and returns the watches that the lane must close. A client without a watch id closes the
-    /// whole stream.
+    /// Cancels the watch, and returns the watches that the lane must close. A client that has no
+    /// watch ID yet closes the whole stream.
     pub(crate) fn close(mut self, codec: &mut Codec, key: WatchKey) -> Vec<WatchKey> {
         let Some(watch_id) = self.id else { return self.served.keys().collect() };
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id });
@@ -105,7 +108,7 @@ impl WatchClient {
         self.served.on_request(request, response_header(self.node), || key)
     }
 
-    /// Translates a watch event of the lane into what the client receives.
+    /// Translates a watch event from the lane into the messages that the client receives.
     pub(crate) fn translate_response(
         &mut self,
         codec: &mut Codec,
@@ -124,7 +127,7 @@ impl WatchClient {
                 changes: Events::Counter(_) | Events::ZooKeeper(_) | Events::Consul(_),
                 ..
             } => {
-                return Err("events of another service".into());
+                return Err("an etcd watch received events from another data model".into());
             }
             WatchEvent::Progress { revision, all } => watch::WatchEvent::Progress { revision, all },
             WatchEvent::NotRetained { oldest } => watch::WatchEvent::Compacted { oldest },
@@ -160,10 +163,13 @@ impl WatchClient {
                 false => self.events(&response, events, &mut kept)?,
             });
         }
-        parts.is_empty().then_some(messages).ok_or_else(|| "a part without the rest".into())
+        parts
+            .is_empty()
+            .then_some(messages)
+            .ok_or_else(|| "a fragmented watch response is incomplete".into())
     }
 
-    /// A message without events.
+    /// Decodes a response that has no events.
     fn control_message(&mut self, response: &wire::WatchResponse) -> Read<WatchMessage> {
         let revision = head(response.header, response_header(self.node))?;
         Ok(match response {
@@ -179,7 +185,7 @@ impl WatchClient {
         })
     }
 
-    /// Groups events by revision. None may be newer than the header.
+    /// Groups events by revision. No event may be newer than the revision in the header.
     fn events<'a>(
         &self,
         response: &wire::WatchResponse,
@@ -198,7 +204,13 @@ impl WatchClient {
         }
         let ours = self.id == Some(response.watch_id);
         let behind = batches.last().is_none_or(|(last, _)| *last <= newest);
-        let wrong = || format!("watch {:?} received {response:?}", self.id);
+        let wrong = || {
+            format!(
+                "watch {} received a response with the wrong watch ID, or with events newer than \
+             its header\n    response: {response:?}",
+                describe::optional(self.id)
+            )
+        };
         (ours && behind).then_some(WatchMessage::Events(batches)).ok_or_else(wrong)
     }
 }
@@ -216,15 +228,15 @@ fn create(watch_history: &WatchHistory) -> wire::WatchCreateRequest {
         start_revision: watch_history.resume().map_or(0, |it| it.0.cast_signed()),
         filters: filters.map(|(_, filter)| i32::from(*filter)).collect(),
         prev_kv: watch_history.want_previous,
-        // Every other watcher accepts fragments.
+        // Every second watcher accepts fragmented responses.
         fragment: watch_history.watcher.is_multiple_of(2),
         ..Default::default()
     }
 }
 
-/// Decodes an event. If it equals the node's own change, `kept`, their memory is shared.
+/// Decodes an event. If it equals `kept`, the node's own copy of the change, the two share memory.
 fn change(event: mvccpb::Event, kept: Option<&Change>) -> Read<Change> {
-    let kv = event.kv.ok_or("an event without a pair")?;
+    let kv = event.kv.ok_or("a watch event has no key-value pair")?;
     let previous = kept.and_then(|it| it.previous.as_ref());
     Ok(Change {
         kv: pair(kv, kept.map(|it| &it.kv)),
